@@ -88,6 +88,16 @@ export function equalBytes(left: Uint8Array, right: Uint8Array): boolean {
   return left.byteLength === right.byteLength && Buffer.compare(left, right) === 0;
 }
 
+/** Whether `bytes` equals the joined pieces. */
+export function equalsPieces(bytes: Uint8Array, pieces: readonly Uint8Array[]): boolean {
+  let at = 0;
+  for (const piece of pieces) {
+    if (!equalBytes(piece, bytes.subarray(at, at + piece.byteLength))) return false;
+    at += piece.byteLength;
+  }
+  return at === bytes.byteLength;
+}
+
 export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
   return new Uint8Array(Buffer.concat(parts));
 }

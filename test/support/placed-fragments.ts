@@ -30,8 +30,8 @@ const letters = 'abcdefgh';
 export const block: BlockAddress = { name: nameBlock([content], 'blake3'), classId, fragment: 0 };
 const noRest = async () => undefined;
 
-const rightFragments = await encodeBlock(code, block, [content]);
-const wrongFragments = await encodeBlock(code, block, [content.toReversed()]);
+const rightFragments = await encodeBlock(block, [content]);
+const wrongFragments = await encodeBlock(block, [content.toReversed()]);
 
 /** The volumes are called a to h, and a *place* such as `c2` is fragment 2 on volume c. */
 export class PlacedFragments {

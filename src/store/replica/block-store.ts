@@ -23,8 +23,12 @@ import type { DeleteToken } from '../volume/delete-gate.ts';
 import type { OpenFileRange } from '../volume/page-cache.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
 import type { PutOptions } from '../volume/volume.ts';
+import type { Parity } from './coded/parity.ts';
 import type { StoredAt } from './core/listed-block.ts';
 import type { TolerantOptions } from './volume-registry.ts';
+
+/** In a coded class, `write` computes the parity unless it comes with the block. Its memory remains the caller's. */
+export type BlockToWrite = SealedBlock & { readonly parity?: Parity | undefined };
 
 export type WrittenBlock = {
   readonly ref: BlockRef;
@@ -71,7 +75,7 @@ export type ConfirmOptions = CallOptions & {
 
 export type BlockStore = {
   seal(pieces: readonly Uint8Array[], classId: ClassId): SealedBlock;
-  write(block: SealedBlock, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock>;
+  write(block: BlockToWrite, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock>;
   /** Whether reads and writes in this class wait for local disks or, with volumes in S3 or HDFS, for the network. */
   waitReason(classId: ClassId): 'disks' | 'network';
   /** The number of volumes over which the blocks of this class are spread; at least 1. */

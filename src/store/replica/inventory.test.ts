@@ -123,7 +123,7 @@ test('a scan yields all fragments of a block together, even if a page ends betwe
   for (let index = 0; index < 340; index++) {
     const pieces = [utf8(`${index}`)];
     const block = { name: nameBlock(pieces, 'blake3'), classId: codedClassId(code) };
-    for (const [at, fragment] of (await encodeBlock(code, block, pieces)).entries())
+    for (const [at, fragment] of (await encodeBlock(block, pieces)).entries())
       await registry.answering()[at === 1 ? 1 : 0]?.put(fragment);
   }
   const items = await Array.fromAsync(new BlockInventory(registry, systemClock).scan({ from: 0, to: 1024 }));

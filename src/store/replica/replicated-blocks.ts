@@ -22,6 +22,7 @@ import type {
   BlockLocation,
   BlockPlace,
   BlockStore,
+  BlockToWrite,
   ConfirmOptions,
   DeleteTokens,
   FoundBlock,
@@ -87,7 +88,7 @@ export class ReplicatedBlocks implements BlockStore {
     return count;
   }
 
-  async write(block: SealedBlock, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock> {
+  async write(block: BlockToWrite, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock> {
     const { name, classId } = block.address;
     const layout = this.#layouts.known(classId) ?? (await this.#layouts.refresh(classId, options));
     if (isCodedClass(classId))

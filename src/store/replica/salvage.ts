@@ -11,9 +11,9 @@ import type { VolumeId } from '../../base/ids.ts';
 import { type Chunk, chunkOf, type Remains, readRemains } from '../volume/read-remains.ts';
 import { chunkBytes } from '../volume/stored-form.ts';
 import type { ReadContext } from './cached-copies.ts';
-import { computeFragments, type Fragment } from './coded/codec.ts';
+import type { Fragment } from './coded/codec.ts';
 import { fragmentBytes, indexesBetween, parityBytes, usualBlockBytes } from './coded/fragments.ts';
-import { bytesPerTurn, letOthersRun } from './coded/kernel.ts';
+import { bytesPerTurn, computeFragments, inTurns, letOthersRun } from './coded/kernel.ts';
 import type { StoredAt } from './core/listed-block.ts';
 import { type ReadRequest, readCopies } from './read-copies.ts';
 import { tryVolume } from './volume-registry.ts';
@@ -102,7 +102,7 @@ async function decodeChunks(code: ErasureCode, blockBytes: number, sources: read
       outputs.get(index)?.set(bytes);
     }
     if (known.size < code.data) return undefined;
-    await computeFragments(known, new Map([...outputs].filter(([index]) => !known.has(index))), call);
+    await inTurns(computeFragments(known, new Map([...outputs].filter(([index]) => !known.has(index)))), call);
     if ((number + 1) % chunksPerTurn === 0) await letOthersRun(call);
   }
   return data;

@@ -124,7 +124,7 @@ export function sealStored(
 }
 
 /** Computes the checksum of every chunk in a single pass over the pieces, which may have any size. */
-function checksumTable(payload: readonly Uint8Array[], payloadBytes: number): Uint8Array {
+export function checksumTable(payload: readonly Uint8Array[], payloadBytes: number): Uint8Array {
   const table = shortLivedBuffer(tableBytesOf(payloadBytes));
   let [at, crc] = [0, 0];
   for (const piece of payload) {

@@ -20,7 +20,7 @@ import type { Room } from '../room.ts';
 import { withVolumeTimeout } from '../volume-registry.ts';
 import { BlockSearch } from './block-search.ts';
 import { encodeBlock, type Fragment, isRight } from './codec.ts';
-import { type CodedBlock, codeOf } from './fragments.ts';
+import type { CodedBlock } from './fragments.ts';
 
 type CheckContext = { readonly layouts: Layouts; readonly read: ReadContext };
 type WritingContext = CheckContext & { readonly room: Room };
@@ -53,7 +53,7 @@ export async function checkCodedBlock(
   const search = new BlockSearch(read, await layouts.current(block.classId, { signal }), block, { signal });
   const places = search.slots.flatMap(({ volume, address }) => (volume === undefined ? [] : { volume, address }));
   const findings = await Promise.all(places.map((place) => keepAndRead(read, search, place, { signal })));
-  const encoded = await encodeBlock(codeOf(block.classId), block, await search.recover(), { signal });
+  const encoded = await encodeBlock(block, await search.recover(), { signal });
   const outcomes = await Promise.all(
     places.map(async ({ volume, address }, at) => {
       const state = judge(findings[at] as Finding, encoded);
@@ -136,7 +136,7 @@ export async function rebuildFragments(
   { signal }: CallOptions = {},
 ): Promise<SealedBlock[]> {
   const search = new BlockSearch(read, await layouts.current(block.classId, { signal }), block, { signal });
-  const encoded = await encodeBlock(codeOf(block.classId), block, await search.recover(), { signal });
+  const encoded = await encodeBlock(block, await search.recover(), { signal });
   for (const { volume, address, fragment, error } of search.answers) {
     if (error?.code === 'block.damaged') read.onBadCopy(volume, address, error);
     if (fragment === undefined || isRight(fragment, encoded)) continue;

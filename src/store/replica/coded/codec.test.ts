@@ -9,18 +9,20 @@ import { sha256 } from '../../../base/hash.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { findDamage, sealNamed, toStoredForm } from '../../volume/stored-form.ts';
-import { decodeBlock, type EncodeOptions, encodeBlock, isRight, subsets } from './codec.ts';
+import { decodeBlock, isRight, subsets } from './codec.ts';
 import { parityBytes } from './fragments.ts';
-import { kernelBase64 } from './kernel.ts';
+import { inTurns, kernelBase64 } from './kernel.ts';
+import { computeParity, parityMemoryBytes, sealFragments } from './parity.ts';
 
 /** Encodes a block that arrives in uneven pieces, into memory that was used before. */
-async function encoded(erasure: string, blockBytes: number, options: EncodeOptions = {}) {
+async function encoded(erasure: string, blockBytes: number) {
   const code = parseCode(erasure);
   const bytes = createHash('shake128', { outputLength: blockBytes }).update('copyset').digest();
   const pieces = [bytes.subarray(0, 7), bytes.subarray(7, 70_001), bytes.subarray(70_001)];
   const { address, table } = sealNamed(nameBlock([bytes], 'blake3'), pieces, codedClassId(code));
-  const allocate = (size: number) => Buffer.alloc(size, 0xa5);
-  const sealed = await encodeBlock(code, address, pieces, { table, allocate, ...options });
+  const memory = new Uint8Array(new SharedArrayBuffer(parityMemoryBytes(address.classId, blockBytes))).fill(0xa5);
+  const tables = await inTurns(computeParity(address.classId, { payload: pieces, table }, memory), {});
+  const sealed = sealFragments(address, pieces, { memory, tables });
   const fragments = sealed.map(({ payload }, index) => ({ index, blockBytes, payload: Buffer.concat(payload) }));
   return { code, bytes, name: address.name, sealed, fragments };
 }
@@ -95,8 +97,11 @@ test('a duplicate does not count as another fragment', async () => {
   expect(await decodeBlock(code, name, [...fragments.slice(3), ...fragments.slice(3)])).toBeUndefined();
 });
 
-test.each([100, 200_003])('wrong parity of %i bytes is not handed out', async (size) => {
-  const sameMemory = Buffer.alloc(size);
-  const allocate = (bytes: number) => sameMemory.subarray(0, bytes);
-  await expect(encoded('4+2', size, { allocate })).rejects.toMatchObject({ code: 'write.not_durable' });
+test.each([100, 200_003])('wrong parity of %i bytes is not handed out', (size) => {
+  const classId = codedClassId(parseCode('4+2'));
+  const memory = Buffer.alloc(parityMemoryBytes(classId, size));
+  const computeInBadMemory = () => {
+    for (const _ of computeParity(classId, { payload: [Buffer.alloc(size)] }, memory)) memory[99] = 1;
+  };
+  expect(computeInBadMemory).toThrow(expect.objectContaining({ code: 'write.not_durable' }));
 });

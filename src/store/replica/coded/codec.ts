@@ -1,103 +1,30 @@
 /** Turns a block into its k+m fragments, and any k of them back into the block. Nothing here does I/O. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { type BlockName, knownNameHash, nameBlock } from '../../../base/block-name.ts';
-import { equalBytes, slicePieces, totalBytes } from '../../../base/bytes.ts';
+import { equalBytes, equalsPieces, totalBytes } from '../../../base/bytes.ts';
 import { type ErasureCode, fragmentCount } from '../../../base/erasure-code.ts';
-import { CopysetError } from '../../../base/errors.ts';
-import { chunkBytes, type SealedBlock, sealAt, tableBytesOf } from '../../volume/stored-form.ts';
-import { type CodedBlock, dataSpan, fragmentAddress, fragmentBytes, indexesBetween, parityBytes } from './fragments.ts';
-import { bytesPerTurn, combine, letOthersRun, tileBytes } from './kernel.ts';
-import { rowsFor } from './matrix.ts';
+import type { SealedBlock } from '../../volume/stored-form.ts';
+import { type CodedBlock, fragmentBytes, indexesBetween } from './fragments.ts';
+import { bytesPerTurn, computeFragments, inTurns, letOthersRun } from './kernel.ts';
+import { computeParity, parityMemoryBytes, sealFragments } from './parity.ts';
 
 type Pieces = readonly Uint8Array[];
 
 /** A fragment as it was read. Its checksums were valid, but its bytes can still be wrong. */
 export type Fragment = { readonly index: number; readonly blockBytes: number; readonly payload: Uint8Array };
 
-export type EncodeOptions = CallOptions & {
-  /** The checksums of the whole block. They are reused if the fragments begin at chunks. */
-  readonly table?: Uint8Array;
-  /** Provides the memory of a parity fragment. It need not be zeroed. */
-  readonly allocate?: (bytes: number) => Uint8Array;
-};
-
 /**
- * Returns all fragments, by index. The data fragments share their memory with `pieces`, which must hash to the block's
+ * Returns all fragments, by index. The data fragments share their memory with `payload`, which must hash to the block's
  * name. Rejects with `write.not_durable` if the parity does not decode to the data again.
  */
 export async function encodeBlock(
-  code: ErasureCode,
   block: CodedBlock,
-  pieces: Pieces,
-  { table, allocate = (bytes) => Buffer.allocUnsafe(bytes), signal }: EncodeOptions = {},
+  payload: Pieces,
+  options: CallOptions = {},
 ): Promise<SealedBlock[]> {
-  const blockBytes = totalBytes(pieces);
-  const length = parityBytes(code, blockBytes);
-  const usableTable = length % chunkBytes === 0 || length === blockBytes ? table : undefined;
-  const data = indexesBetween(0, code.data).map((index) => {
-    const { from, to } = dataSpan(code, blockBytes, index);
-    const known = { blockBytes, table: usableTable?.subarray(tableBytesOf(from), tableBytesOf(to)) };
-    return sealAt(fragmentAddress(block, index), slicePieces(pieces, from, to), known);
-  });
-  const tables = Buffer.concat(data.map((fragment) => fragment.table));
-  const outputs = new Map(indexesBetween(code.data, fragmentCount(code)).map((index) => [index, allocate(length)]));
-  await computeFragments(new Map(data.map(({ payload }, index) => [index, payload])), outputs, { signal });
-  const parity = [...outputs].map(([index, bytes]) =>
-    sealAt(fragmentAddress(block, index), [bytes, tables], { blockBytes }),
-  );
-  const fragments = [...data, ...parity];
-  if (await decodesAgain(code, fragments, { length, signal })) return fragments;
-  throw new CopysetError(
-    'write.not_durable',
-    `the parity of block ${block.name} came out wrong and was not stored. Test the memory of this machine.`,
-  );
-}
-
-/** Fills `outputs` from the same range of k `known` fragments. The keys of both maps are the fragments' indexes. */
-export function computeFragments(
-  known: ReadonlyMap<number, Pieces>,
-  outputs: ReadonlyMap<number, Uint8Array>,
-  options: CallOptions,
-): Promise<void> {
-  const buffers = [...outputs.values()];
-  const onTile = (output: number, from: number, tile: Uint8Array) => {
-    const into = (buffers[output] as Uint8Array).subarray(from);
-    into.set(tile.subarray(0, into.byteLength));
-  };
-  const rows = rowsFor([...known.keys()], [...outputs.keys()]);
-  const bytes = Math.max(0, ...buffers.map(({ byteLength }) => byteLength));
-  return combine({ rows, inputs: [...known.values()], bytes, onTile }, options);
-}
-
-const zeros = new Uint8Array(tileBytes);
-
-/**
- * Whether the first m fragments can be decoded from the others, which takes every byte of parity. This runs after the
- * checksums were computed, so a bit that flips in memory fails either this test or its checksum.
- */
-async function decodesAgain(
-  code: ErasureCode,
-  fragments: readonly SealedBlock[],
-  { length, signal }: CallOptions & { readonly length: number },
-): Promise<boolean> {
-  const payloads = fragments.map(({ payload }) => payload);
-  const rows = rowsFor(indexesBetween(code.parity, fragments.length), indexesBetween(0, code.parity));
-  let isEqual = true;
-  const onTile = (index: number, from: number, tile: Uint8Array) => {
-    const original = slicePieces(payloads[index] as Pieces, from, from + tile.byteLength);
-    isEqual &&= equalsPieces(tile, [...original, zeros.subarray(totalBytes(original), tile.byteLength)]);
-  };
-  await combine({ rows, inputs: payloads.slice(code.parity), bytes: length, onTile }, { signal });
-  return isEqual;
-}
-
-function equalsPieces(bytes: Uint8Array, pieces: Pieces): boolean {
-  let at = 0;
-  for (const piece of pieces) {
-    if (!equalBytes(piece, bytes.subarray(at, at + piece.byteLength))) return false;
-    at += piece.byteLength;
-  }
-  return at === bytes.byteLength;
+  const memory = Buffer.allocUnsafe(parityMemoryBytes(block.classId, totalBytes(payload)));
+  const tables = await inTurns(computeParity(block.classId, { payload }, memory), options);
+  return sealFragments(block, payload, { memory, tables });
 }
 
 /** Whether a fragment equals its counterpart in the result of `encodeBlock`. */
@@ -124,7 +51,7 @@ export async function decodeBlock(
       const outputs = new Map(
         lacking.map((index) => [index, Buffer.allocUnsafe(fragmentBytes(code, blockBytes, index))]),
       );
-      await computeFragments(known, outputs, options);
+      await inTurns(computeFragments(known, outputs), options);
       const pieces = dataIndexes.flatMap((index) => known.get(index) ?? [outputs.get(index) as Uint8Array]);
       if (nameBlock(pieces, knownNameHash(name)) === name) return pieces;
       triedBytes += blockBytes;

@@ -29,7 +29,6 @@ class FragmentPool extends Semaphore {
 
 export class CodingState {
   readonly buffers: BlockMemory;
-  readonly writePool = new FragmentPool('memory for parity', poolBytes, maxWaiters);
   readonly readPool = new FragmentPool('memory for fragments', poolBytes, maxWaiters);
   /** The reads that had to decode, and the fragments that were replaced although their checksums were valid. */
   readonly counts = { decodedReads: 0, wrongFragments: 0 };

@@ -18,7 +18,7 @@ export type CodedBlock = Pick<BlockAddress, 'name' | 'classId'>;
 export const usualBlockBytes = 8 * MiB;
 
 /** A smaller block lies entirely in fragment 0, so that it is read from one volume. */
-const minCutBytes = 128 * KiB;
+export const minCutBytes = 128 * KiB;
 
 /** Returns the code of a class that is known to have one. */
 export function codeOf(classId: ClassId): ErasureCode {

@@ -6,6 +6,7 @@ import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { copyInto, hex, slicePieces, utf8 } from '../../../base/bytes.ts';
 import { afterTurn } from '../../../base/clock.ts';
+import type { Computation } from '../../../base/computation.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { type Row, rowsFor, times } from './matrix.ts';
 
@@ -26,6 +27,8 @@ const inputAt = 256 * tableBytes;
 const outputAt = (output: number) => inputAt + (output + 1) * (tileBytes + 64);
 /** Other requests get their turn after this much input. */
 export const bytesPerTurn = 8 * MiB;
+const bytesPerYield = MiB;
+const yieldsPerTurn = 24;
 
 type Kernel = {
   readonly memory: Buffer;
@@ -57,13 +60,40 @@ export type Combination = {
 /** The kernel is loaded on first use, so that a store without coded buckets does not depend on it. */
 const loaded: { kernel?: Kernel } = {};
 
+/** Fills `outputs` from the same range of k `known` fragments. The keys of both maps are the fragments' indexes. */
+export function computeFragments(
+  known: ReadonlyMap<number, readonly Uint8Array[]>,
+  outputs: ReadonlyMap<number, Uint8Array>,
+): Computation<void> {
+  const buffers = [...outputs.values()];
+  const onTile = (output: number, from: number, tile: Uint8Array) => {
+    const into = (buffers[output] as Uint8Array).subarray(from);
+    copyInto(into, tile.subarray(0, into.byteLength));
+  };
+  const rows = rowsFor([...known.keys()], [...outputs.keys()]);
+  const bytes = Math.max(0, ...buffers.map(({ byteLength }) => byteLength));
+  return combine({ rows, inputs: [...known.values()], bytes, onTile });
+}
+
 /** Computes the outputs, tile by tile. */
-export async function combine(combination: Combination, options: CallOptions = {}): Promise<void> {
+export function* combine(combination: Combination): Computation<void> {
   loaded.kernel ??= loadKernel();
-  const tilesPerTurn = Math.ceil(bytesPerTurn / combination.inputs.length / tileBytes);
+  const tilesPerYield = Math.ceil(bytesPerYield / combination.inputs.length / tileBytes);
   for (let tile = 0; tile * tileBytes < combination.bytes; tile++) {
-    if (tile > 0 && tile % tilesPerTurn === 0) await letOthersRun(options);
+    if (tile > 0 && tile % tilesPerYield === 0) yield;
     combineTile(loaded.kernel, combination, tile * tileBytes);
+  }
+}
+
+/**
+ * Runs a computation, and lets other work run every few milliseconds. Unlike `Steps`, it never waits in the queue of a
+ * team, because its callers hold memory that all teams share.
+ */
+export async function inTurns<T>(computation: Computation<T>, options: CallOptions): Promise<T> {
+  for (let yields = 1; ; yields++) {
+    const next = computation.next();
+    if (next.done === true) return next.value;
+    if (yields % yieldsPerTurn === 0) await letOthersRun(options);
   }
 }
 

@@ -16,7 +16,6 @@ import { chunkBytes, chunksMatch, tableBytesOf } from '../../volume/stored-form.
 import type { ReadContext } from '../cached-copies.ts';
 import { maxPatienceMs } from '../core/busy-links.ts';
 import type { WantedSlot } from '../core/wanted.ts';
-import { computeFragments } from './codec.ts';
 import { type FragmentRead, FragmentReads } from './fragment-reads.ts';
 import {
   type FragmentRange,
@@ -26,6 +25,7 @@ import {
   parityBytes,
   tableOffset,
 } from './fragments.ts';
+import { computeFragments, inTurns } from './kernel.ts';
 
 export type RangeRequest = CallOptions & {
   readonly code: ErasureCode;
@@ -220,9 +220,8 @@ class RangeRead implements Disposable {
     const sources = arrived.slice(0, code.data);
     const parity = sources.find(({ index }) => index >= code.data)?.results.at(-1);
     assert(parity !== undefined, 'parity stands in for a missing data fragment');
-    await computeFragments(new Map(sources.map(({ index, results }) => [index, results.slice(0, 1)])), gaps, {
-      signal,
-    });
+    const known = new Map(sources.map(({ index, results }) => [index, results.slice(0, 1)]));
+    await inTurns(computeFragments(known, gaps), { signal });
     const tables = parity.subarray(-tableOffset(code, range.of, code.data));
     for (const [index, decoded] of gaps) {
       const at = tableOffset(code, range.of, index) + tableBytesOf(this.#window.from);
