@@ -11,13 +11,14 @@ import type { StoreStatus } from '../clients/admin/contract.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
 import { hubBucketsOf } from '../features/hub/settings.ts';
 import type { Sites } from '../features/sites/start-sites.ts';
-import type { AccessKey, Account } from '../store/access/credentials.ts';
+import type { AccessKey } from '../store/access/credentials.ts';
+import type { ObjectContext } from '../store/object/context.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { ObjectStore } from '../store/object/store.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
-import { apiOnStore, type S3Settings, startOnStore } from './start-on-store.ts';
+import { apiOnStore, type S3Settings, type ServedAccount, startOnStore } from './start-on-store.ts';
 import { startS3Threads } from './threads/s3-threads.ts';
 
 type RunningS3Server = {
@@ -25,7 +26,7 @@ type RunningS3Server = {
   status(): StoreStatus['front'];
   /** Why no requests are served; undefined if they are. */
   problem(): string | undefined;
-  setAccount(account: Account): void;
+  setAccount(account: ServedAccount): void;
   drain(deadlineMs: number): Promise<void>;
 };
 
@@ -44,12 +45,34 @@ type ServeS3Options = {
   readonly mirror?: Mirror | undefined;
 };
 
-export async function serveS3(options: ServeS3Options): Promise<RunningS3Server> {
-  const { tls: files } = options.options;
-  if (files === undefined) return await serve(options, undefined);
+/** What a site and an edge both need to serve their clients. */
+type ClientParts = Pick<ServeS3Options, 'monitoring' | 'limits'> & {
+  readonly store: ObjectStore;
+  readonly context: ObjectContext;
+  readonly options: Pick<ServerOptions, 'listen' | 'tls' | 'threads'>;
+};
+
+/** Serves the clients of a site, and the requests that its replicas and edges forward. */
+export async function serveS3(parts: ServeS3Options): Promise<RunningS3Server> {
+  const { s3Front: httpServer, hostDomains: domains, trustedProxies, region, signatureV2 } = parts.options;
+  const { key, accountId, dataKey, console } = parts;
+  const front = { httpServer, domains, trustedProxies, region, signatureV2, hubBuckets: hubBucketsOf(parts.options) };
+  const settings = { ...front, key, accountId, dataKey, console, mirror: parts.mirror?.settings };
+  const server = await serveClients({ ...parts, store: storeOf(parts), context: parts.storage.context }, settings);
+  const forwarded = serveReplicas(parts, settings);
+  const setAccount = (account: ServedAccount) => {
+    server.setAccount(account);
+    forwarded.setAccount(account);
+  };
+  return { ...server, setAccount };
+}
+
+export async function serveClients(parts: ClientParts, settings: Omit<S3Settings, 'tls'>): Promise<RunningS3Server> {
+  const { tls: files } = parts.options;
+  if (files === undefined) return await serve(parts, settings);
   const tls = await readCertificate(files);
-  const server = await serve(options, tls);
-  const { log, runner } = options.monitoring;
+  const server = await serve(parts, { ...settings, tls });
+  const { log, runner } = parts.monitoring;
   const onChange = (certificate: Certificate) => server.setCertificate?.(certificate);
   const watching = watchCertificate('S3', { files, current: tls, onChange, runner, log });
   const drain = async (deadlineMs: number) => {
@@ -58,27 +81,10 @@ export async function serveS3(options: ServeS3Options): Promise<RunningS3Server>
   return { ...server, drain };
 }
 
-async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promise<ReloadableS3Server> {
-  const { threads, s3Front: httpServer, hostDomains: domains, trustedProxies, region, signatureV2 } = parts.options;
-  const { key, accountId, dataKey, console } = parts;
-  const front = {
-    httpServer,
-    domains,
-    trustedProxies,
-    region,
-    signatureV2,
-    tls,
-    hubBuckets: hubBucketsOf(parts.options),
-  };
-  const settings = { ...front, key, accountId, dataKey, console, mirror: parts.mirror?.settings };
+function serve(parts: ClientParts, settings: S3Settings): Promise<ReloadableS3Server> {
+  const { threads } = parts.options;
   const wanted = threads === 'auto' ? defaultThreads({ cores: availableParallelism(), platform }) : threads;
-  const server = await (wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, wanted));
-  const forwarded = serveReplicas(parts, settings);
-  const setAccount = (account: Account) => {
-    server.setAccount(account);
-    forwarded.setAccount(account);
-  };
-  return { ...server, setAccount };
+  return wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, wanted);
 }
 
 type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror'>;
@@ -116,14 +122,14 @@ function serveReplicas(parts: ServeS3Options, settings: S3Settings) {
   return { setAccount };
 }
 
-async function serveInMainThread(parts: ServeS3Options, settings: S3Settings): Promise<ReloadableS3Server> {
-  const { monitoring, storage, limits, options } = parts;
-  const server = await startOnStore(storeOf(parts), settings, {
+async function serveInMainThread(parts: ClientParts, settings: S3Settings): Promise<ReloadableS3Server> {
+  const { monitoring, store, context, limits, options } = parts;
+  const server = await startOnStore(store, settings, {
     log: (record) => monitoring.record(record),
     audit: monitoring.s3Audit,
     listen: options.listen,
     isReady: () => monitoring.readiness.servesReads,
-    waiting: () => storage.context.memory.waiting,
+    waiting: () => context.memory.waiting,
     limits,
   });
   return {
@@ -136,16 +142,12 @@ async function serveInMainThread(parts: ServeS3Options, settings: S3Settings): P
   };
 }
 
-async function serveInThreads(
-  parts: ServeS3Options,
-  settings: S3Settings,
-  wanted: number,
-): Promise<ReloadableS3Server> {
-  const { monitoring, storage, limits } = parts;
+async function serveInThreads(parts: ClientParts, settings: S3Settings, wanted: number): Promise<ReloadableS3Server> {
+  const { monitoring, store, context, limits } = parts;
   const server = await startS3Threads({
     settings,
     threads: wanted,
-    store: storeOf(parts),
+    store,
     listen: parts.options.listen,
     limits,
     clock: systemClock,
@@ -153,7 +155,7 @@ async function serveInThreads(
     audit: { ...monitoring.s3Audit, gate: monitoring.audit.gate },
     log: monitoring.log,
     isReady: () => monitoring.readiness.servesReads,
-    waiting: () => storage.context.memory.waiting,
+    waiting: () => context.memory.waiting,
   });
   return {
     setCertificate: (certificate) => server.setCertificate(certificate),

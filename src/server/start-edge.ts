@@ -3,11 +3,7 @@ import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { Writable } from 'node:stream';
 import { startLocalAdmin } from '../api/admin/http/server.ts';
-import { bucketRules } from '../api/s3/bucket-rules.ts';
-import { readCertificate, watchCertificate } from '../api/s3/http/certificate-files.ts';
-import type { Certificate } from '../api/s3/http/http-server.ts';
 import { defaultS3Limits } from '../api/s3/limits.ts';
-import { type S3Options, startS3 } from '../api/s3/server.ts';
 import { BlockMemory } from '../base/block-memory.ts';
 import { fromUtf8, utf8 } from '../base/bytes.ts';
 import { steadyClock, systemClock } from '../base/clock.ts';
@@ -21,14 +17,13 @@ import { edgeSettingsName as settingsPath } from '../clients/admin/edge-director
 import type { EdgeService, StatusAtEdge } from '../clients/admin/edge-service.ts';
 import { operationNames } from '../clients/admin/operations.ts';
 import { unreadLogIssues } from '../clients/admin/unread-log.ts';
-import { type Edge, openEdge } from '../features/edge/edge.ts';
+import { openEdge } from '../features/edge/edge.ts';
 import type { MemberSettings } from '../features/edge/fleet/membership.ts';
 import { defineAtEdge } from '../features/edge/metrics.ts';
+import type { ServedView } from '../features/edge/served-view.ts';
 import { viewLimits } from '../features/edge/view.ts';
 import { hubBucketsOf } from '../features/hub/settings.ts';
 import { type EdgeToken, parseToken } from '../features/sites/edges/token.ts';
-import type { Credentials } from '../store/access/credentials.ts';
-import { readerKeyOf, readerOf } from '../store/access/edge-keys.ts';
 import { MemoryCache } from '../store/cache/memory-cache.ts';
 import { Stamps } from '../store/catalog/stamps.ts';
 import type { Disk } from '../store/disk/disk.ts';
@@ -40,12 +35,12 @@ import { assembleStorage } from '../store/startup/storage.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { type Monitoring, startMonitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
-import { openHub } from './start-on-store.ts';
+import { serveClients } from './serve-s3.ts';
 import { urlOf } from './url.ts';
 import { version } from './version.ts';
 
 type Shared = 'directory' | 'listen' | 'metricsListen' | 'tls' | 'hostDomains' | 'trustedProxies' | 'region';
-type Operating = 'memoryBytes' | 'logLevel' | 'logFields' | 'drainTimeoutMs' | 'hubApi' | 'hubApiBuckets';
+type Operating = 'threads' | 'memoryBytes' | 'logLevel' | 'logFields' | 'drainTimeoutMs' | 'hubApi' | 'hubApiBuckets';
 
 export type EdgeServerOptions = Pick<ServerOptions, Shared | Operating> & {
   /** The next three are stored in the directory, so only the first start needs the token and the budget. */
@@ -95,8 +90,13 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   const disks = { home, blocksDisk: openOsDisk(join(directory, 'blocks')), budgetBytes, verifiedForMs };
   const member = memberOf(options);
   const edge = await openEdge(stack, { ...disks, context, token, addresses, member, clock: systemClock, log, runner });
-  const own = { waiting: () => context.memory.waiting, limits: shares.s3Api };
-  const endpoint = await serveReads(stack, { edge, token, monitoring, options }, own);
+  const { store, view } = edge;
+  const parts = { store, context, monitoring, limits: shares.s3Api, options };
+  const s3 = await serveClients(parts, s3SettingsOf(options, token, view.served));
+  stack.defer(() => s3.drain(options.drainTimeoutMs));
+  view.onServed = (served) => s3.setAccount({ accountId: served.accountId, view: served });
+  view.onServed(view.served);
+  const endpoint = urlOf(s3.address, options.tls === undefined ? 'http' : 'https');
   const status = () => {
     const ofEdge = edge.status();
     const issues = [...ofEdge.issues, ...unreadLogIssues(audit.trouble)];
@@ -105,7 +105,7 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   const admin = await startLocalAdmin({ service: serviceOf(status, edge.warmEdge), directory, log, audit });
   stack.defer(() => admin.close());
   defineAtEdge(metrics, status, edge.evictedBytes);
-  readiness.serve(() => [status().state === 'removed' ? 'the edge was removed' : undefined]);
+  readiness.serve(() => [status().state === 'removed' ? 'the edge was removed' : undefined, s3.problem()]);
   stack.defer(() => readiness.drain());
   const running = stack.move();
   return { status, failed, [Symbol.asyncDispose]: () => running.disposeAsync() };
@@ -180,54 +180,10 @@ async function openContext(
   return { context, failed: kv.failed };
 }
 
-type Serving = {
-  readonly edge: Edge;
-  readonly token: EdgeToken;
-  readonly monitoring: Monitoring;
-  readonly options: EdgeServerOptions;
-};
-
-/** Starts the S3 API, and returns its URL. */
-async function serveReads(
-  stack: AsyncDisposableStack,
-  { edge: { store, view }, token, monitoring, options }: Serving,
-  own: Pick<S3Options, 'waiting' | 'limits'>,
-): Promise<string> {
-  const { listen, region, trustedProxies, hostDomains: domains, tls: files } = options;
-  const { accessKeyId } = readerKeyOf(token);
-  let reader = { accountId: '', credential: readerOf(token, '') };
-  const find: Credentials['find'] = async (id) => {
-    const { accountId } = view;
-    if (reader.accountId !== accountId) reader = { accountId, credential: readerOf(token, accountId) };
-    return id === accessKeyId ? reader.credential : undefined;
-  };
-  const tls = files && (await readCertificate(files));
-  const server = await startS3({
-    ...own,
-    ...bucketRules(store),
-    store,
-    listen,
-    region,
-    trustedProxies,
-    domains,
-    tls,
-    credentials: { find },
-    accountId: () => view.accountId,
-    clock: systemClock,
-    random: systemRandom,
-    edge: { accessKeyId, ageMsOf: (bucket) => view.ageMsOf(bucket), openPlan: store.openPlan },
-    openHub,
-    hubBuckets: hubBucketsOf(options),
-    log: (record) => monitoring.record(record),
-  });
-  stack.defer(() => server.drain(options.drainTimeoutMs));
-  if (files !== undefined && tls !== undefined) {
-    const onChange = (certificate: Certificate) => server.setCertificate?.(certificate);
-    stack.use(
-      watchCertificate('S3', { files, current: tls, onChange, runner: monitoring.runner, log: monitoring.log }),
-    );
-  }
-  return urlOf(server.address, tls === undefined ? 'http' : 'https');
+function s3SettingsOf(options: EdgeServerOptions, edge: EdgeToken, view: ServedView) {
+  const { region, trustedProxies, hostDomains: domains } = options;
+  const front = { httpServer: 'auto', signatureV2: 'on', region, trustedProxies, domains } as const;
+  return { ...front, hubBuckets: hubBucketsOf(options), edge, view, accountId: view.accountId, dataKey: undefined };
 }
 
 function serviceOf(status: () => StatusAtEdge, warmEdge: EdgeService['warmEdge']): AdminService {

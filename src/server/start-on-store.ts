@@ -10,19 +10,30 @@ import type { HubApi } from '../api/s3/hub-api.ts';
 import type { S3Limits } from '../api/s3/limits.ts';
 import type { S3Api, S3ApiOptions } from '../api/s3/s3-api.ts';
 import { type S3Options, type S3Server, startS3 } from '../api/s3/server.ts';
+import { present } from '../base/assert.ts';
 import { systemClock } from '../base/clock.ts';
 import type { AuditEntry, AuditRoom } from '../base/observe/audit.ts';
 import { systemRandom } from '../base/random.ts';
+import { type ServedView, servedAgeMs } from '../features/edge/served-view.ts';
 import type { MirrorSettings } from '../features/hub/mirror/contract.ts';
-import { type AccessKey, type Account, storeCredentials } from '../store/access/credentials.ts';
+import { type AccessKey, type Credentials, storeCredentials } from '../store/access/credentials.ts';
+import { type EdgeSecret, readerKeyOf, readerOf } from '../store/access/edge-keys.ts';
 import type { ObjectStore } from '../store/object/store.ts';
 import { deserializeError, type SerializedError, serializeError } from './threads/messages.ts';
 
-/** The settings that are the same in all threads. */
-export type S3Settings = {
-  /** The root key. */
-  readonly key: AccessKey;
+/** The settings that can change while the server runs. */
+export type ServedAccount = {
   readonly accountId: string;
+  /** The root key. An edge has none. */
+  readonly key?: AccessKey | undefined;
+  /** Only an edge has a view. */
+  readonly view?: ServedView | undefined;
+};
+
+/** The settings that are the same in all threads. */
+export type S3Settings = ServedAccount & {
+  /** Set if this server is an edge, which knows only its own access key. */
+  readonly edge?: EdgeSecret | undefined;
   readonly dataKey: Uint8Array | undefined;
   readonly httpServer: HttpServerChoice;
   readonly domains: readonly string[];
@@ -39,8 +50,8 @@ export type S3Settings = {
 type ThreadOptions = Pick<S3Options, 'log' | 'audit' | 'listen' | 'waiting' | 'isReady' | 'limits' | 'sharesBodies'>;
 
 export type StoreS3Server = S3Server & {
-  /** Makes later requests use another root key and account id. */
-  setAccount(account: Account): void;
+  /** Makes later requests use these settings. */
+  setAccount(account: ServedAccount): void;
 };
 
 export async function startOnStore(
@@ -57,24 +68,33 @@ export async function openHub(s3Api: S3Api, options: S3ApiOptions, mirror?: Mirr
   return new (await import('../features/hub/hub.ts')).Hub(s3Api, options, mirror);
 }
 
-/** Returns the options of an S3 API on the store, and the function that changes its root key and account id. */
-export function apiOnStore(store: ObjectStore, { key, accountId, dataKey, mirror, ...settings }: S3Settings) {
-  const open = ({ key: root, accountId }: Account) => ({
-    accountId,
-    credentials: storeCredentials({ root, accountId, dataKey, store }),
-  });
-  let current = open({ key, accountId });
+/** Returns the options of an S3 API on the store, and the function that changes its account. */
+export function apiOnStore(
+  store: ObjectStore,
+  { key, accountId, view, edge, dataKey, mirror, ...settings }: S3Settings,
+) {
+  const credentialsOf = ({ key: root, accountId }: ServedAccount): Credentials => {
+    if (edge === undefined) return storeCredentials({ root: present(root, 'the root key'), accountId, dataKey, store });
+    const reader = readerOf(edge, accountId);
+    return { find: async (accessKeyId) => (accessKeyId === reader.accessKeyId ? reader : undefined) };
+  };
+  const open = (account: ServedAccount) => ({ ...account, credentials: credentialsOf(account) });
+  let current = open({ key, accountId, view });
   const api: Omit<S3Options, 'log' | 'listen'> = {
     ...settings,
     ...bucketRules(store),
     store,
     credentials: { find: (accessKeyId, options) => current.credentials.find(accessKeyId, options) },
     accountId: () => current.accountId,
+    edge: edge && {
+      accessKeyId: readerKeyOf(edge).accessKeyId,
+      ageMsOf: (bucket) => current.view && servedAgeMs(current.view, bucket, systemClock),
+    },
     clock: systemClock,
     random: systemRandom,
     openHub: (s3Api, options) => openHub(s3Api, options, mirror),
   };
-  const setAccount = (account: Account) => {
+  const setAccount = (account: ServedAccount) => {
     current = open(account);
   };
   return { api, setAccount };
@@ -101,7 +121,7 @@ export type ThreadCommand =
   /** Completes running requests and cancels the rest at the deadline. */
   | { readonly kind: 'drain'; readonly deadlineMs: number }
   | { readonly kind: 'room'; readonly room: string; readonly isFull: boolean }
-  | { readonly kind: 'account'; readonly account: Account }
+  | { readonly kind: 'account'; readonly account: ServedAccount }
   | { readonly kind: 'certificate'; readonly certificate: Certificate };
 
 export type ThreadReport =

@@ -26,6 +26,7 @@ import { shrink } from './shrink.ts';
 type Options = Record<'minutes' | 'steps' | 'jobs', number> & {
   readonly simulated?: boolean;
   readonly seed?: number;
+  readonly threads?: number;
   readonly aged?: number;
   readonly drills?: RegExp | true;
   readonly list?: boolean;
@@ -65,6 +66,11 @@ const options = new Command('npm run test:chaos --')
   .addOption(
     new Option('--aged [N]', 'start real runs with this many old objects')
       .preset('50000')
+      .argParser(wholeNumber)
+      .conflicts('simulated'),
+  )
+  .addOption(
+    new Option('--threads <N>', 'give every node and edge this many data threads')
       .argParser(wholeNumber)
       .conflicts('simulated'),
   )
@@ -143,6 +149,11 @@ function withAge(plan: Plan): Plan {
   return options.aged === undefined ? plan : { ...plan, deployment: { ...plan.deployment, agedObjects: options.aged } };
 }
 
+function withThreads(plan: Plan): Plan {
+  const { threads } = options;
+  return threads === undefined ? plan : { ...plan, deployment: { ...plan.deployment, threads } };
+}
+
 function withChosenSteps(plan: Plan): Plan {
   if (options.only?.some((number) => number < 1 || number > plan.steps.length))
     refuse(`--only takes numbers from 1 to ${plan.steps.length}.`);
@@ -192,7 +203,8 @@ if (options.plant !== undefined && mistake === undefined)
 if (options.jobs === 0) refuse('--jobs must be at least 1.');
 const plans = (options.drills === undefined ? randomPlans() : drillPlans(options.drills))
   .map(withChosenSteps)
-  .map(withAge);
+  .map(withAge)
+  .map(withThreads);
 if (options.list) {
   for (const plan of plans)
     console.log([titleOf(plan), ...plan.steps.map((step) => `  ${step.number}. ${describeStep(step)}`)].join('\n'));

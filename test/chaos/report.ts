@@ -30,7 +30,8 @@ function commandFor({ backend, seed, drill, drillSeed, steps, deployment }: Plan
       ? `--seed ${seed} --steps ${last}`
       : `--drills '^${drill.replace(/[^\w :,-]/g, '.')}$' --seed ${drillSeed}`;
   const aged = deployment.agedObjects === undefined ? '' : ` --aged ${deployment.agedObjects}`;
-  return `npm run test:chaos --${backend === 'simulated' ? ' --simulated' : ''} ${choice}${only}${aged}`;
+  const threads = deployment.threads === undefined ? '' : ` --threads ${deployment.threads}`;
+  return `npm run test:chaos --${backend === 'simulated' ? ' --simulated' : ''} ${choice}${only}${aged}${threads}`;
 }
 
 export async function describeFailure(plan: Plan, { findings, folder }: Result, plant?: number): Promise<string> {

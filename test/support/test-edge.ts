@@ -22,6 +22,7 @@ const defaults = {
   hostDomains: [],
   region: 'us-east-1',
   memoryBytes: 256 * MiB,
+  threads: 0,
   drainTimeoutMs: 1_000,
   logLevel: 'info',
 } as const;

@@ -14,7 +14,7 @@ import type { ForwardedRequest } from '../../store/object/forwarded-request.ts';
 import type { ReadPlan } from '../../store/object/read-plan.ts';
 import type { ObjectInfo, ObjectStore } from '../../store/object/store.ts';
 import { s3Error } from './errors.ts';
-import type { Destination, OpenPlan } from './forwarding.ts';
+import type { Destination } from './forwarding.ts';
 import { isHubRequest, parseHubTarget } from './hub-api.ts';
 import type { ReplyBody } from './operation.ts';
 import { parseHead, type RequestHead, type Target } from './request.ts';
@@ -26,7 +26,6 @@ export type EdgeView = {
   readonly accessKeyId: string;
   /** Returns how old the edge's list of the bucket is, or undefined if the edge does not serve the bucket. */
   ageMsOf(bucket: string): number | undefined;
-  readonly openPlan: OpenPlan;
 };
 
 export type EdgeRoute = {
@@ -182,6 +181,7 @@ export function withoutDecryption(store: ObjectStore): Wrapper<ObjectStore> {
     chargeRequests: store.chargeRequests,
     takeUploadTurn: store.takeUploadTurn,
     askMirror: store.askMirror,
+    openPlan: store.openPlan,
     // A request with an edge's key is never forwarded; see `needsOwnCopy`.
     forward: store.forward,
   };

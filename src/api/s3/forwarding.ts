@@ -15,16 +15,15 @@ import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { isHeaderName, isHeaderValue } from '../../base/header-syntax.ts';
 import { KiB } from '../../base/units.ts';
 import type { ForwardedRequest, ForwardOptions } from '../../store/object/forwarded-request.ts';
-import type { ReadPlan } from '../../store/object/read-plan.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
-import type { BodySource, GetOptions, ObjectStore, PooledBuffer } from '../../store/object/store.ts';
+import type { BodySource, ObjectStore, PooledBuffer } from '../../store/object/store.ts';
 import type { Policies } from './bucket-policies.ts';
 import { s3Error } from './errors.ts';
 import { writeConditions } from './fields/conditions.ts';
 import { parseUploadId } from './fields/values.ts';
 import { hasFormBody } from './form/form.ts';
 import { maxFieldBytes } from './form/form-reader.ts';
-import type { AnyOperation, BuffersBody, Reply } from './operation.ts';
+import type { AnyOperation, Reply } from './operation.ts';
 import type { HeaderFields, RequestHead } from './request.ts';
 import { joinTinyPieces } from './tiny-pieces.ts';
 
@@ -182,18 +181,10 @@ export function requireCompleteSources({ sources, policies }: Request): void {
   }
 }
 
-/** Opens the body that a read plan describes. */
-export type OpenPlan = (
-  plan: ReadPlan,
-  options: Pick<GetOptions, 'requester' | 'signal'>,
-) => Promise<BuffersBody['reader']>;
-
 export type Sending = Destination &
   Pick<ForwardOptions, 'team' | 'onTeam' | 'likelyClient' | 'signal'> &
   Pick<ForwardedRequest, 'requestId' | 'domains' | 'clientAddress' | 'isSecure' | 'tlsVersion'> & {
     readonly source: BodySource;
-    /** Only an edge has this function. */
-    readonly openPlan?: OpenPlan | undefined;
   };
 
 /** Sending a body of this size in vain costs less than the round trip in which the other site would ask for it. */
@@ -201,8 +192,8 @@ const smallBodyBytes = 256 * KiB;
 
 /** Resolves with the other site's reply. Rejects with a message that names the site if there is no reply. */
 export async function forward(store: ObjectStore, head: RequestHead, sending: Sending): Promise<Reply> {
-  const { isHome, isUpstream, changes, changedKey, team, onTeam, likelyClient, signal, source, openPlan, ...origin } =
-    sending;
+  const { isHome, isUpstream, changes, changedKey, team, onTeam, likelyClient, signal, source, ...origin } = sending;
+  const openPlan = isUpstream ? store.openPlan : undefined;
   const acceptsPlan = (openPlan !== undefined && head.method === 'GET') || undefined;
   const request = { ...origin, method: head.method, target: head.target, headers: head.headers.raw(), acceptsPlan };
   try {

@@ -95,5 +95,6 @@ function limitedStore(store: ObjectStore, limits: AclLimits): Wrapper<ObjectStor
     takeUploadTurn: store.takeUploadTurn,
     forward: store.forward,
     askMirror: store.askMirror,
+    openPlan: store.openPlan,
   };
 }

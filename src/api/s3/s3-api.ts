@@ -162,8 +162,8 @@ export class S3Api {
   }
 
   /** Sends the request to another site. `head` must be exactly what the client sent. */
-  forward(head: RequestHead, sending: Omit<Sending, 'domains' | 'openPlan'>): Promise<Reply> {
-    return forward(this.#store, head, { ...sending, domains: this.#domains, openPlan: this.#options.edge?.openPlan });
+  forward(head: RequestHead, sending: Omit<Sending, 'domains'>): Promise<Reply> {
+    return forward(this.#store, head, { ...sending, domains: this.#domains });
   }
 
   /** The memory for a request body of up to `maxBytes` that is kept whole. `charged` connects the two. */

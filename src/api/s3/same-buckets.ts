@@ -51,5 +51,6 @@ export function inSameBuckets(store: ObjectStore, bucketIds: BucketIds): Wrapper
     // The other site authorizes the request itself, and the operator has named the mirror's bucket.
     forward: store.forward,
     askMirror: store.askMirror,
+    openPlan: store.openPlan,
   };
 }

@@ -98,7 +98,7 @@ function describeGrant({
 /** The options are picked one by one, because the site's secrets must not reach a member. */
 function optionsOfMember(site: ServerOptions, machine: string, portOffset: number): EdgeServerOptions {
   const { tls, hostDomains, trustedProxies = [], region, hubApi, hubApiBuckets } = site;
-  const { memoryBytes, logLevel, drainTimeoutMs, encryptBlocks } = site;
+  const { threads, memoryBytes, logLevel, drainTimeoutMs, encryptBlocks } = site;
   return {
     directory: join(site.directory, devFleetFolder, machine),
     machine,
@@ -112,6 +112,7 @@ function optionsOfMember(site: ServerOptions, machine: string, portOffset: numbe
     region,
     hubApi,
     hubApiBuckets,
+    threads,
     memoryBytes,
     logLevel,
     drainTimeoutMs,

@@ -3,14 +3,16 @@ import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { createEdgeStore } from './edge-store.ts';
 
-test("an edge's store refers writes to the upstream", async () => {
+test("an edge's store refers writes to the upstream, and reads of a bucket that it has not listed", async () => {
   const { context, store } = await startMemoryStorage({ volumes: 3 });
   const [bucket, key, headers] = ['models', 'key', { metadata: {} }];
   await store.createBucket(bucket);
   // Only downloads use the fetcher.
-  const parts = { context, fetcher: undefined as never, freeBytes: () => 0 };
+  const parts = { context, fetcher: undefined as never, freeBytes: () => 0, serves: () => false };
   const edge = createEdgeStore(parts, () => expect.unreachable('only the S3 API forwards requests'));
-  const writes = [
+  const calls = [
+    () => edge.get(bucket, key),
+    () => edge.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1 }),
     () => edge.put(bucket, key, { headers, body: bodyOf(Buffer.from('content')) }),
     () => edge.copy({ bucket, key }, { bucket, key: 'copy' }),
     () => edge.changeObject(bucket, key, { tags: {} }),
@@ -20,5 +22,5 @@ test("an edge's store refers writes to the upstream", async () => {
     () => edge.changeBucket(bucket, { versioning: 'enabled' }),
     () => edge.deleteBucket(bucket),
   ];
-  for (const write of writes) await expect(write()).rejects.toMatchObject({ code: 'site.not_home' });
+  for (const call of calls) await expect(call()).rejects.toMatchObject({ code: 'site.not_home' });
 });

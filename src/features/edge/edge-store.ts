@@ -14,7 +14,6 @@ import type { Forward } from '../../store/object/forwarded-request.ts';
 import { infoOf, resolveReadRange } from '../../store/object/info.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
 import { findObject, foundInfo } from '../../store/object/objects.ts';
-import type { ReadPlan } from '../../store/object/read-plan.ts';
 import type { GetOptions, ObjectPath, ObjectReader, ObjectStore } from '../../store/object/store.ts';
 import { Download, type Read } from './download.ts';
 import { shareOfCopies } from './eviction-order.ts';
@@ -26,6 +25,7 @@ export type EdgeStoreParts = {
   readonly fetcher: Fetcher;
   /** Returns the part of the budget that pins leave. */
   readonly freeBytes: () => number;
+  readonly serves: (bucket: string) => boolean;
 };
 
 const maxRememberedReads = 1_024;
@@ -34,15 +34,7 @@ function needsUpstream(): never {
   throw new CopysetError('site.not_home', "Only the edge's upstream can serve this request");
 }
 
-export type EdgeStore = ObjectStore & {
-  /** Opens the one body that the plan describes. It needs no view, and keeps nothing of the plan. */
-  readonly openPlan: (
-    plan: ReadPlan,
-    options: Pick<GetOptions, 'requester' | 'signal'>,
-  ) => Promise<Pick<ObjectReader, 'buffers' | 'pieces' | 'whole'>>;
-};
-
-export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrapper<EdgeStore> {
+export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrapper<ObjectStore> {
   const { context } = parts;
   const store = createObjectStore(context);
   const atUpstream = async () => needsUpstream();
@@ -51,6 +43,8 @@ export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrappe
     memory: requester === undefined ? context.memory : context.memory.forRequester(requester),
     signal,
   });
+  // Another thread may have routed the request by a view that has just changed.
+  const served = (bucket: string) => (parts.serves(bucket) ? bucket : needsUpstream());
   const find = async (path: ObjectPath, options: Parameters<ObjectStore['head']>[2] = {}) => {
     const found = await findObject(context, path, options);
     if (found.version.record.encryption !== undefined || options.customerKey !== undefined) needsUpstream();
@@ -60,8 +54,8 @@ export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrappe
     // The edge's catalog has the buckets and their versions.
     headBucket: store.headBucket,
     listBuckets: store.listBuckets,
-    list: store.list,
-    listVersions: store.listVersions,
+    list: async (bucket, ...rest) => await store.list(served(bucket), ...rest),
+    listVersions: async (bucket, ...rest) => await store.listVersions(served(bucket), ...rest),
     // The limits of teams need no catalog.
     payForRequest: store.payForRequest,
     payForBody: store.payForBody,
@@ -96,14 +90,14 @@ export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrappe
     releaseLock: atUpstream,
     askMirror: undefined,
     forward,
-    head: async (bucket, key, options) => (await find({ bucket, key }, options)).info,
+    head: async (bucket, key, options) => (await find({ bucket: served(bucket), key }, options)).info,
     get: async (bucket, key, options = {}) => {
-      const { found, info } = await find({ bucket, key }, options);
+      const { found, info } = await find({ bucket: served(bucket), key }, options);
       const located = { bucket: found.bucket.record.id, version: found.version.record };
       const range = resolveReadRange(options.range, info);
       return reads.open({ ...located, path: { bucket, key }, info, range, ...chargedTo(options) });
     },
-    openPlan: async (plan, options) => {
+    openPlan: async (plan, options = {}) => {
       const { bucket, bucketName, version, pass, contentKey, from, to } = plan;
       const { storedBytesBefore = 0, storedBytesAfter = 0 } = plan;
       const readable = readableOf(version, contentKey);
@@ -120,7 +114,7 @@ export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrappe
       });
       if (readable.cipher === undefined) return stored;
       const buffers = decryptRange(context, readable.cipher, { from, to }, stored.buffers);
-      return { buffers, pieces: buffers, whole: () => undefined };
+      return { info: stored.info, range: { from, to }, buffers, pieces: buffers, whole: () => undefined };
     },
   };
 }

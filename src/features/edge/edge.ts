@@ -13,11 +13,12 @@ import { type Issue, issue, messagesOf } from '../../clients/admin/issues.ts';
 import type { Disk } from '../../store/disk/disk.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
+import type { ObjectStore } from '../../store/object/store.ts';
 import { VerifiedPlaces } from '../../store/replica/cached-copies.ts';
 import { forwardToHomes } from '../sites/forward.ts';
 import { EdgeBases } from './bases.ts';
 import { BlockCache } from './block-cache.ts';
-import { createEdgeStore, type EdgeStore } from './edge-store.ts';
+import { createEdgeStore } from './edge-store.ts';
 import { Fetcher } from './fetcher.ts';
 import { memberHandlers } from './fleet/handlers.ts';
 import { type MemberSettings, Membership, refuseFormerMember } from './fleet/membership.ts';
@@ -40,8 +41,8 @@ export type EdgeOptions = UpstreamOptions & {
 };
 
 export type Edge = Pick<EdgeService, 'warmEdge'> & {
-  readonly store: EdgeStore;
-  readonly view: Pick<View, 'accountId' | 'ageMsOf'>;
+  readonly store: ObjectStore;
+  readonly view: Pick<View, 'served' | 'onServed'>;
   status(): Omit<StatusAtEdge, 'version' | 'endpoint' | 'metrics'>;
   readonly evictedBytes: () => number;
 };
@@ -107,8 +108,9 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   await settlesWithin(view.catchUp(), startWaitMs, { clock });
   upstream.noteStartEnded();
   const freeBytes = () => budgetBytes - pins.space.takenBytes;
+  const serves = (bucket: string) => view.ageMsOf(bucket) !== undefined;
   return {
-    store: createEdgeStore({ context, fetcher, freeBytes }, forwardFrom(parts, options)),
+    store: createEdgeStore({ context, fetcher, freeBytes, serves }, forwardFrom(parts, options)),
     view,
     status: () => statusOf(parts),
     evictedBytes: () => cache.evictedBytes,

@@ -43,6 +43,7 @@ import {
 } from '../sites/edges/messages.ts';
 import { rangeAfter } from '../sites/link/serve-links.ts';
 import { ask } from '../sites/peers.ts';
+import { ageOfView, type ServedView } from './served-view.ts';
 import { type Upstream, upstreamName } from './upstream.ts';
 
 /** The edge's catalog commits a whole answer at once. */
@@ -111,6 +112,8 @@ export type ViewListener = {
 export class View {
   /** Why the last answer could not be stored. */
   failure: CopysetError | undefined;
+  /** It is called after each answer, before `catchUp` resolves. */
+  onServed: (served: ServedView) => void = () => undefined;
   readonly #options: ViewOptions;
   #state: State;
   #settings = '';
@@ -152,8 +155,12 @@ export class View {
     await this.#job?.stop();
   }
 
-  get accountId(): string {
-    return this.#state.accountId;
+  get served(): ServedView {
+    const { accountId, buckets } = this.#state;
+    const times = buckets.flatMap(({ name, viewAtMs, readsLatest }) =>
+      viewAtMs === undefined || readsLatest ? [] : [[name, viewAtMs] as const],
+    );
+    return { accountId, viewAtMs: new Map(times), answeredAtMs: this.#answeredAtMs };
   }
 
   get isRemoved(): boolean {
@@ -187,9 +194,7 @@ export class View {
   }
 
   #ageOf({ viewAtMs }: BucketView): number | undefined {
-    if (viewAtMs === undefined) return undefined;
-    const { clock } = this.#options;
-    return Math.ceil(Math.max(clock.wallMs() - viewAtMs, clock.monotonicMs() - this.#answeredAtMs));
+    return ageOfView(viewAtMs, this.#answeredAtMs, this.#options.clock);
   }
 
   async #round(listener: ViewListener, options: CallOptions, { noteProgress }: RoundControl): Promise<void> {
@@ -286,6 +291,7 @@ export class View {
     upstream.named = state;
     this.#hasAllChanges = !answer.hasMore;
     this.#answeredAtMs = clock.monotonicMs();
+    this.onServed(this.served);
     listener.onVersions?.(versions);
     if (versions.length > 0) listener.onChanges(versions.map(({ key }) => key));
   }

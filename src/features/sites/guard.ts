@@ -120,6 +120,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     // The other site and the mirror use guarded stores themselves.
     forward: store.forward,
     askMirror: store.askMirror,
+    openPlan: store.openPlan,
     // The limits of teams concern no bucket.
     payForRequest: store.payForRequest,
     payForBody: store.payForBody,

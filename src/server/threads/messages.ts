@@ -90,6 +90,8 @@ export type ServerMessage =
   | { readonly kind: 'done'; readonly id: number; readonly value: unknown }
   | { readonly kind: 'failed'; readonly id: number; readonly error: SerializedError }
   | { readonly kind: 'ask'; readonly id: number; readonly source: ObjectInfo }
+  /** The other site has found the team of a forwarded request. */
+  | { readonly kind: 'team'; readonly id: number; readonly team: string }
   | { readonly kind: 'announce'; readonly id: number; readonly object: Announcement }
   | StreamMessage;
 
@@ -107,10 +109,7 @@ export function bytesOf(piece: SerializedPiece): number {
   return piece.kind === 'span' ? piece.span.bytes : piece.bytes;
 }
 
-/**
- * An abort and an announcement have their own messages. Only the store's thread sets `toStandby`. Only an edge needs
- * `onTeam`, and it has no S3 threads.
- */
+/** Only the store's thread sets `toStandby`. The other options have their own messages. */
 type LocalOption = 'signal' | 'announce' | 'toStandby' | 'onTeam';
 
 /**
@@ -213,6 +212,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   abortUpload: { args: 1, options: {} },
   listParts: { args: 2, options: { limit: true, orFinished: true, requester: true } },
   forward: { args: 2, options: { team: true, likelyClient: true, changes: true, changedKey: true, body: true } },
+  openPlan: { args: 1, options: { requester: true } },
   askMirror: { args: 1, options: {} },
   listUploads: { args: 2, options: { requester: true } },
   payForRequest: { args: 1, options: {} },

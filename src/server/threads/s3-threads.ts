@@ -19,11 +19,11 @@ import { CopysetError } from '../../base/errors.ts';
 import type { AuditLog } from '../../base/observe/audit.ts';
 import type { AuditGate } from '../../base/observe/audit-gate.ts';
 import type { Log } from '../../base/observe/log.ts';
-import type { Account } from '../../store/access/credentials.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import {
   deserializeRecord,
   type S3Settings,
+  type ServedAccount,
   type ThreadCommand,
   type ThreadData,
   type ThreadReport,
@@ -80,7 +80,7 @@ export class S3Threads implements HttpServer {
   #status: HttpServerStatus = { kind: 'portable', reason: 'no thread is listening' };
   #serving = 0;
   #certificate: Certificate | undefined;
-  #account: Account | undefined;
+  #account: ServedAccount | undefined;
 
   constructor(options: S3ThreadsOptions, address: Address) {
     this.#options = options;
@@ -109,7 +109,7 @@ export class S3Threads implements HttpServer {
     for (const thread of this.threads) thread.setCertificate(certificate);
   }
 
-  setAccount(account: Account): void {
+  setAccount(account: ServedAccount): void {
     this.#account = account;
     for (const thread of this.threads) thread.setAccount(account);
   }
@@ -255,7 +255,7 @@ export class S3Thread {
     this.#commands.add({ kind: 'certificate', certificate });
   }
 
-  setAccount(account: Account): void {
+  setAccount(account: ServedAccount): void {
     this.#commands.add({ kind: 'account', account });
   }
 

@@ -51,7 +51,7 @@ export function serveStore(store: ObjectStore, port: Port): StoreServer {
 const wholeBytes = 64 * 1024;
 
 type Running = {
-  readonly team: string;
+  team: string;
   readonly cancel: AbortController;
   body?: BufferReceiver<PooledBuffer>;
   reader?: BufferSender;
@@ -165,10 +165,18 @@ class StoreListener implements StoreServer {
     const { verb, args } = call;
     const options = { ...call.options, ...this.#announceOf(call, running), signal: running.cancel.signal };
     const run = this.#store[verb] as AnyVerb;
-    if (verb === 'get') return this.#read(call, running, (await run(...args, options)) as ObjectReader);
+    if (verb === 'get' || verb === 'openPlan')
+      return this.#read(call, running, (await run(...args, options)) as ObjectReader);
     if (verb === 'putPart') return await run(...args, this.#bodyOf(call, running), options);
     if (verb === 'forward') {
-      const { body, ...head } = (await run(...args, this.#bodyOf(call, running).buffers, options)) as ForwardedReply;
+      const onTeam = (team: string) => {
+        running.team = team;
+        this.#outbox.add({ kind: 'team', id: call.id, team });
+      };
+      const { body, ...head } = (await run(...args, this.#bodyOf(call, running).buffers, {
+        ...options,
+        onTeam,
+      })) as ForwardedReply;
       running.reader = this.#source(call.id, body);
       if (this.#isClosed) running.reader.stop();
       return head;

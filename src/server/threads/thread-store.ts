@@ -2,11 +2,12 @@
  * The object API for threads that do not own the store. Each call is forwarded to the thread that owns it. A call waits
  * for its result even after an abort, because the store may use the request body until then.
  */
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { currentParty } from '../../base/async/current-team.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { Announced } from '../../store/object/announcement.ts';
-import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
+import type { ForwardedReply, ForwardOptions } from '../../store/object/forwarded-request.ts';
 import type {
   Body,
   CopySource,
@@ -50,6 +51,7 @@ export function connectStore(port: Port): ThreadStore {
 type LocalParts = Announced & {
   readonly body?: Body | undefined;
   readonly condition?: ReadCondition | undefined;
+  readonly onTeam?: ForwardOptions['onTeam'];
   readonly signal?: AbortSignal | undefined;
 };
 
@@ -80,8 +82,9 @@ class StoreClient {
   verbs(): ObjectStore {
     const plain = Object.keys(verbs).map((verb) => [verb, this.#verb(verb as Verb)]);
     const get: AnyVerb = async (...given) => this.#reader(...splitCall('get', given));
+    const openPlan: AnyVerb = async (...given) => this.#reader(...splitCall('openPlan', given));
     const forward: AnyVerb = async (...given) => this.#forward(...splitCall('forward', given));
-    return { ...Object.fromEntries(plain), get, forward } as ObjectStore;
+    return { ...Object.fromEntries(plain), get, openPlan, forward } as ObjectStore;
   }
 
   close(reason: CopysetError): void {
@@ -222,6 +225,9 @@ class StoreClient {
       case 'ask':
         void this.#answer(message.id, () => pending.condition?.(message.source));
         break;
+      case 'team':
+        pending.onTeam?.(message.team);
+        break;
       case 'announce':
         void this.#answer(message.id, () => pending.announce?.(message.object));
         break;
@@ -269,9 +275,11 @@ function splitCall(verb: Verb, given: readonly unknown[]): readonly [Request, Lo
   }
   if (verb === 'forward') {
     const body = { buffers: args[1], seal: async () => undefined } as unknown as Body;
+    const { onTeam } = callOptions as ForwardOptions;
     return [
       { verb, args: args.slice(0, 1), options },
-      { signal, body },
+      // The function assigns the running request to the team, so it needs the caller's context.
+      { signal, body, onTeam: onTeam && AsyncLocalStorage.bind(onTeam) },
     ];
   }
   if (verb === 'putPart')

@@ -39,7 +39,7 @@ export type ForwardingEdge = { readonly accessKeyId: string; readonly buckets: B
 export type ForwardOptions = CallOptions & {
   /** The verified team that is charged for the request. Without one, an edge asks the other site for it. */
   readonly team?: string | undefined;
-  /** Is called once, before the reply, with the team that the other site has found. S3 threads are not told. */
+  /** Is called once, before the reply, with the team that the other site has found. */
   readonly onTeam?: ((team: string) => void) | undefined;
   /** Requests whose team is not known yet take turns by this name. */
   readonly likelyClient?: string | undefined;

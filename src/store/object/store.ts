@@ -405,6 +405,10 @@ export type ObjectStore = AppLocks & CheckpointCalls<CallOptions & Charged> & Li
 
 /** No call of a store may depend on `this`, because wrappers pass the calls on as plain functions. */
 type ObjectCalls = {
+  /** Only an edge has this function. It opens the one body that the plan describes, and keeps nothing of the plan. */
+  readonly openPlan?:
+    | ((plan: ReadPlan, options?: Pick<GetOptions, 'requester' | 'signal'>) => Promise<ObjectReader>)
+    | undefined;
   readonly createBucket: (name: string, options?: CallOptions & NewBucket) => Promise<BucketInfo>;
   readonly changeBucket: (name: string, change: BucketChange, options?: BucketChangeOptions) => Promise<BucketInfo>;
   readonly deleteBucket: (name: string, options?: CallOptions) => Promise<void>;

@@ -48,7 +48,7 @@ export type DeploymentPlan = {
   readonly checkpointBucket?: string;
   /** Whether one of the tenants has limits. */
   readonly hasLimits: boolean;
-  /** The number of extra threads for the S3 API in every node. By default, it depends on the machine. */
+  /** The number of data threads in every node and edge. By default, it depends on the machine. */
   readonly threads?: number;
 };
 
@@ -193,7 +193,7 @@ export function describeDeployment(plan: DeploymentPlan): string[] {
     differences && `A trainer saves similar files, and the sites have --differences ${differences}.`,
     checkpointBucket && `A rule deletes old checkpoints in ${checkpointBucket}.`,
     hasLimits ? 'One tenant has limits.' : undefined,
-    threads === undefined ? undefined : `Each node has ${threads} threads for the S3 API.`,
+    threads === undefined ? undefined : `Each node and edge has ${threads} data threads.`,
   ].filter((sentence) => sentence !== undefined);
   return [...sites.map(describeSite), ...buckets.map(describeBucket), ...serving, operator];
 }

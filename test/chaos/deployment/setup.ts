@@ -170,13 +170,14 @@ async function startBalancer(deployment: Deployment, site: Site): Promise<void> 
 async function startEdge(deployment: Deployment, upstream: Node): Promise<Accounts['edge']> {
   const added = await operate(upstream, `edge add paris --buckets ${publishedBucket}`);
   const { token, accessKeyId, secretAccessKey } = JSON.parse(added);
-  const { fleet } = deployment.plan;
+  const { fleet, threads } = deployment.plan;
   const nodes: Node[] = [];
   for (let number = 1; number <= (fleet?.members ?? 1); number++) {
     const host = await deployment.addHost(fleet === undefined ? 'edge' : `edge${number}`);
     const options = ['--dir', host.path(systemDisk, 'data'), '--listen', '0.0.0.0:9000', '--token', token];
     options.push('--budget', `${fleet?.budgetMiB ?? 256}MiB`);
     if (fleet !== undefined) options.push('--machine', host.name, '--member-listen', '0.0.0.0:9300');
+    if (threads !== undefined) options.push('--threads', String(threads));
     if (fleet?.encryptsBlocks) options.push('--encrypt-blocks', 'on');
     host.servers.set('copyset', { program: 'copyset', args: ['edge', 'serve', ...options] });
     host.boot();

@@ -74,5 +74,6 @@ export function sendDataFirst(
     takeUploadTurn: store.takeUploadTurn,
     forward: store.forward,
     askMirror: store.askMirror,
+    openPlan: store.openPlan,
   };
 }

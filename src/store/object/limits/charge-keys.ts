@@ -75,5 +75,6 @@ export function chargingKeys(store: ObjectStore, member: Membership): Wrapper<Ob
     takeUploadTurn: store.takeUploadTurn,
     forward: store.forward,
     askMirror: store.askMirror,
+    openPlan: store.openPlan,
   };
 }
