@@ -3,8 +3,9 @@
  * combining their CRCs or by hashing their digests
  * (docs.aws.amazon.com/AmazonS3/latest/userguide/checking-object-integrity.html).
  */
-import { createCRC64, createXXHash3, createXXHash64, createXXHash128, type IHasher } from 'hash-wasm';
+import { createXXHash3, createXXHash64, createXXHash128, type IHasher } from 'hash-wasm';
 import { unreachable } from './assert.ts';
+import { startCrc64 } from './crc64.ts';
 import { CopysetError } from './errors.ts';
 import { type Crc, crc32, crc32c, startHash } from './hash.ts';
 import { memoize } from './memoize.ts';
@@ -78,18 +79,6 @@ function startCrc32(next: Crc): ChecksumHasher {
     crc = next(bytes, crc);
   };
   return { update, digest: () => new Uint8Array([crc >>> 24, crc >>> 16, crc >>> 8, crc]) };
-}
-
-/** All bodies share one instance, because creating one takes much longer than the CRC of a small body. */
-const sharedCrc64 = memoize((create: typeof createCRC64) => create('9a6c9329ac4bc9b5')); // the polynomial, reflected
-
-async function startCrc64(): Promise<ChecksumHasher> {
-  const hasher = await sharedCrc64(createCRC64);
-  let state = hasher.init().save();
-  const update = (bytes: Uint8Array) => {
-    state = hasher.load(state).update(bytes).save();
-  };
-  return { update, digest: () => hasher.load(state).digest('binary') };
 }
 
 function wasmHasher(hasher: IHasher): ChecksumHasher {

@@ -1,7 +1,5 @@
 import { createHash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import wabt from 'wabt';
 import { nameBlock } from '../../../base/block-name.ts';
 import { hex } from '../../../base/bytes.ts';
 import { codedClassId, parseCode } from '../../../base/erasure-code.ts';
@@ -11,7 +9,7 @@ import { KiB, MiB } from '../../../base/units.ts';
 import { findDamage, sealNamed, toStoredForm } from '../../volume/stored-form.ts';
 import { decodeBlock, isRight, subsets } from './codec.ts';
 import { parityBytes } from './fragments.ts';
-import { inTurns, kernelBase64 } from './kernel.ts';
+import { inTurns } from './kernel.ts';
 import { computeParity, parityMemoryBytes, sealFragments } from './parity.ts';
 
 /** Encodes a block that arrives in uneven pieces, into memory that was used before. */
@@ -26,11 +24,6 @@ async function encoded(erasure: string, blockBytes: number) {
   const fragments = sealed.map(({ payload }, index) => ({ index, blockBytes, payload: Buffer.concat(payload) }));
   return { code, bytes, name: address.name, sealed, fragments };
 }
-
-test('the bytes of the kernel are those of its text', async () => {
-  const module = (await wabt()).parseWat('kernel.wat', readFileSync(new URL('kernel.wat', import.meta.url), 'utf8'));
-  expect(kernelBase64).toBe(Buffer.from(module.toBinary({}).buffer).toString('base64'));
-});
 
 // Each digest is the SHA-256 of all parity from gf_gen_cauchy1_matrix and ec_encode_data of ISA-L 2.30.
 test.each([

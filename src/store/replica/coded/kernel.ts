@@ -7,44 +7,39 @@ import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { copyInto, hex, slicePieces, utf8 } from '../../../base/bytes.ts';
 import { afterTurn } from '../../../base/clock.ts';
 import type { Computation } from '../../../base/computation.ts';
+import { memoize } from '../../../base/memoize.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import { loadWasmKernel, type WasmKernel } from '../../../base/wasm.ts';
 import { type Row, rowsFor, times } from './matrix.ts';
 
-/** The assembled kernel.wat. If they differ, codec.test.ts prints the right value. */
+/** The assembled kernel.wat. */
 export const kernelBase64 = [
-  'AGFzbQEAAAABCAFgBH9/f38AAwIBAAUDAQAIBxgCBm1lbW9yeQIAC2FkZE11bHRpcGxlAAAKYwFhAQR7IAD9AAQAIQQgAP0ABBAh',
-  'BUEP/Q8hBgNAIAH9AAQAIQcgAiAC/QAEACAEIAcgBv1O/Q4gBSAHQQT9jQEgBv1O/Q79Uf1R/QsEACACQRBqIQIgAUEQaiIBIANJ',
-  'DQALCw==',
+  'AGFzbQEAAAABBwFgA39/fwADAgEABQMBAAkHEAIGbWVtb3J5AgADcnVuAAAK1AIB0QICBH8He0HwD/0ABAAhByAAQYABbCEGA0D9',
+  'DAAAAAAAAAAAAAAAAAAAAAAiDSIMIgshCiADIQRBACEFA0AgBP0ABICSCCEIIAhBBP2NASAH/U4hCSAIIAf9TiEIAkAgCiAF/QAE',
+  'ACAI/YACIAX9AAQQIAn9gAL9Uf1RIQogAUEBRg0AIAsgBf0ABCAgCP2AAiAF/QAEMCAJ/YAC/VH9USELIAFBAkYNACAMIAX9AARA',
+  'IAj9gAIgBf0ABFAgCf2AAv1R/VEhDCABQQNGDQAgDSAF/QAEYCAI/YACIAX9AARwIAn9gAL9Uf1RIQ0LIARBwIACaiEEIAVBgAFq',
+  'IQUgBSAGSQ0ACwJAIAMgCv0LBIAQIAFBAUYNACADIAv9CwTAkAIgAUECRg0AIAMgDP0LBICRBCABQQNGDQAgAyAN/QsEwJEGCyAD',
+  'QRBqIgMgAkkNAAsL',
 ].join('');
 
 /** The inputs are processed in tiles of this size, which stay in the CPU's cache. */
-export const tileBytes = 16 * KiB;
-const stepBytes = 16;
-const tableBytes = 32;
-/** The kernel's memory has a table for each constant, then one tile of input, and then a tile for each output. */
-const inputAt = 256 * tableBytes;
+export const tileBytes = 32 * KiB;
+
+// kernel.wat describes this layout of its memory.
+const maxOutputs = 4;
+const maxInputs = 12;
+const tableAt = (input: number, output: number) => (input * maxOutputs + output) * 32;
+const maskAt = 2032;
 /** The gaps keep equal offsets of different tiles from competing for the same lines of the cache. */
-const outputAt = (output: number) => inputAt + (output + 1) * (tileBytes + 64);
+const outputAt = (output: number) => 2048 + output * (tileBytes + 64);
+const inputAt = (input: number) => outputAt(maxOutputs + input);
+
 /** Other requests get their turn after this much input. */
 export const bytesPerTurn = 8 * MiB;
 const bytesPerYield = MiB;
 const yieldsPerTurn = 24;
 
-type Kernel = {
-  readonly memory: Buffer;
-  readonly addMultiple: (table: number, from: number, to: number, end: number) => void;
-};
-
-/** The types of Node do not include WebAssembly. */
-declare const WebAssembly: {
-  readonly validate: (bytes: Uint8Array) => boolean;
-  readonly Module: new (bytes: Uint8Array) => object;
-  readonly Instance: new (
-    module: object,
-  ) => {
-    readonly exports: Pick<Kernel, 'addMultiple'> & { readonly memory: { readonly buffer: ArrayBuffer } };
-  };
-};
+type Kernel = WasmKernel<[inputs: number, outputs: number, bytes: number]>;
 
 export type Combination = {
   /** One row for each output. */
@@ -102,54 +97,63 @@ export async function letOthersRun({ signal }: CallOptions): Promise<void> {
   throwIfAborted(signal);
 }
 
-function combineTile({ memory, addMultiple }: Kernel, { rows, inputs, bytes, onTile }: Combination, from: number) {
+function combineTile({ memory, run }: Kernel, { rows, inputs, bytes, onTile }: Combination, from: number): void {
   const length = Math.min(tileBytes, bytes - from);
-  const tiles = rows.map((_, output) => memory.subarray(outputAt(output), outputAt(output) + length).fill(0));
-  for (const [input, pieces] of inputs.entries()) {
-    let end = inputAt;
-    for (const piece of slicePieces(pieces, from, from + length)) {
-      copyInto(memory, piece, end);
-      end += piece.byteLength;
+  const tables = tablesOf(rows);
+  let count = 0;
+  for (const [input, all] of inputs.entries()) {
+    const pieces = slicePieces(all, from, from + length);
+    // Most fragments of a small block are empty. They add nothing, but the kernel needs at least one input.
+    if (pieces.length === 0 && count > 0) continue;
+    const end = inputAt(count) + length;
+    let at = inputAt(count);
+    for (const piece of pieces) {
+      copyInto(memory, piece, at);
+      at += piece.byteLength;
     }
-    if (end === inputAt) continue;
-    // The last step reads beyond a short input, where the bytes of the previous input still lie.
-    if (end % stepBytes !== 0) memory.fill(0, end, end + stepBytes);
-    for (const [output, row] of rows.entries())
-      addMultiple((row[input] as number) * tableBytes, inputAt, outputAt(output), end);
+    if (at < end) memory.fill(0, at, end);
+    memory.set(tables[input] as Uint8Array, tableAt(count, 0));
+    count += 1;
   }
-  for (const [output, tile] of tiles.entries()) onTile(output, from, tile);
+  run(count, rows.length, length);
+  for (const output of rows.keys()) onTile(output, from, memory.subarray(outputAt(output), outputAt(output) + length));
 }
 
-/** Returns undefined if the CPU lacks the instructions, as the default CPU of QEMU does. */
-function simdKernel(): Kernel | undefined {
-  const bytes = Buffer.from(kernelBase64, 'base64');
-  if (!WebAssembly.validate(bytes)) return undefined;
-  const { exports } = new WebAssembly.Instance(new WebAssembly.Module(bytes));
-  return { memory: Buffer.from(exports.memory.buffer), addMultiple: exports.addMultiple };
-}
+const lowHalves = Array.from({ length: 16 }, (_, half) => half);
+const halves = [...lowHalves, ...lowHalves.map((half) => half << 4)];
 
-/** Does the same as kernel.wat, with as much memory, but byte by byte. */
+/** Returns the tables of each input. */
+const tablesOf = memoize((rows: readonly Row[]): Uint8Array[] => {
+  const [first = []] = rows;
+  assert(rows.length <= maxOutputs && first.length <= maxInputs, 'the kernel has room for every code');
+  return first.map((_, input) =>
+    Uint8Array.from(rows.flatMap((row) => halves.map((half) => times(row[input] as number, half)))),
+  );
+});
+
+/** Does the same as kernel.wat, but byte by byte. */
 function plainKernel(): Kernel {
-  const memory = Buffer.alloc(512 * KiB);
+  const memory = Buffer.alloc(inputAt(maxInputs));
   const byteAt = (at: number) => memory[at] as number;
-  const addMultiple: Kernel['addMultiple'] = (table, from, to, end) => {
-    for (let offset = 0; offset < end - from; offset++) {
+  const addMultiple = (input: number, output: number, bytes: number) => {
+    const [table, from, to] = [tableAt(input, output), inputAt(input), outputAt(output)];
+    for (let offset = 0; offset < bytes; offset++) {
       const byte = byteAt(from + offset);
       memory[to + offset] = byteAt(to + offset) ^ byteAt(table + (byte & 15)) ^ byteAt(table + 16 + (byte >> 4));
     }
   };
-  return { memory, addMultiple };
+  const run: Kernel['run'] = (inputs, outputs, bytes) => {
+    for (let output = 0; output < outputs; output++) {
+      memory.fill(0, outputAt(output), outputAt(output) + bytes);
+      for (let input = 0; input < inputs; input++) addMultiple(input, output, bytes);
+    }
+  };
+  return { memory, run };
 }
 
 function loadKernel(): Kernel {
-  const kernel = simdKernel() ?? plainKernel();
-  const { memory } = kernel;
-  for (let constant = 0; constant < 256; constant++) {
-    for (let half = 0; half < 16; half++) {
-      memory[constant * tableBytes + half] = times(constant, half);
-      memory[constant * tableBytes + 16 + half] = times(constant, half << 4);
-    }
-  }
+  const kernel = loadWasmKernel(kernelBase64) ?? plainKernel();
+  kernel.memory.fill(15, maskAt, maskAt + 16);
   checkKernel(kernel);
   return kernel;
 }
