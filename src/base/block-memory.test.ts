@@ -7,7 +7,7 @@ import { MiB } from './units.ts';
 const inMiB = (bytes: number) => Math.floor(bytes / MiB);
 
 test('a returned buffer is reused, whichever view of it was returned', () => {
-  const memory = new BlockMemory({ maxFreeBytes: 8 * MiB, poisons: false });
+  const memory = new BlockMemory({ budgetBytes: 8 * MiB, poisons: false });
   memory.give(memory.take(MiB).fill(7).subarray(100, 200));
   expect([inMiB(memory.freeBytes), memory.usedBytes]).toEqual([1, 0]);
   const second = memory.take(MiB + 1000);
@@ -16,7 +16,7 @@ test('a returned buffer is reused, whichever view of it was returned', () => {
 });
 
 test('a buffer stays intact until its last holder is gone, and is poisoned then', () => {
-  const memory = new BlockMemory({ maxFreeBytes: 8 * MiB, poisons: true });
+  const memory = new BlockMemory({ budgetBytes: 8 * MiB, poisons: true });
   const taken = memory.take(MiB).fill(7);
   const [disk, peer] = [hold([taken.subarray(5), new Uint8Array(1)]), hold([taken, taken])];
   memory.give(taken);
@@ -28,7 +28,7 @@ test('a buffer stays intact until its last holder is gone, and is poisoned then'
 });
 
 test('a view from an earlier use can neither free nor hold the next one', () => {
-  const memory = new BlockMemory({ maxFreeBytes: 8 * MiB });
+  const memory = new BlockMemory({ budgetBytes: 8 * MiB });
   const earlier = memory.take(MiB);
   memory.give(earlier);
   memory.take(MiB);
@@ -38,7 +38,7 @@ test('a view from an earlier use can neither free nor hold the next one', () => 
 });
 
 test('ignores foreign buffers and small ones', () => {
-  const memory = new BlockMemory({ maxFreeBytes: 8 * MiB });
+  const memory = new BlockMemory({ budgetBytes: 8 * MiB });
   memory.give(new Uint8Array(MiB));
   memory.give(new Uint8Array(new SharedArrayBuffer(MiB)));
   memory.give(memory.take(1000));
@@ -47,7 +47,7 @@ test('ignores foreign buffers and small ones', () => {
 
 test('shrinking keeps the start of a buffer, and returns the other pages', ({ skip }) => {
   skip(libc === undefined, 'this needs the C library of Linux');
-  const memory = new BlockMemory({ maxFreeBytes: 8 * MiB });
+  const memory = new BlockMemory({ budgetBytes: 8 * MiB });
   const taken = memory.take(4 * MiB, { leadBytes: 192 }).fill(7);
   memory.shrink(taken, MiB);
   expect([pageOffsetOf(taken), taken[MiB - 1], taken[2 * MiB], inMiB(memory.usedBytes)]).toEqual([192, 7, 0, 1]);
@@ -56,7 +56,7 @@ test('shrinking keeps the start of a buffer, and returns the other pages', ({ sk
 });
 
 test('trim frees the buffers that were unused since the last call', () => {
-  const memory = new BlockMemory({ maxFreeBytes: 8 * MiB });
+  const memory = new BlockMemory({ budgetBytes: 8 * MiB });
   for (const one of [1, 1, 2, 3].map((size) => memory.take(size * MiB))) memory.give(one);
   memory.trim();
   expect(inMiB(memory.freeBytes)).toBe(7);
@@ -67,14 +67,16 @@ test('trim frees the buffers that were unused since the last call', () => {
   expect(memory.freeBytes).toBe(0);
 });
 
-test('keeps no more free memory than allowed', () => {
-  const memory = new BlockMemory({ maxFreeBytes: 3.5 * MiB });
+test('keeps free memory only while it fits into the budget beside the used memory', () => {
+  const memory = new BlockMemory({ budgetBytes: 3.5 * MiB });
   for (const one of Array.from({ length: 5 }, () => memory.take(MiB))) memory.give(one);
   expect(inMiB(memory.freeBytes)).toBe(3);
+  memory.take(2 * MiB);
+  expect(inMiB(memory.freeBytes)).toBe(1);
 });
 
 test('forgotten buffers come back, but not one that is held', async () => {
-  const memory = new BlockMemory({ maxFreeBytes: 0, poisons: false });
+  const memory = new BlockMemory({ budgetBytes: 0, poisons: false });
   const release = hold([memory.take(MiB)]);
   const forgetMore = () => {
     memory.take(64 * MiB);

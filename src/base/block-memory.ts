@@ -4,8 +4,8 @@
  * the bytes of another, so each buffer counts its holders:
  *
  * 1. `take` returns a buffer, and the caller is its first holder until it calls `give`.
- * 2. Whoever passes the bytes to a disk, a socket or another thread calls `hold`, and releases them when that use has
- *    really ended. A timeout or an abort does not end it.
+ * 2. A call borrows the bytes until its promise settles. If a disk, a socket or another thread may use them for longer,
+ *    the call holds them until that use has really ended. A timeout or an abort does not end it.
  * 3. The buffer is free when its last holder is gone.
  *
  * Only the thread that took a buffer counts its holders. Each `take` creates a new SharedArrayBuffer object for the
@@ -13,7 +13,7 @@
  */
 import { allocateAlignedShared } from './aligned-memory.ts';
 import { assert } from './assert.ts';
-import { alignUp } from './bytes.ts';
+import { alignUp, copyOf } from './bytes.ts';
 import { libc, pageBytes } from './libc.ts';
 import { getOrCreate } from './memoize.ts';
 
@@ -41,7 +41,11 @@ type Use = { readonly extent: Extent; holders: number; isGiven: boolean; readonl
 
 const uses = new WeakMap<ArrayBufferLike, Use>();
 
-type BlockMemoryOptions = { readonly maxFreeBytes: number; readonly poisons?: boolean };
+type BlockMemoryOptions = {
+  /** Free memory is kept while it fits into this together with the used memory. Callers limit what they take. */
+  readonly budgetBytes: number;
+  readonly poisons?: boolean;
+};
 
 type TakeOptions = {
   /** The offset within a page at which the buffer starts. It applies only to shared memory. */
@@ -59,9 +63,9 @@ export class BlockMemory {
     owner.#recycle(withBallast(pages), residentBytes);
   });
 
-  readonly #maxFreeBytes: number;
+  readonly #budgetBytes: number;
   readonly #poisons: boolean;
-  /** The free allocations by size. */
+  /** The free allocations by size. The size that was freed last comes last, and is discarded last. */
   readonly #free = new Map<number, Allocation[]>();
   /** The free allocations whose pages were returned to the kernel. They take only address space. */
   readonly #empty = new Map<number, Allocation[]>();
@@ -71,8 +75,8 @@ export class BlockMemory {
   /** The lowest value of `#freeBytes` since the last trim. */
   #minFreeBytes = 0;
 
-  constructor({ maxFreeBytes, poisons = poisonsByDefault }: BlockMemoryOptions) {
-    this.#maxFreeBytes = maxFreeBytes;
+  constructor({ budgetBytes, poisons = poisonsByDefault }: BlockMemoryOptions) {
+    this.#budgetBytes = budgetBytes;
     this.#poisons = poisons;
   }
 
@@ -105,15 +109,12 @@ export class BlockMemory {
     uses.set(buffer, { extent, holders: 1, isGiven: false, free });
     BlockMemory.#finalizer.register(buffer, extent, extent);
     this.#usedBytes += size;
+    this.#discardFree(this.#usedBytes + this.#freeBytes - this.#budgetBytes);
     return new Uint8Array(buffer, pages.byteOffset + leadBytes, bytes);
   }
 
-  /** Ends the hold that `take` began. It accepts any view of the buffer, and ignores repeats and other memory. */
-  give({ buffer }: Uint8Array): void {
-    const use = uses.get(buffer);
-    if (use === undefined || use.isGiven) return;
-    use.isGiven = true;
-    release(use);
+  give(view: Uint8Array): void {
+    give(view);
   }
 
   /** Returns the pages after the first `bytes` of this view to the kernel. No holder may use them afterwards. */
@@ -131,14 +132,20 @@ export class BlockMemory {
 
   /** Returns the memory that was not needed since the last call to the kernel. Call this method regularly. */
   trim(): void {
+    this.#discardFree(this.#minFreeBytes);
+    this.#minFreeBytes = this.#freeBytes;
+  }
+
+  #discardFree(bytes: number): void {
+    if (bytes <= 0) return;
+    const keptBytes = this.#freeBytes - bytes;
     for (const [size, allocations] of this.#free) {
-      while (this.#minFreeBytes > 0 && allocations.length > 0) {
+      while (this.#freeBytes > keptBytes && allocations.length > 0) {
         this.#freeBytes -= size;
-        this.#minFreeBytes -= size;
         this.#discard(allocations.pop() as Allocation);
       }
     }
-    this.#minFreeBytes = this.#freeBytes;
+    this.#minFreeBytes = Math.min(this.#minFreeBytes, this.#freeBytes);
   }
 
   #allocate(size: number): Allocation {
@@ -153,12 +160,15 @@ export class BlockMemory {
     const size = allocation.pages.byteLength;
     this.#usedBytes -= residentBytes;
     if (this.#poisons) Buffer.prototype.fill.call(allocation.pages, poisonByte, 0, residentBytes);
-    if (residentBytes < size || this.#freeBytes + size > this.#maxFreeBytes) {
+    if (residentBytes < size || this.#usedBytes + this.#freeBytes + size > this.#budgetBytes) {
       this.#discard(allocation);
       return;
     }
     this.#freeBytes += size;
-    getOrCreate(this.#free, size, () => []).push(allocation);
+    const alike = this.#free.get(size) ?? [];
+    alike.push(allocation);
+    this.#free.delete(size);
+    this.#free.set(size, alike);
   }
 
   /** Without the C library, only the garbage collector can free shared memory. */
@@ -169,18 +179,56 @@ export class BlockMemory {
   }
 }
 
+/** Ends the hold that `take` began. It accepts any view of the buffer, and ignores repeats and other memory. */
+export function give({ buffer }: Uint8Array): void {
+  const use = uses.get(buffer);
+  if (use === undefined || use.isGiven) return;
+  use.isGiven = true;
+  release(use);
+}
+
+/** For `using`: gives back the views that are in the list at the end of the scope. */
+export function giveAtEnd(views: readonly Uint8Array[]): Disposable {
+  return { [Symbol.dispose]: () => views.forEach(give) };
+}
+
+/** Returns the bytes in ordinary memory and gives their buffer back. Use it if nobody knows when their use ends. */
+export function moveOut(view: Uint8Array): Uint8Array {
+  if (!isCounted(view)) return view;
+  const copy = copyOf(view);
+  give(view);
+  return copy;
+}
+
 /**
  * Keeps the buffers behind these views from being reused until the returned function is called. Further calls of that
  * function do nothing. Ignores memory that is not from a `BlockMemory`, and throws `bug` for a buffer that is free.
  */
 export function hold(views: readonly Uint8Array[]): () => void {
-  const buffers = views.map(({ buffer }) => buffer).filter((buffer) => uses.has(buffer));
+  if (!views.some(isCounted)) return releaseNothing;
+  const buffers = views.filter(isCounted).map(({ buffer }) => buffer);
   for (const buffer of buffers) assert(useOf(buffer).holders > 0, 'a buffer is held before it is freed');
   for (const buffer of buffers) useOf(buffer).holders += 1;
   // The function refers to the buffers themselves, so that the finalizer cannot free them either.
   return () => {
     for (const buffer of buffers.splice(0)) release(useOf(buffer));
   };
+}
+
+/** Holds the views until `work` settles, which it must not do before it has finished with them. */
+export function holdDuring<T>(views: readonly Uint8Array[], work: () => Promise<T>): Promise<T> {
+  if (!views.some(isCounted)) return work();
+  const run = async () => {
+    using _ = { [Symbol.dispose]: hold(views) };
+    return await work();
+  };
+  return run();
+}
+
+const releaseNothing = (): void => undefined;
+
+function isCounted({ buffer }: Uint8Array): boolean {
+  return uses.has(buffer);
 }
 
 function useOf(buffer: ArrayBufferLike): Use {

@@ -8,6 +8,8 @@
 
 import { connect, type Socket } from 'node:net';
 import type { CallOptions } from './async/abort.ts';
+import { give } from './block-memory.ts';
+import { copyInto } from './bytes.ts';
 import { isHeaderName, isHeaderValue } from './header-syntax.ts';
 import { libc } from './libc.ts';
 
@@ -18,7 +20,7 @@ export type BodyRequest = CallOptions & {
   readonly headers: readonly (readonly [string, string])[];
   /** The first byte of the requested range; undefined for the whole object. */
   readonly from: number | undefined;
-  /** Returns the memory for a body of this size; undefined if the body is too large. */
+  /** Returns the memory for a body of this size; undefined if it is too large. A failed read gives it back. */
   readonly take: (bytes: number) => Uint8Array | undefined;
 };
 
@@ -88,7 +90,10 @@ class Connection {
     // Errors need no handling here, because a `close` event follows each one.
     this.#socket.on('error', () => undefined);
     this.#socket.on('end', () => this.end());
-    this.#socket.on('close', () => this.#settle(undefined));
+    this.#socket.on('close', () => {
+      if (this.#body !== undefined) give(this.#body);
+      this.#settle(undefined);
+    });
   }
 
   get isOpen(): boolean {
@@ -136,7 +141,7 @@ class Connection {
     const rest = this.#head.subarray(endsAt + headEnd.length, this.#filled);
     if (bodyBytes === undefined || rest.byteLength > bodyBytes) return false;
     this.#body = this.#request?.take(bodyBytes);
-    this.#body?.set(rest);
+    if (this.#body !== undefined) copyInto(this.#body, rest);
     this.#filled = rest.byteLength;
     this.#isLast = isLast;
     return this.#body !== undefined;

@@ -170,3 +170,10 @@ export function copyInto(target: Uint8Array, source: Uint8Array, at = 0): void {
   if (isShared && source.byteLength > 0) asBuffer(target).fill(source, at, at + source.byteLength);
   else target.set(source, at);
 }
+
+/** Copies the bytes into unshared memory of their own. */
+export function copyOf(bytes: Uint8Array): Uint8Array {
+  const copy = new Uint8Array(Buffer.allocUnsafeSlow(bytes.byteLength).buffer);
+  copyInto(copy, bytes);
+  return copy;
+}

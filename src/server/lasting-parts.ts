@@ -7,7 +7,6 @@ import { divideMemory, type MemoryShares } from './memory-shares.ts';
 
 export class LastingParts {
   readonly shares: MemoryShares;
-  /** The buffers that volumes read into. */
   readonly memory: BlockMemory;
   /** Undefined unless `keepVolumes` was called. */
   volumes: KeptVolumes | undefined;
@@ -15,7 +14,7 @@ export class LastingParts {
 
   constructor({ memoryBytes, catalog }: { readonly memoryBytes: number; readonly catalog?: string | undefined }) {
     this.shares = divideMemory(memoryBytes, defaultS3Limits, { isNode: catalog !== undefined });
-    this.memory = new BlockMemory({ maxFreeBytes: this.shares.keptReadBytes });
+    this.memory = new BlockMemory({ budgetBytes: this.shares.bodyBytes + this.shares.incomingBytes });
   }
 
   /** After `stopping` has aborted, the store closes its volumes, before it gives up its lease and its directory. */

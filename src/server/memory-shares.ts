@@ -15,15 +15,12 @@ export type MemoryShares = {
   readonly incomingBytes: number;
   /** The memory cache for small blocks and manifests. */
   readonly tierBytes: number;
-  /** The memory for free read buffers, which are pooled for reuse. */
-  readonly keptReadBytes: number;
   readonly s3Api: Pick<S3Limits, 'keptBufferBytes' | 'heldChunkBytes' | 'heldDocumentBytes'>;
 };
 
 const fractions = {
   incoming: 1 / 8,
   tier: 1 / 8,
-  keptReads: 1 / 16,
   keptSlabs: 1 / 16,
   heldChunks: 1 / 8,
   heldDocuments: 1 / 32,
@@ -39,18 +36,16 @@ export function divideMemory(
 ): MemoryShares {
   const part = (fraction: number, maxBytes: number) => Math.min(Math.floor(memoryBytes * fraction), maxBytes);
   const tierBytes = part(fractions.tier, Number.POSITIVE_INFINITY);
-  const keptReadBytes = part(fractions.keptReads, max.keptBytes);
   const keptBufferBytes = part(fractions.keptSlabs, max.keptBytes);
   const heldChunkBytes = Math.max(part(fractions.heldChunks, max.chunkBytes), minHeldBytes(largest).chunks);
   const heldDocumentBytes = Math.max(part(fractions.heldDocuments, max.documentBytes), minHeldBytes(largest).documents);
   const incomingBytes = isNode ? part(fractions.incoming, Number.POSITIVE_INFINITY) : 0;
-  const poolBytes = keptReadBytes + keptBufferBytes + heldChunkBytes + heldDocumentBytes;
+  const poolBytes = keptBufferBytes + heldChunkBytes + heldDocumentBytes;
   const bodyBytes = memoryBytes - tierBytes - incomingBytes - poolBytes;
   return {
     bodyBytes,
     incomingBytes,
     tierBytes,
-    keptReadBytes,
     s3Api: { keptBufferBytes, heldChunkBytes, heldDocumentBytes },
   };
 }

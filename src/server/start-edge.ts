@@ -169,7 +169,7 @@ async function openContext(
     random: systemRandom,
     cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics: monitoring.metrics }),
     memoryBytes: shares.bodyBytes,
-    blockMemory: new BlockMemory({ maxFreeBytes: shares.keptReadBytes }),
+    blockMemory: new BlockMemory({ budgetBytes: shares.bodyBytes }),
     // An edge has no volumes and writes no objects, so the remaining options have no effect.
     hash: 'sha256',
     verifiedForMs,

@@ -84,7 +84,7 @@ export class MemoryFleet {
   async #add(name: string, budgetBytes: number): Promise<void> {
     const { clock } = this;
     const disk = new MemoryDisk();
-    const memory = new BlockMemory({ maxFreeBytes: 0 });
+    const memory = new BlockMemory({ budgetBytes: 0 });
     const verified = new VerifiedPlaces({ clock, lifetimeMs: 0 });
     const cache = await BlockCache.open({ disk, clock, memory, verified, log, budgetBytes });
     const fleet = new Fleet({ name, clock, log, connect: ({ address }) => this.#connect(name, address) });

@@ -102,7 +102,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
   const {
     clock = systemClock,
     cache = new MemoryCache({ capacityBytes: 0 }),
-    blockMemory = new BlockMemory({ maxFreeBytes: 0 }),
+    blockMemory = new BlockMemory({ budgetBytes: 0 }),
     countRead = () => undefined,
   } = options;
   const random = seededRandom(options.seed ?? 1);

@@ -97,7 +97,7 @@ function newStorage(clock: Clock, hasNodes: boolean): Storage {
     stamps: new Stamps(clock),
     cache: new MemoryCache({ capacityBytes: 0 }),
     memoryBytes: 2 ** 28,
-    blockMemory: new BlockMemory({ maxFreeBytes: 0 }),
+    blockMemory: new BlockMemory({ budgetBytes: 0 }),
     hash: 'blake3',
     bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 2 ** 20, md5Etags: false },
     verifiedForMs: 0,

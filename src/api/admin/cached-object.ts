@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
+import { moveOut } from '../../base/block-memory.ts';
 import { CopysetError, throwIfBug, toCopysetError, toWire } from '../../base/errors.ts';
 import type { ObjectPath } from '../../clients/admin/contract.ts';
 import type { CachedBytes } from '../../clients/admin/object-data.ts';
@@ -38,7 +39,7 @@ export async function cachedObject(
   const change = async ({ ref }: PlacedRef) => {
     const needsData = action === 'pin' || (action === 'load' && (await isMissing(tiers, ref, options)));
     const block = { name: ref.name, classId: record.classId };
-    const data = needsData ? await context.blocks.read(block, { ...options, skipsTiers: true }) : undefined;
+    const data = needsData ? moveOut(await context.blocks.read(block, { ...options, skipsTiers: true })) : undefined;
     await Promise.all(states.map((state) => changeBlock(state, { ref, data, action }, options)));
   };
   await eachBounded(walkContent(context, record, options), bounds, change, options);

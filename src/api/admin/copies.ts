@@ -2,6 +2,7 @@
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import { giveAtEnd } from '../../base/block-memory.ts';
 import { type BlockName, digestOf, knownNameHash, partitionOf } from '../../base/block-name.ts';
 import { codeOfClass, printCode } from '../../base/erasure-code.ts';
 import { isCopysetError } from '../../base/errors.ts';
@@ -135,8 +136,9 @@ function wholeCopiesOf(storage: Storage, layout: ClassLayout, { name, classId }:
 /** Checksums do not prove that a fragment is right. It is compared with one that is made from the verified block. */
 async function fragmentsOf(storage: Storage, layout: ClassLayout, block: SizedBlock, query: CopyQuery) {
   const code = codeOf(block.classId);
-  const ifUnavailable = (error: unknown) => (isCopysetError(error, 'block.unavailable') ? [] : Promise.reject(error));
-  const right = query.read ? await rebuildFragments(storage.repair, block, query).catch(ifUnavailable) : [];
+  const ifUnavailable = (error: unknown) =>
+    isCopysetError(error, 'block.unavailable') ? undefined : Promise.reject(error);
+  using right = query.read ? await rebuildFragments(storage.repair, block, query).catch(ifUnavailable) : undefined;
   const found = wanted(layout, block.name).flatMap(({ address, volume, holders }, index) => {
     const holds = index < code.data ? 'data' : 'parity';
     const fragment = { index, holds, bytes: fragmentBytes(code, block.bytes, index) } as const;
@@ -144,9 +146,9 @@ async function fragmentsOf(storage: Storage, layout: ClassLayout, block: SizedBl
       if (id === undefined)
         return { fragment, volume: '', ...placeOf(id), state: 'missing', reason: 'too few volumes' };
       const registered = storage.registry.get(id);
-      const seen = await stateOf(storage, { registered, address, expected: right[index] }, query);
+      const seen = await stateOf(storage, { registered, address, expected: right?.[index] }, query);
       // If the block cannot be decoded, nothing shows which of its fragments are right.
-      const state = seen === 'good' && right.length === 0 ? 'present' : seen;
+      const state = seen === 'good' && right === undefined ? 'present' : seen;
       const place = placeOf(registered);
       return {
         fragment,
@@ -157,7 +159,7 @@ async function fragmentsOf(storage: Storage, layout: ClassLayout, block: SizedBl
       };
     });
   });
-  return Promise.all(found);
+  return await Promise.all(found);
 }
 
 function placeOf(registered: RegisteredVolume | undefined): Pick<BlockCopy, 'path' | 'kind' | 'domain'> {
@@ -192,6 +194,7 @@ async function stateOf(
       return stat.isDamaged ? 'damaged' : 'present';
     }
     const payload = await readWholeBlock(volume, address, call);
+    using _ = giveAtEnd([payload]);
     return expected === undefined || Buffer.concat(expected.payload).equals(payload) ? 'good' : 'damaged';
   };
   try {

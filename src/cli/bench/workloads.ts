@@ -72,7 +72,7 @@ export async function runWorkloads(run: Run): Promise<readonly Measurement[]> {
     from: 0,
     to: sampleBytes,
   }));
-  const memory = new BlockMemory({ maxFreeBytes: run.parallel * rangeBytes });
+  const memory = new BlockMemory({ budgetBytes: run.parallel * rangeBytes });
   const read = async (piece: Piece) => {
     const { path, from, to } = piece;
     const bytes = await folder.client.getBytes(path, { range: { from, to }, maxBytes: to - from, memory, signal });

@@ -1,6 +1,7 @@
 /** The implementation of the WebHDFS client. Its contract is in webhdfs.ts. */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { asBuffer, totalBytes } from '../../base/bytes.ts';
+import { give } from '../../base/block-memory.ts';
+import { copyInto, totalBytes } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
@@ -103,13 +104,18 @@ class Client implements WebHdfs {
     if (fast !== undefined) return fast;
     const bytes = take();
     let filled = 0;
-    for await (const piece of this.read(path, range, { signal })) {
-      asBuffer(piece).copy(bytes, filled);
-      filled += piece.byteLength;
+    try {
+      for await (const piece of this.read(path, range, { signal })) {
+        if (filled + piece.byteLength <= size) copyInto(bytes, piece, filled);
+        filled += piece.byteLength;
+      }
+      throwIfAborted(signal);
+      if (filled !== size) throw new CopysetError('disk.io', `${path} is shorter than it was`);
+      return bytes;
+    } catch (error) {
+      give(bytes);
+      throw error;
     }
-    throwIfAborted(signal);
-    if (filled !== size) throw new CopysetError('disk.io', `${path} is shorter than it was`);
-    return bytes;
   }
 
   /**

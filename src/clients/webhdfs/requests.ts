@@ -279,7 +279,11 @@ function exchange(url: URL, options: RequestOptions, sending: SendOptions): Prom
   const { body, connectTimeoutMs, stallTimeoutMs } = sending;
   const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
   const request = url.protocol === 'https:' ? sendSecurely(url, options) : http.request(url, options);
-  request.on('response', resolve);
+  request.on('response', (response) => {
+    // After an early response, the caller reuses the memory of the body, so no more of it may be sent.
+    response.once('end', () => body.bytes > 0 && !request.writableFinished && request.destroy());
+    resolve(response);
+  });
   // Once the response has arrived, errors go to the code that reads its body instead.
   request.on('error', reject);
   request.on('upgrade', (_, socket) => {

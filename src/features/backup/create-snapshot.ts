@@ -15,6 +15,8 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded, mapBounded } from '../../base/async/promises.ts';
+import { giveAtEnd, moveOut } from '../../base/block-memory.ts';
+import type { BlockName } from '../../base/block-name.ts';
 import { successor } from '../../base/bytes.ts';
 import { afterTurn } from '../../base/clock.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
@@ -378,9 +380,9 @@ class Run {
       if (block.isManifest && block.content === undefined) this.#records.postpone(version.key);
       else if (!this.#writer.isWriting(name) && !packs.has(name)) {
         const content = block.isManifest ? block.content : await this.#read({ name, classId, bytes });
+        using _ = content && giveAtEnd([content]);
         if (content === undefined) this.#records.postpone(version.key);
         else await this.#writer.add(name, content);
-        if (content !== undefined && !block.isManifest) this.#source.blockMemory?.give(content);
       }
       this.#progress.done += bytes;
       this.#options.onProgress?.({ ...this.#progress });
@@ -399,7 +401,8 @@ class Run {
     for await (const version of versions) {
       const content = contentDecoder.decode(version.value);
       const { classId } = content;
-      for await (const block of blocksOf(content, (name) => this.#read({ name, classId }), walk)) {
+      const readNode = (name: BlockName) => this.#read({ name, classId }).then((node) => node && moveOut(node));
+      for await (const block of blocksOf(content, readNode, walk)) {
         yield { version, classId, block };
         if (followsLog && this.#isFollowDue()) await this.#followLog(this.#records.round + 1);
       }

@@ -4,6 +4,7 @@ import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
+import { give } from '../../base/block-memory.ts';
 import { type CopyResult, type CopyTurn, copyInOrder } from '../../base/checkpoints/copy-order.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
@@ -299,7 +300,7 @@ export class Restore {
     try {
       for await (const { ref } of walkContent(this.#context, version, { ...this.#call, skipsRepeats: true })) {
         using _ = await this.#reserveMemory(ref.bytes);
-        await blocks.read({ name: ref.name, classId }, { ...this.#call, skipsTiers: true });
+        give(await blocks.read({ name: ref.name, classId }, { ...this.#call, skipsTiers: true }));
       }
       return true;
     } catch (error) {

@@ -19,8 +19,6 @@ import type { Account, Snapshot } from './snapshot.ts';
 
 /** The store that is backed up. */
 export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes' | 'stamps'> & {
-  /** The pool to which the buffers of blocks are returned. */
-  readonly blockMemory?: ObjectContext['blockMemory'];
   readonly storeId: string;
   readonly account?: Account | undefined;
 };

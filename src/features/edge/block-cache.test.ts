@@ -20,7 +20,7 @@ const held = (cache: BlockCache) => [1, 2, 3, 4, 5].filter((number) => cache.has
 function open(disk: Disk, blocks: number, clock = systemClock, maxBlocks = 100): Promise<BlockCache> {
   const log = createLog({ level: 'error', clock, write: () => undefined });
   const parts = {
-    memory: new BlockMemory({ maxFreeBytes: 0 }),
+    memory: new BlockMemory({ budgetBytes: 0 }),
     verified: new VerifiedPlaces({ clock, lifetimeMs: 0 }),
   };
   return BlockCache.open({ ...parts, disk, clock, log, maxBlocks, budgetBytes: blocks * spaceFor(bytes) });

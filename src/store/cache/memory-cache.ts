@@ -1,9 +1,11 @@
 /**
  * The cache of small blocks in memory. Blocks are immutable and named by their content, so an entry is never stale.
- * Bytes passed to `put` must not change afterwards, and bytes from `get` must not be changed.
+ * Bytes in block memory are copied, so the caller can give them back. Other bytes passed to `put` must not change
+ * afterwards, and bytes from `get` must not be changed.
  */
 import { assert } from '../../base/assert.ts';
 import type { BlockName } from '../../base/block-name.ts';
+import { copyOf } from '../../base/bytes.ts';
 import type { CounterSeries, Metrics } from '../../base/observe/metrics/metrics.ts';
 
 export type MemoryCacheOptions = {
@@ -68,12 +70,12 @@ export class MemoryCache {
   }
 
   #insert(name: BlockName, bytes: Uint8Array): void {
-    const isOwn = fillsItsMemory(bytes);
+    const isOwn = !(bytes.buffer instanceof SharedArrayBuffer) && fillsItsMemory(bytes);
     const cost = (isOwn ? bytes.buffer : bytes).byteLength + overheadBytes;
     const evicted = this.#sieve.insert(name, cost);
     if (evicted === undefined) return;
     for (const each of evicted) this.#blocks.delete(each);
-    this.#blocks.set(name, isOwn ? bytes : new Uint8Array(bytes));
+    this.#blocks.set(name, isOwn ? bytes : copyOf(bytes));
   }
 }
 

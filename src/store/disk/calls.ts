@@ -4,6 +4,7 @@
  */
 import { abortedError, type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
+import { holdDuring } from '../../base/block-memory.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Disk, DiskFile } from './disk.ts';
 
@@ -13,6 +14,11 @@ export async function runAbortable<T>(work: () => Promise<T>, options?: CallOpti
   if (signal === undefined) return work();
   throwIfAborted(signal);
   return raceAbort(work(), signal);
+}
+
+/** Makes `work` hold its buffers, unless the caller has no signal and therefore waits for it anyway. */
+export function heldIfAbortable<T>(buffers: readonly Uint8Array[], work: () => Promise<T>, options?: CallOptions) {
+  return options?.signal === undefined ? work : () => holdDuring(buffers, work);
 }
 
 /** Like `runAbortable`, but closes a file that opens after the abort. */
@@ -83,8 +89,18 @@ export function interceptCalls(disk: Disk, calls: Interceptor): Disk {
 
 function interceptFile(file: DiskFile, calls: Interceptor): DiskFile {
   return {
-    read: (into, position, options) => calls.run('reads', () => file.read(into, position), options),
-    write: (pieces, position, options) => calls.run('writes', () => file.write(pieces, position), options),
+    read: (into, position, options) =>
+      calls.run(
+        'reads',
+        heldIfAbortable([into], () => file.read(into, position), options),
+        options,
+      ),
+    write: (pieces, position, options) =>
+      calls.run(
+        'writes',
+        heldIfAbortable(pieces, () => file.write(pieces, position), options),
+        options,
+      ),
     sync: (options) => calls.run('writes', () => file.sync(), options),
     truncate: (bytes, options) => calls.run('writes', () => file.truncate(bytes), options),
     size: (options) => calls.run('lookups', () => file.size(), options),

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { BlockMemory, give } from '../../base/block-memory.ts';
 import { concatBytes, equalBytes, utf8 } from '../../base/bytes.ts';
 import { seededRandom } from '../../base/random.ts';
 import { alignedMemory, canDirect } from './direct.ts';
@@ -297,6 +298,23 @@ export function diskConformance(
       await expect(opening).rejects.toMatchObject({ code: 'request.aborted' });
       await writeFile('a', 'after');
       expect(await readFile('a')).toBe('after');
+    });
+
+    test.each(['read', 'write'])('an aborted %s holds its memory until it has ended', async (call) => {
+      const memory = new BlockMemory({ budgetBytes: 2 ** 20, poisons: true });
+      await writeFile('a', 'aaaa');
+      const file = await disk.open('a', 'write');
+      const bytes = memory.take(4, { isShared: true });
+      bytes.set(utf8('aaaa'));
+      const abort = new AbortController();
+      const running = call === 'read' ? file.read(bytes, 0, abort) : file.write([bytes], 0, abort);
+      abort.abort();
+      give(bytes);
+      expect(memory.usedBytes).toBeGreaterThan(0);
+      await expect(running).rejects.toMatchObject({ code: 'request.aborted' });
+      await file.close();
+      expect(await readFile('a')).toBe('aaaa');
+      await expect.poll(() => memory.usedBytes).toBe(0);
     });
 
     test('grants a lock to one holder at a time', async () => {

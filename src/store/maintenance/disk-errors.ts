@@ -3,6 +3,7 @@
  * what the disk's own node has seen counts, so that neither the network nor another node's memory is blamed on a disk.
  */
 import { addressKey, type BlockAddress } from '../../base/block-address.ts';
+import { give } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -65,7 +66,11 @@ export class DiskErrors {
     // The read must not report the damage, because by then the report may apply to the replacement.
     const source = { id: volume.id, read: volume.read.bind(volume) };
     try {
-      await this.#countIf(volume, address, () => readBlockChunks(source, address).then(() => false, isDiskError));
+      await this.#countIf(volume, address, () =>
+        readBlockChunks(source, address)
+          .then(give)
+          .then(() => false, isDiskError),
+      );
     } finally {
       this.#verifying -= 1;
     }

@@ -8,6 +8,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { MemoryBudget } from '../../base/async/memory-budget.ts';
 import { unlimitedTurns } from '../../base/async/turns.ts';
+import { giveAtEnd } from '../../base/block-memory.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { hex } from '../../base/bytes.ts';
 import { encryptedBytes } from '../../base/encryption/chunks.ts';
@@ -245,6 +246,7 @@ export async function moveContent(
     // The write hashes the bytes anyway. Without a range, the read would do so, too.
     const range = { from: 0, to: ref.bytes, of: ref.bytes };
     const bytes = await context.blocks.read(block, { ...options, range, skipsTiers: true });
+    using _bytes = giveAtEnd([bytes]);
     const written = await session.write([bytes], options);
     // Wrong bytes only become garbage. The names also differ if the old one has another hash function.
     if (written.ref.name !== ref.name) await checkName(context, block, bytes, options);

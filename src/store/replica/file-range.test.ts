@@ -58,7 +58,7 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
     root = await mkdtemp(join(tmpdir(), 'copyset-file-range-'));
     nowMs = 0;
     reads = 0;
-    const blockMemory = new BlockMemory({ maxFreeBytes: 2 ** 20 });
+    const blockMemory = new BlockMemory({ budgetBytes: 2 ** 20 });
     storage = await startMemoryStorage({
       volumes: 1,
       clock: { ...systemClock, monotonicMs: () => nowMs },

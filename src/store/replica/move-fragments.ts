@@ -13,6 +13,7 @@
 import { present } from '../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
+import { giveAtEnd } from '../../base/block-memory.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { type ClassLayout, copysetOf } from '../layout/layout.ts';
@@ -70,7 +71,7 @@ export async function moveFragments(
   const slow = slowSlots(context.read, slots, { minMs: slowSourceMs }).filter(
     (slot) => !isFilled(slot, item.stored) && slot.volume !== undefined && context.registry.isAvailable(slot.volume),
   );
-  const early = slow.length > 0 && areEnough(item.stored) ? await rebuild() : undefined;
+  using early = slow.length > 0 && areEnough(item.stored) ? await rebuild() : undefined;
   const fill = async (slot: WantedSlot): Promise<SlotState> => {
     if (without.some((id) => id === slot.volume)) return 'failed';
     return early && slow.includes(slot) ? 'unknown' : filler.keepOrCopy(slot, item.stored);
@@ -78,7 +79,7 @@ export async function moveFragments(
   const states = await allDone(slots.map(fill));
   const isEmpty = (state: SlotState | undefined) => state === 'lost' || state === 'unknown';
   const rebuilds = states.some(isEmpty) && areEnough(item.stored);
-  const fragments = rebuilds ? (early ?? (await rebuild())) : undefined;
+  using fragments = rebuilds ? (early ?? (await rebuild())) : undefined;
   const putRebuilt = async (slot: WantedSlot, at: number) => {
     if (fragments === undefined || !isEmpty(states[at])) return states[at];
     return filler.put(slot, present(fragments[slot.address.fragment - 1], 'a rebuilt fragment'));
@@ -131,7 +132,10 @@ class SlotFiller {
       const fragment = await this.#ask(source.volume, (volume, call) =>
         readTimed(this.#context.read, volume, address, call),
       );
-      if (!(fragment instanceof CopysetError)) return this.put(slot, fragment);
+      if (!(fragment instanceof CopysetError)) {
+        using _ = giveAtEnd(fragment.payload);
+        return await this.put(slot, fragment);
+      }
       if (!isCopysetError(fragment, 'block.damaged', 'block.missing')) state = 'unknown';
     }
     return state;

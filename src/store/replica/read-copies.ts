@@ -5,6 +5,7 @@
 
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import { give } from '../../base/block-memory.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import { type Deadline, deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
@@ -76,7 +77,8 @@ export async function readCopies(
     const result = askCopy(context, address, { ...request, signal, id });
     first ??= { id, startedMs, result };
     const onBytes = (bytes: Uint8Array) => {
-      winner ??= id;
+      if (winner !== undefined || signal.aborted) return give(bytes);
+      winner = id;
       resolve(bytes);
     };
     result.then(onBytes, (error: CopysetError) => {
@@ -252,6 +254,7 @@ async function readVerified(
     : readBlockRange(volume, address, range, { signal, checksums, payloadBytes: range.of }));
   // A wrong fragment can have any size, whatever its checksums say.
   if (address.fragment > 0 && bytes.byteLength !== range.to - range.from) {
+    give(bytes);
     volume.reportDamage?.(address);
     throw new CopysetError('block.damaged', `block ${address.name} on volume ${volume.id} has the wrong size`);
   }

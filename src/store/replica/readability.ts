@@ -5,6 +5,7 @@
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import { give } from '../../base/block-memory.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -65,8 +66,8 @@ async function canRecover(
 ): Promise<boolean> {
   try {
     const holders = holdersOf(layout, address.name).filter((id) => repair.registry.isAvailable(id));
-    if (layout.coded !== undefined) await rebuildFragments(repair, address, options);
-    else await readOrSalvage(repair.read, address, { signal: options.signal, holders, byName: true });
+    if (layout.coded !== undefined) (await rebuildFragments(repair, address, options))[Symbol.dispose]();
+    else give(await readOrSalvage(repair.read, address, { signal: options.signal, holders, byName: true }));
     return true;
   } catch (error) {
     if (isCopysetError(error, 'block.unavailable')) return false;

@@ -6,7 +6,9 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { allDone } from '../../base/async/promises.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import { giveAtEnd } from '../../base/block-memory.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -78,17 +80,19 @@ export async function repairBlock(
   const answers = await Promise.all(
     copysetOf(layout, address.name).map((id) => checkCopy(context, address, { ...options, id })),
   );
-  const hasSource = answers.some(({ bytes }) => bytes !== undefined);
+  const copies = answers.flatMap(({ bytes }) => bytes ?? []);
+  using _ = giveAtEnd(copies);
+  const hasSource = copies.length > 0;
   const checks = answers.map((each): CopyCheck => (each.hangs && hasSource ? { ...each, state: 'damaged' } : each));
   const bad = checks.filter(({ state }) => state === 'damaged' || state === 'missing');
   const unreachable = checks.filter(({ state }) => state === 'unreachable').map(({ id }) => id);
   if (bad.length === 0) return { written: [], unrepaired: unreachable, unchecked: unreachable, bytes: 0 };
   const request = { signal: options.signal, byName: true, ...sourcesFor(context, layout, { address, bad }) };
   const damaged = bad.filter(({ state }) => state === 'damaged').map(({ id }) => id);
-  const bytes =
-    checks.find((check) => check.bytes)?.bytes ?? (await readOrSalvage(context.read, address, request, damaged));
+  if (!hasSource) copies.push(await readOrSalvage(context.read, address, request, damaged));
+  const bytes = copies[0] as Uint8Array;
   const block = sealNamed(address.name, [bytes], address.classId);
-  const outcomes = await Promise.all(
+  const outcomes = await allDone(
     bad.map(async ({ id, state }) => {
       const volume = context.registry.volume(id);
       if (volume === undefined || options.without?.includes(id)) return { id, done: false };

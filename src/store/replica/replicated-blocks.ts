@@ -5,6 +5,7 @@
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import { giveAtEnd } from '../../base/block-memory.ts';
 import { partitionOf } from '../../base/block-name.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import { deadline } from '../../base/clock.ts';
@@ -197,6 +198,7 @@ export class ReplicatedBlocks implements BlockStore {
     const pieces = isCodedClass(classId)
       ? await readByName({ layouts: this.#layouts, read: this.#read }, { ...ref, classId }, { signal })
       : [await this.#readCopyByName(ref, options)];
+    using _ = giveAtEnd(pieces);
     const written = await this.write(sealNamed(ref.name, pieces, classId), options);
     return { ...written, ref };
   }

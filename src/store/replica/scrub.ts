@@ -15,6 +15,7 @@
 
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import { give } from '../../base/block-memory.ts';
 import { type BlockName, partitionCount, partitionOf } from '../../base/block-name.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isMisdated } from '../../base/clock.ts';
@@ -127,7 +128,7 @@ async function verifyCopy(
 ): Promise<CopysetError | undefined> {
   const { address } = stat;
   try {
-    await withVolumeTimeout(clock, options, (call) => readWholeBlock(volume, address, call));
+    give(await withVolumeTimeout(clock, options, (call) => readWholeBlock(volume, address, call)));
     return undefined;
   } catch (thrown) {
     const error = toCopysetError(thrown);

@@ -1,4 +1,6 @@
 /** Writes one block to all members of its copyset at once. The decisions are in core/write-set.ts. */
+
+import { holdDuring } from '../../base/block-memory.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { type ErasureCode, fragmentCount } from '../../base/erasure-code.ts';
 import { CopysetError, type ErrorCode, isCopysetError, toCopysetError } from '../../base/errors.ts';
@@ -99,8 +101,10 @@ export function writeCopies(
   };
   if (targets.length === 0) answered.resolve(true);
   const { promise: movedOn, resolve: moveOn } = Promise.withResolvers<void>();
-  for (const id of targets)
-    void writeCopy(context, request.coded?.fragmentFor(id) ?? block, { request, id, skipped, movedOn }).then(report);
+  for (const id of targets) {
+    const copy = request.coded?.fragmentFor(id) ?? block;
+    void holdDuring(copy.payload, () => writeCopy(context, copy, { request, id, skipped, movedOn })).then(report);
+  }
   return { outcome: finish().finally(moveOn), buffersReleased: answered.promise };
 }
 

@@ -62,7 +62,7 @@ export class SocketConnection implements RpcConnection {
       address,
       hello: { versions: options.versions ?? protocolVersions, caller, callee, blockConnections, encryptsBlocks },
       startTls: tlsClient(options.secret, options.identity),
-      memory: options.memory ?? new BlockMemory({ maxFreeBytes: 0 }),
+      memory: options.memory ?? new BlockMemory({ budgetBytes: 0 }),
       silenceMs: options.silenceMs ?? defaultSilenceMs,
       clock: options.clock ?? systemClock,
     };

@@ -211,7 +211,7 @@ class SocketListener implements RpcListener {
     this.#timing = { clock, silenceMs };
     this.#log = options.log ?? silentLog;
     this.#budget = new CallBudget(budgetBytes, clock);
-    this.#memory = options.memory ?? new BlockMemory({ maxFreeBytes: 0 });
+    this.#memory = options.memory ?? new BlockMemory({ budgetBytes: 0 });
   }
 
   get port(): number {

@@ -169,7 +169,7 @@ test('after close, the rest of a block that was being sent is not read', async (
 test('the memory of an aborted request is not reused while it is being sent', async () => {
   const rpc = await start();
   const proxy = await startProxy(rpc);
-  const memory = new BlockMemory({ maxFreeBytes: 0 });
+  const memory = new BlockMemory({ budgetBytes: 0 });
   const block = memory.take(32 * MiB);
   block.set(Buffer.from('first bytes'));
   const abort = new AbortController();

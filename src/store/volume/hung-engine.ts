@@ -1,4 +1,6 @@
 /** Makes a volume fail its checks while its storage engine answers, but stores no blocks. */
+
+import { holdDuring } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { runAbortable } from '../disk/calls.ts';
@@ -16,8 +18,10 @@ export function watchEngineOf(volume: Volume, clock: Clock): Volume {
   const isRefusal = (error: unknown) => isCopysetError(error, 'disk.io', 'timeout', 'volume.gone');
   const refusals = new RefusedPuts(volume, { clock, isRefusal, isConclusive: () => puts.isHung });
   return wrapVolume(volume, {
-    put: (block, options) =>
-      runAbortable(() => puts.track(refusals.put(block, { ...options, signal: undefined })), options),
+    put: (block, options) => {
+      const put = () => refusals.put(block, { ...options, signal: undefined });
+      return runAbortable(() => puts.track(holdDuring(block.payload, put)), options);
+    },
     check: async (options) => {
       await volume.check(options);
       const retry = refusals.retryIfDue();

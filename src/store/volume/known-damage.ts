@@ -10,6 +10,7 @@
  * Findings are only in memory. When a volume opens, they are recalled from the repair queue.
  */
 import { addressKey, type BlockAddress } from '../../base/block-address.ts';
+import { give } from '../../base/block-memory.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { PageCache } from './page-cache.ts';
@@ -78,6 +79,7 @@ export class KnownDamage {
     if (canRefute && findDamage(stored, { address, volumeId: volume.id }) === undefined) {
       if (this.#find(address) === finding) this.#findings.delete(addressKey(address));
     } else if (finding.isWrong === true) {
+      give(stored);
       throw new CopysetError('block.damaged', `block ${address.name} on volume ${volume.id}: ${wrongBytes}`);
     }
     return stored;

@@ -4,7 +4,7 @@
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { addressKey, type BlockAddress } from '../../base/block-address.ts';
-import type { BlockMemory } from '../../base/block-memory.ts';
+import { type BlockMemory, give } from '../../base/block-memory.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { digestBytes } from '../../base/hash.ts';
@@ -79,8 +79,9 @@ async function readWhole(
 ): Promise<Uint8Array> {
   const stored = await volume.read(address, undefined, options);
   const damage = findWrong(stored, { address, volumeId: volume.id });
-  if (damage !== undefined) throw damaged(volume, address, damage);
-  return stored;
+  if (damage === undefined) return stored;
+  give(stored);
+  throw damaged(volume, address, damage);
 }
 
 export type RangeOptions = CallOptions & {
@@ -96,12 +97,22 @@ export async function readBlockRange(
   range: { readonly from: number; readonly to: number },
   options: RangeOptions,
 ): Promise<Uint8Array> {
-  const { payloadBytes, checksums = new RecentChecksums() } = options;
+  const { payloadBytes } = options;
   const span = chunkSpan(payloadBytes, range.from, range.to);
-  const [known, data] = await Promise.all([
-    checksums.read(volume, address, options),
-    volume.read(address, span.data, options),
-  ]);
+  const reading = volume.read(address, span.data, options);
+  return verifyRead(reading, { volume, address, range, payloadBytes, span }, options).catch((error: unknown) => {
+    reading.then(give, () => undefined); // The caller gets the first error.
+    throw error;
+  });
+}
+
+async function verifyRead(
+  reading: Promise<Uint8Array>,
+  { volume, address, range, payloadBytes, span }: ExpectedRange & { readonly volume: BlockSource },
+  options: RangeOptions,
+): Promise<Uint8Array> {
+  const { checksums = new RecentChecksums() } = options;
+  const [known, data] = await Promise.all([checksums.read(volume, address, options), reading]);
   throwIfAborted(options.signal);
   const tableAt = storedHeaderBytes + payloadBytes;
   const verify = ({ header: head, table: wholeTable }: BlockChecksums, source: ExpectedRange['volume']) => {

@@ -1,6 +1,7 @@
 /** Reads what is left of a damaged copy or fragment. The caller must verify whatever it makes of these bytes. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
+import { moveOut } from '../../base/block-memory.ts';
 import { emptyBytes } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { digestBytes } from '../../base/hash.ts';
@@ -34,7 +35,7 @@ export function chunkOf(payload: Uint8Array, number: number): Uint8Array {
 
 export async function readRemains(volume: Volume, address: BlockAddress, call: CallOptions): Promise<Remains> {
   const read = (range: StoredRange) =>
-    volume.read(address, range, call).catch((error: unknown) => {
+    volume.read(address, range, call).then(moveOut, (error: unknown) => {
       if (isCopysetError(error, 'block.damaged', 'disk.io')) return undefined;
       throw error;
     });

@@ -2,6 +2,8 @@
  * Finds out whether a volume keeps refusing blocks, by repeating a failed put until any put succeeds. Garbage
  * collection deletes that block if nothing uses it.
  */
+
+import { copyOf } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { type CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { SealedBlock } from './stored-form.ts';
@@ -37,7 +39,7 @@ export class RefusedPuts {
       if (isCopysetError(error, 'disk.full')) this.#forget();
       if (!this.#options.isRefusal(error)) throw error;
       if (this.#options.isConclusive?.() || block === this.#refused) this.failure = toCopysetError(error);
-      this.#refused ??= copyOf(block);
+      this.#refused ??= copyBlock(block);
       throw error;
     }
   }
@@ -59,11 +61,11 @@ export class RefusedPuts {
 }
 
 /** The caller uses the memory of a block again when its put has ended. */
-function copyOf(block: SealedBlock): SealedBlock {
+function copyBlock(block: SealedBlock): SealedBlock {
   return {
     ...block,
     header: new Uint8Array(block.header),
     table: new Uint8Array(block.table),
-    payload: block.payload.map((piece) => new Uint8Array(piece)),
+    payload: block.payload.map(copyOf),
   };
 }

@@ -4,6 +4,7 @@
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
+import { holdDuring } from '../../base/block-memory.ts';
 import { CopysetError, type ErrorCode, toCopysetError } from '../../base/errors.ts';
 
 export type EngineCallsOptions = {
@@ -26,14 +27,15 @@ export class EngineCalls {
     this.#permits = new Semaphore(`calls to ${options.where}`, options.maxCalls, 0);
   }
 
-  /** Runs `work`. If the signal aborts, the call rejects immediately, but the work continues. */
-  async run<T>({ signal }: CallOptions, work: () => Promise<T>): Promise<T> {
+  /** Runs `work`. If the signal aborts, the call rejects immediately, but the work continues and holds `buffers`. */
+  async run<T>({ signal }: CallOptions, work: () => Promise<T>, buffers: readonly Uint8Array[] = []): Promise<T> {
     const { where, owner } = this.#options;
     throwIfAborted(signal);
     if (this.#closing !== undefined) throw new CopysetError('closed', `${where} is closed`);
     if (owner.lost !== undefined) throw owner.lost;
     try {
-      return await raceAbort(this.#inFlight.track(this.#permits.use(1, work)), signal);
+      const running = holdDuring(buffers, () => this.#permits.use(1, work));
+      return await raceAbort(this.#inFlight.track(running), signal);
     } catch (error) {
       throw volumeError(error, where);
     }

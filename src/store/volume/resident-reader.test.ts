@@ -38,7 +38,7 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
     block = sealBlock([payload], 3, 'blake3');
     await volume.put(block);
     await untilResident(block, of);
-    memory = new BlockMemory({ maxFreeBytes: 2 ** 20 });
+    memory = new BlockMemory({ budgetBytes: 2 ** 20 });
     reader = new ResidentReader(memory);
   });
   afterEach(async () => {
@@ -50,7 +50,7 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
 
   /** The kernel does not promise that a page can be read without waiting as soon as it has been read once. */
   async function untilResident({ address, payloadBytes }: SealedBlock, to: number): Promise<void> {
-    const probe = new ResidentReader(new BlockMemory({ maxFreeBytes: 0 }));
+    const probe = new ResidentReader(new BlockMemory({ budgetBytes: 0 }));
     const isResident = async () => {
       await volume.read(address, { from: 0, to: storedBytesOf(payloadBytes) });
       return probe.read(volume, address, { from: 0, to, of: payloadBytes }) !== undefined;

@@ -2,9 +2,11 @@
 
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
+import { blockPageOffset } from '../../base/aligned-memory.ts';
 import { addressKey, type BlockAddress, compareAddresses } from '../../base/block-address.ts';
+import { BlockMemory, give } from '../../base/block-memory.ts';
 import { nameOfDigest, partitionOf } from '../../base/block-name.ts';
-import { equalBytes } from '../../base/bytes.ts';
+import { copyInto, equalBytes } from '../../base/bytes.ts';
 import { afterTurn, systemClock } from '../../base/clock.ts';
 import { hashAlgorithms } from '../../base/hash.ts';
 import { pick, seededRandom } from '../../base/random.ts';
@@ -108,6 +110,27 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       await volume.put(block);
       (await volume.read(block.address)).fill(0);
       await expectWhole(block);
+    });
+
+    test('an aborted put never stores reused memory, and lets go of it in the end', async () => {
+      const memory = new BlockMemory({ budgetBytes: 2 ** 24, poisons: true });
+      const blocks = [0, 1, 2, 3].map((number) => blockOf(number, 300_000));
+      for (const [turns, block] of blocks.entries()) {
+        const bytes = memory.take(block.payloadBytes, { leadBytes: blockPageOffset });
+        copyInto(bytes, block.payload[0] as Uint8Array);
+        const caller = new AbortController();
+        const put = Promise.allSettled([volume.put({ ...block, payload: [bytes] }, { signal: caller.signal })]);
+        for (let turn = 0; turn < turns; turn++) await new Promise<void>(afterTurn);
+        caller.abort();
+        await put;
+        give(bytes);
+      }
+      await expect.poll(() => memory.usedBytes, { timeout: 30_000 }).toBe(0);
+      for (const block of blocks) {
+        // This put keeps whatever the aborted one has stored.
+        await volume.put(block);
+        await expectWhole(block);
+      }
     });
 
     test('reports missing blocks', async () => {

@@ -5,7 +5,9 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
-import { concatBytes } from '../../../base/bytes.ts';
+import { assert } from '../../../base/assert.ts';
+import { give } from '../../../base/block-memory.ts';
+import { concatBytes, copyInto } from '../../../base/bytes.ts';
 import { CopysetError, type ErrorCode, isCopysetError, toCopysetError } from '../../../base/errors.ts';
 import { parseXml, type XmlNode } from './xml.ts';
 
@@ -80,20 +82,24 @@ export class S3Response {
 
   /**
    * Reads the body into `target`, which must have exactly the body's length. For large bodies, this is faster than
-   * `bytes`.
+   * `bytes`. A failed read gives `target` back.
    */
   async fill(target: Uint8Array): Promise<Uint8Array> {
     const { response, requestName, stallTimeoutMs } = this.#parts;
     let filled = 0;
     response.socket.setTimeout(stallTimeoutMs);
-    response.on('data', (piece: Uint8Array) => {
-      target.set(piece, filled);
+    const onData = (piece: Uint8Array) => {
+      copyInto(target, piece, filled);
       filled += piece.byteLength;
-    });
+    };
+    response.on('data', onData);
     try {
       await finished(response);
+      assert(filled === target.byteLength, 'no earlier bytes remain in the buffer');
       return target;
     } catch (error) {
+      response.off('data', onData);
+      give(target);
       throw this.#parts.failure() ?? transportError(error, requestName);
     } finally {
       this.release();

@@ -223,7 +223,7 @@ export class PackWriter {
   readonly #options: CallOptions;
   readonly #slots = new Semaphore('uploads of packs', uploadsAtOnce, Number.POSITIVE_INFINITY);
   readonly #uploads = new InFlight();
-  readonly #buffers = new BlockMemory({ maxFreeBytes: 48 * MiB });
+  readonly #buffers = new BlockMemory({ budgetBytes: 48 * MiB });
   /** The blocks that were added and are not in the index yet. */
   readonly #unwritten = new Set<BlockName>();
   #open: { readonly id: string; readonly builder: PackBuilder } | undefined;

@@ -11,6 +11,7 @@ import {
   type KeyObject,
 } from 'node:crypto';
 import { freeMemory } from '../../../base/block-memory.ts';
+import { copyInto } from '../../../base/bytes.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { KiB } from '../../../base/units.ts';
@@ -80,7 +81,7 @@ function transform(cipher: Cipheriv | Decipheriv, input: Uint8Array, into: Uint8
   if (into === undefined) return cipher.update(input);
   for (let at = 0; at < input.byteLength; at += sliceBytes) {
     const slice = cipher.update(input.subarray(at, at + sliceBytes));
-    into.set(slice, at);
+    copyInto(into, slice, at);
     if (slice.byteLength === slice.buffer.byteLength) freeMemory(slice.buffer);
   }
   return into;

@@ -1,5 +1,6 @@
 /** Gives the search for bases the blocks of a site. */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { moveOut } from '../../../base/block-memory.ts';
 import { decodeNode, walkContent } from '../../../store/object/content/manifest.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { BlockLocation } from '../../../store/replica/block-store.ts';
@@ -26,7 +27,9 @@ export function siteReceiver(
     blocksIn: (version, window, call) =>
       Array.fromAsync(walkContent({ clock }, version, { ...window, ...call, readNode })),
     read: (version, { name, bytes, from, to }, { signal }) =>
-      blocks.read({ name, bytes, classId: version.classId }, { ...quietly, range: { from, to, of: bytes }, signal }),
+      blocks
+        .read({ name, bytes, classId: version.classId }, { ...quietly, range: { from, to, of: bytes }, signal })
+        .then(moveOut),
     downloadEnd: (version, { ref }, bytes) => downloader.downloadEnd({ ...ref, classId: version.classId }, bytes),
   };
 }

@@ -7,6 +7,7 @@ import { availableParallelism } from 'node:os';
 import { promisify } from 'node:util';
 import { constants, zstdCompress, zstdDecompress } from 'node:zlib';
 import { assert } from '../../../base/assert.ts';
+import { copyOf } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 
@@ -77,7 +78,7 @@ function splitXor(content: DataView, base: DataView): Uint8Array {
 
 /** Most words are unchanged, so this copies the base and skips four words at a time, which is twice as fast. */
 function joinXor(planes: Uint8Array, base: DataView): Uint8Array {
-  const content = new DataView(base.buffer.slice(base.byteOffset, base.byteOffset + base.byteLength));
+  const content = new DataView(copyOf(new Uint8Array(base.buffer, base.byteOffset, base.byteLength)).buffer);
   const view = padded(planes);
   const words = base.byteLength / planeCount;
   for (let from = 0; from < words; from += 4) {

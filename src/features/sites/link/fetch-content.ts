@@ -8,6 +8,7 @@
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { runForTeam } from '../../../base/async/current-team.ts';
+import { give } from '../../../base/block-memory.ts';
 import type { BlockName } from '../../../base/block-name.ts';
 import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -131,7 +132,7 @@ export class ContentFetcher {
   async #isReadable({ name, bytes = 0 }: Block): Promise<boolean> {
     const options = { ...this.#call, skipsTiers: true, ...(bytes > 0 && { range: { from: 0, to: 1, of: bytes } }) };
     try {
-      await this.#run.parts.context.blocks.read({ name, classId: this.classId }, options);
+      give(await this.#run.parts.context.blocks.read({ name, classId: this.classId }, options));
       return true;
     } catch (error) {
       if (isCopysetError(error, 'block.unavailable')) return false;

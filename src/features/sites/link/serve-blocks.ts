@@ -1,6 +1,7 @@
 /** The source's side of the transfer of blocks. It sends only bytes that it has verified. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
+import { give, moveOut } from '../../../base/block-memory.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import { concatBytes } from '../../../base/bytes.ts';
 import { isCodedClass } from '../../../base/erasure-code.ts';
@@ -91,7 +92,7 @@ async function admitBase(
 
 function readBaseRange(blocks: BlockStore, { name, classId, bytes, from, to }: AdmittedRange, { signal }: CallOptions) {
   const range = { from, to, of: bytes };
-  return blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true, mayBeGone: true });
+  return blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true, mayBeGone: true }).then(moveOut);
 }
 
 async function* readGroup(blocks: BlockStore, group: readonly (Outgoing | undefined)[], options: CallOptions) {
@@ -119,7 +120,7 @@ function repeatCheck(blocks: BlockStore) {
     if (permit === undefined) return;
     requested.delete(key);
     // If the block is unreadable, the transfer that follows reports it.
-    await blocks.read({ name, classId, bytes }, { signal, skipsTiers: true }).catch(throwIfBug);
+    await blocks.read({ name, classId, bytes }, { signal, skipsTiers: true }).then(give, throwIfBug);
   };
 }
 
@@ -161,9 +162,9 @@ async function readBeginning(
 async function readPiece(blocks: BlockStore, block: Outgoing, { signal }: CallOptions): Promise<Uint8Array> {
   const { name, classId, bytes, from, encode } = block;
   if (bytes === undefined || bytes === 0)
-    return (await blocks.read({ name, classId }, { signal, skipsTiers: true })).subarray(from);
+    return moveOut(await blocks.read({ name, classId }, { signal, skipsTiers: true })).subarray(from);
   const range = { from, to: Math.min(bytes, pieceEnd(from)), of: bytes };
-  const piece = await blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true });
+  const piece = moveOut(await blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true }));
   return encode === undefined ? piece : await encode(piece, range);
 }
 

@@ -7,6 +7,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded, mapBounded } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
+import { giveAtEnd } from '../../../base/block-memory.ts';
 import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
@@ -249,7 +250,9 @@ export class Restorer {
     const store = async (block: Block) => {
       using _ = await this.#memory.acquire(Math.min(this.#memory.capacity, block.bytes ?? maxManifestBytes), options);
       if (await adoptBlock(session, block, options)) return;
-      const { ref } = await session.write([await fetch(block)], options);
+      const pieces = [await fetch(block)];
+      using _pieces = giveAtEnd(pieces);
+      const { ref } = await session.write(pieces, options);
       if (ref.name !== block.name) throw new CopysetError('block.damaged', 'a block arrived with wrong bytes');
     };
     const readNode = async ({ name }: Block) => {

@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { Steps } from '../../../base/async/steps.ts';
+import { give } from '../../../base/block-memory.ts';
 import { compareBytes, successor } from '../../../base/bytes.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { startHash } from '../../../base/hash.ts';
@@ -116,7 +117,10 @@ export class LocalCopy {
   async canRead(block: BlockLocation): Promise<boolean> {
     const { blocks, memory } = this.#parts.context;
     using _ = await memory.acquire(block.bytes ?? 1, this.#call);
-    return await blocks.read(block, { ...this.#call, skipsTiers: true }).then(() => true, falseIfUnavailable);
+    return await blocks
+      .read(block, { ...this.#call, skipsTiers: true })
+      .then(give)
+      .then(() => true, falseIfUnavailable);
   }
 
   /** Returns the contents with an unreadable block. Only the blocks that this site has a reason to doubt are read. */

@@ -8,7 +8,7 @@ import { InFlight } from '../../../base/async/promises.ts';
 import { concatBytes, slicePieces, totalBytes } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { type Fault, type Faults, withFault } from '../../../base/fault-schedule.ts';
-import { openAbortable, runAbortable } from '../calls.ts';
+import { heldIfAbortable, openAbortable, runAbortable } from '../calls.ts';
 import { alignedMemory } from '../direct.ts';
 import { type Disk, type DiskFile, directAlignBytes } from '../disk.ts';
 
@@ -72,11 +72,11 @@ class FaultyFile implements DiskFile {
   }
 
   read(into: Uint8Array, position: number, options?: CallOptions): Promise<number> {
-    return this.#call(['read', readFaults], (fault) => this.#read(into, position, fault), options);
+    return this.#call(['read', readFaults], (fault) => this.#read(into, position, fault), options, [into]);
   }
 
   write(pieces: readonly Uint8Array[], position: number, options?: CallOptions): Promise<void> {
-    return this.#call(['write', writeFaults], (fault) => this.#write(pieces, position, fault), options);
+    return this.#call(['write', writeFaults], (fault) => this.#write(pieces, position, fault), options, pieces);
   }
 
   sync(options?: CallOptions): Promise<void> {
@@ -106,8 +106,9 @@ class FaultyFile implements DiskFile {
     [operation, possible]: readonly [string, readonly Fault[]],
     work: (fault: Fault | undefined) => Promise<T>,
     options?: CallOptions,
+    buffers: readonly Uint8Array[] = [],
   ): Promise<T> {
-    const run = () => withFault(this.#faults, { operation, possible }, work);
+    const run = heldIfAbortable(buffers, () => withFault(this.#faults, { operation, possible }, work), options);
     return runAbortable(() => this.#inFlight.track(run()), options);
   }
 

@@ -7,7 +7,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { concatBytes, totalBytes } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
-import { openAbortable, runAbortable } from '../calls.ts';
+import { heldIfAbortable, openAbortable, runAbortable } from '../calls.ts';
 import { assertDirect } from '../direct.ts';
 import type { Disk, DiskEntry, DiskFile, DiskLock, DiskSpace, OpenMode, OpenOptions } from '../disk.ts';
 import { absolutePath, compareNames, splitNames } from '../path.ts';
@@ -285,11 +285,13 @@ class MemoryFile implements DiskFile {
   }
 
   read(into: Uint8Array, position: number, options?: CallOptions): Promise<number> {
-    return this.#call(() => () => this.#read(into, position), options);
+    const read = () => this.#call(() => () => this.#read(into, position));
+    return runAbortable(heldIfAbortable([into], read, options), options);
   }
 
   write(pieces: readonly Uint8Array[], position: number, options?: CallOptions): Promise<void> {
-    return this.#call(() => () => this.#write(pieces, position), options);
+    const write = () => this.#call(() => () => this.#write(pieces, position));
+    return runAbortable(heldIfAbortable(pieces, write, options), options);
   }
 
   sync(options?: CallOptions): Promise<void> {

@@ -9,7 +9,7 @@ import { slicePieces, totalBytes } from '../../../base/bytes.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
 import { type FileSpan, libc } from '../../../base/libc.ts';
 import { diskNamesOf } from '../../../base/mounts.ts';
-import { openAbortable, runAbortable } from '../calls.ts';
+import { heldIfAbortable, openAbortable, runAbortable } from '../calls.ts';
 import { assertDirect } from '../direct.ts';
 import {
   type Disk,
@@ -226,16 +226,16 @@ class OsFile implements DiskFile {
   read(into: Uint8Array, position: number, options?: CallOptions): Promise<number> {
     this.#noteRead(position, into.byteLength);
     if (into.byteLength < minLoadedBytes || this.cachedRange(position, into.byteLength) !== undefined)
-      return this.#call('read', () => this.#readFully(into, position), options);
+      return this.#call('read', () => this.#readFully(into, position), options, [into]);
     const loadAndRead = async () => {
       await this.#load(position, into.byteLength);
       return await this.#readFully(into, position);
     };
-    return this.#call('read', loadAndRead, options);
+    return this.#call('read', loadAndRead, options, [into]);
   }
 
   write(pieces: readonly Uint8Array[], position: number, options?: CallOptions): Promise<void> {
-    return this.#call('write', () => this.#writeFully(pieces, position), options);
+    return this.#call('write', () => this.#writeFully(pieces, position), options, pieces);
   }
 
   sync(options?: CallOptions): Promise<void> {
@@ -333,10 +333,15 @@ class OsFile implements DiskFile {
     });
   }
 
-  async #call<T>(operation: string, work: () => Promise<T>, options?: CallOptions): Promise<T> {
+  async #call<T>(
+    operation: string,
+    work: () => Promise<T>,
+    options?: CallOptions,
+    buffers: readonly Uint8Array[] = [],
+  ): Promise<T> {
     if (this.#closing !== undefined) throw new CopysetError('closed', `${operation} ${this.#path}: file is closed`);
     try {
-      const run = () => this.#keptOpen(work, options);
+      const run = heldIfAbortable(buffers, () => this.#keptOpen(work, options), options);
       return await (options?.signal ? runAbortable(run, options) : run());
     } catch (error) {
       throw diskError(`${operation} ${this.#path}`, error);

@@ -5,6 +5,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { BlockName } from '../../../base/block-name.ts';
 import type { ByteRange } from '../../../base/byte-range.ts';
+import { copyOf } from '../../../base/bytes.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { type CacheTier, type PartOptions, wholeParts } from '../../cache/cache-tier.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
@@ -114,7 +115,7 @@ export class CachedBlocks extends ReplicatedBlocks {
   ): void {
     const { byteLength } = bytes;
     if (tiers.length === 0 || this.#storingBytes + byteLength > maxStoringBytes) return;
-    const copy = new Uint8Array(bytes);
+    const copy = copyOf(bytes);
     this.#storingBytes += byteLength;
     void Promise.all(tiers.map((tier) => tier.put(name, copy, { range }).catch(throwIfBug))).finally(() => {
       this.#storingBytes -= byteLength;

@@ -24,7 +24,7 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
   let storage: MemoryStorage;
 
   async function start(copies: number): Promise<void> {
-    const blockMemory = new BlockMemory({ maxFreeBytes: 2 ** 22 });
+    const blockMemory = new BlockMemory({ budgetBytes: 2 ** 22 });
     storage = await startMemoryStorage({
       volumes: copies,
       blockMemory,

@@ -17,7 +17,7 @@ test.runIf(libc !== undefined)(
   async () => {
     const root = await mkdtemp(join(tmpdir(), 'copyset-ahead-'));
     const metrics = new MetricRegistry();
-    const memory = new BlockMemory({ maxFreeBytes: 4 * MiB });
+    const memory = new BlockMemory({ budgetBytes: 4 * MiB });
     const storage = await startMemoryStorage({
       volumes: 1,
       blockMemory: memory,

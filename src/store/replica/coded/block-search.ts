@@ -9,6 +9,7 @@
  */
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { give } from '../../../base/block-memory.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { crc32, sha256 } from '../../../base/hash.ts';
@@ -28,7 +29,7 @@ const retrySearchMs = 3_600_000;
 
 type Answer = StoredAt & { readonly fragment?: Fragment; readonly error?: CopysetError };
 
-export class BlockSearch {
+export class BlockSearch implements Disposable {
   readonly slots: readonly WantedSlot[];
   /** What each place that was read has answered. */
   readonly answers: Answer[] = [];
@@ -43,6 +44,11 @@ export class BlockSearch {
     this.#context = context;
     this.#block = { name, classId };
     this.#call = { signal };
+  }
+
+  /** Gives back the fragments that were read. The recovered block may consist of their memory. */
+  [Symbol.dispose](): void {
+    for (const { payload } of this.fragments) give(payload);
   }
 
   get fragments(): Fragment[] {

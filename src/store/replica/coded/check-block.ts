@@ -8,6 +8,7 @@
  */
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { allDone } from '../../../base/async/promises.ts';
 import { totalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
@@ -50,11 +51,11 @@ export async function checkCodedBlock(
   { signal }: CallOptions = {},
 ): Promise<CheckResult> {
   const { layouts, read } = context;
-  const search = new BlockSearch(read, await layouts.current(block.classId, { signal }), block, { signal });
+  using search = new BlockSearch(read, await layouts.current(block.classId, { signal }), block, { signal });
   const places = search.slots.flatMap(({ volume, address }) => (volume === undefined ? [] : { volume, address }));
   const findings = await Promise.all(places.map((place) => keepAndRead(read, search, place, { signal })));
   const encoded = await encodeBlock(block, await search.recover(), { signal });
-  const outcomes = await Promise.all(
+  const outcomes = await allDone(
     places.map(async ({ volume, address }, at) => {
       const state = judge(findings[at] as Finding, encoded);
       const fragment = encoded[address.fragment - 1] as SealedBlock;
@@ -128,14 +129,16 @@ async function put(
 
 /**
  * Returns all k+m fragments by index, computed from bytes that hash to the block's name. It reads only k fragments if
- * those are right, writes nothing, and reports the bad ones that it meets. Rejects with `block.unavailable`.
+ * those are right, writes nothing, and reports the bad ones that it meets. Rejects with `block.unavailable`. Dispose
+ * of the result to give its memory back.
  */
 export async function rebuildFragments(
   { layouts, read }: CheckContext,
   block: CodedBlock,
   { signal }: CallOptions = {},
-): Promise<SealedBlock[]> {
-  const search = new BlockSearch(read, await layouts.current(block.classId, { signal }), block, { signal });
+): Promise<SealedBlock[] & Disposable> {
+  using stack = new DisposableStack();
+  const search = stack.use(new BlockSearch(read, await layouts.current(block.classId, { signal }), block, { signal }));
   const encoded = await encodeBlock(block, await search.recover(), { signal });
   for (const { volume, address, fragment, error } of search.answers) {
     if (error?.code === 'block.damaged') read.onBadCopy(volume, address, error);
@@ -144,5 +147,6 @@ export async function rebuildFragments(
     const message = `fragment ${fragment.index} of block ${block.name} on volume ${volume} does not match the block`;
     read.onBadCopy(volume, address, new CopysetError('block.damaged', message));
   }
-  return encoded;
+  const memory = stack.move();
+  return Object.assign(encoded, { [Symbol.dispose]: () => memory.dispose() });
 }

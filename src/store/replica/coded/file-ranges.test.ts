@@ -14,7 +14,7 @@ import { MiB } from '../../../base/units.ts';
 
 test.runIf(libc !== undefined)('a healthy download is one file range for each data fragment', async () => {
   const root = await mkdtemp(join(tmpdir(), 'copyset-fragments-'));
-  const blockMemory = new BlockMemory({ maxFreeBytes: 16 * MiB });
+  const blockMemory = new BlockMemory({ budgetBytes: 16 * MiB });
   const { store, classId, registry, context } = await startCodedStorage('4+2', {
     // Without timers, a busy machine causes neither stragglers nor hedges.
     clock: { ...systemClock, timer: () => () => undefined },

@@ -21,7 +21,7 @@ async function storedBlock(size: number) {
   const time = new SimTime();
   const storage = await startCodedStorage('4+2', {
     clock: time.clock(),
-    blockMemory: new BlockMemory({ maxFreeBytes: 8 * MiB }),
+    blockMemory: new BlockMemory({ budgetBytes: 8 * MiB }),
   });
   const bytes = storage.context.random.bytes(size);
   const block = await writeCodedBlock(storage, bytes);

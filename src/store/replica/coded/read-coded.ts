@@ -5,7 +5,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
 import type { ByteRange } from '../../../base/byte-range.ts';
-import { slicePieces, totalBytes } from '../../../base/bytes.ts';
+import { copyOf, slicePieces, totalBytes } from '../../../base/bytes.ts';
 import { fragmentCount, spaceFactor } from '../../../base/erasure-code.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
@@ -74,8 +74,8 @@ export async function readByName(
   const code = codeOf(block.classId);
   const bytes = Math.ceil((block.bytes ?? usualBlockBytes) * spaceFactor(code));
   using _ = await context.read.coding.readPool.acquire(bytes, options);
-  const fragments = await rebuildFragments(context, block, options);
-  return fragments.slice(0, code.data).flatMap(({ payload }) => payload);
+  using fragments = await rebuildFragments(context, block, options);
+  return fragments.slice(0, code.data).flatMap(({ payload }) => payload.map(copyOf));
 }
 
 async function readFromSlots(

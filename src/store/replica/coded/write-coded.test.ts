@@ -72,7 +72,7 @@ describe('the rule for coded writes', () => {
 
 async function sealedBlock(erasure = '4+2', size = MiB) {
   const time = new SimTime();
-  const blockMemory = new BlockMemory({ maxFreeBytes: 8 * MiB });
+  const blockMemory = new BlockMemory({ budgetBytes: 8 * MiB });
   const storage = await startCodedStorage(erasure, { clock: time.clock(), blockMemory });
   const { blocks, random } = storage.context;
   const sealed = blocks.seal([size > MiB ? new Uint8Array(size) : random.bytes(size)], storage.classId);

@@ -4,8 +4,10 @@
  * Operations are named after the methods of `Volume`.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { holdDuring } from '../../../base/block-memory.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { type Fault, type Faults, withFault } from '../../../base/fault-schedule.ts';
+import { runAbortable } from '../../disk/calls.ts';
 import type { Volume } from '../volume.ts';
 
 const plain: readonly Fault[] = ['error', 'delay', 'hang'];
@@ -38,8 +40,10 @@ export function withVolumeFaults(volume: Volume, faults: Faults): Volume {
     },
     contents: volume.contents,
     reportDamage: volume.reportDamage?.bind(volume),
-    put: (block, options) =>
-      draw(putting)('put', () => volume.put(block, { replace: options?.replace === true }), options),
+    put: (block, options) => {
+      const put = () => draw(putting)('put', () => volume.put(block, { replace: options?.replace === true }));
+      return runAbortable(() => holdDuring(block.payload, put), options);
+    },
     read,
     locate: locate && ((address, range, options) => call('locate', () => locate(address, range), options)),
     stat: (address, options) => call('stat', () => volume.stat(address, { keep: options?.keep === true }), options),

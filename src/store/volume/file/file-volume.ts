@@ -5,7 +5,7 @@
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { type BlockAddress, encodeAddress } from '../../../base/block-address.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
+import { type BlockMemory, give, holdDuring } from '../../../base/block-memory.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
@@ -115,7 +115,10 @@ export class FileVolume implements Volume, PageCache {
       const isWritten = options.replace === true || pending !== undefined;
       const frame = isWritten ? undefined : ledger.find(block.encodedAddress);
       if (frame === undefined) {
-        await raceAbort(log.put(block), options.signal);
+        await raceAbort(
+          holdDuring(block.payload, () => log.put(block)),
+          options.signal,
+        );
         return 'stored';
       }
       if (await this.#confirm(frame, options)) return 'present';
@@ -323,13 +326,13 @@ export class FileVolume implements Volume, PageCache {
    * block, but the next start could not.
    */
   async #readWhole(file: DiskFile, frame: Frame, { signal }: CallOptions): Promise<Uint8Array> {
-    const bytes = this.#parts.memory.take(frameHeaderBytes + frame.storedBytes);
-    const read = await file.read(bytes, frame.position, { signal });
+    const into = this.#parts.memory.take(frameHeaderBytes + frame.storedBytes);
+    const bytes = await readInto(file, into, frame.position, { signal });
     const seed = segmentSeed(this.identity.incarnation, frame.segment);
-    const found = decodeFrameHeader(bytes.subarray(0, read), { ...frame, seed });
-    if (found === undefined || !isSameFrame(found, frame))
-      throw new CopysetError('block.damaged', `the frame at ${frame.position} of segment ${frame.segment} is damaged`);
-    return new Uint8Array(bytes.buffer, bytes.byteOffset + frameHeaderBytes, read - frameHeaderBytes);
+    const found = decodeFrameHeader(bytes, { ...frame, seed });
+    if (found !== undefined && isSameFrame(found, frame)) return bytes.subarray(frameHeaderBytes);
+    give(bytes);
+    throw new CopysetError('block.damaged', `the frame at ${frame.position} of segment ${frame.segment} is damaged`);
   }
 
   /** Whether the frame's segment is in place and has its full length. If not, the ledger is corrected. */
@@ -354,10 +357,18 @@ function isSameFrame(one: Frame, other: Frame): boolean {
 
 type Span = CallOptions & { readonly range: StoredRange; readonly memory: BlockMemory };
 
-async function readSpan(file: DiskFile, frame: Frame, { range, memory, signal }: Span): Promise<Uint8Array> {
+function readSpan(file: DiskFile, frame: Frame, { range, memory, signal }: Span): Promise<Uint8Array> {
   const from = Math.min(range.from, frame.storedBytes);
   const to = Math.min(range.to, frame.storedBytes);
-  const bytes = memory.take(to - from);
-  const read = await file.read(bytes, frame.position + frameHeaderBytes + from, { signal });
-  return new Uint8Array(bytes.buffer, bytes.byteOffset, read);
+  return readInto(file, memory.take(to - from), frame.position + frameHeaderBytes + from, { signal });
+}
+
+/** Returns the part of the buffer that was read, or gives the buffer back and rejects. */
+async function readInto(file: DiskFile, into: Uint8Array, position: number, options: CallOptions): Promise<Uint8Array> {
+  try {
+    return into.subarray(0, await file.read(into, position, options));
+  } catch (error) {
+    give(into);
+    throw error;
+  }
 }

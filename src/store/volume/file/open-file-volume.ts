@@ -178,7 +178,7 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
   compactor.wake();
   const watch = new SegmentWatch({ ...shared, disk: compactionDisk, segments, log });
   const { reserveBytes } = limits;
-  const { memory = new BlockMemory({ maxFreeBytes: 0 }) } = options;
+  const { memory = new BlockMemory({ budgetBytes: 0 }) } = options;
   return new FileVolume({ ...shared, disk, segments, log, compactor, watch, memory, lock, reserveBytes });
 }
 

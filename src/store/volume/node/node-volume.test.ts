@@ -28,7 +28,7 @@ const storeId = '00000000000000aa' as StoreId;
 for (const encryptsBlocks of [false, true]) {
   volumeConformance(`the volume of another node (${encryptsBlocks ? 'encrypted' : 'plain'})`, async () => {
     const disk = new MemoryDisk({ direct: true });
-    const memory = new BlockMemory({ maxFreeBytes: 16 * MiB });
+    const memory = new BlockMemory({ budgetBytes: 16 * MiB });
     await createFileVolume({ disk, storeId, clock: systemClock, random: systemRandom });
     const owned = await openFileVolume({ disk, storeId, clock: systemClock, memory });
     const handlers = volumeHandlers((id) => (id === owned.id ? owned : undefined), { memory });

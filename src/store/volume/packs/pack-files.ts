@@ -2,7 +2,7 @@
  * What a storage engine must provide to store packs (packs.ts): a folder of files that are written once.
  *
  * - `write` is atomic: `list` and `read` find a file only when it is complete and durable. A write that failed may
- *   still take effect later. A name is never reused.
+ *   still take effect later. A name is never reused. Once `write` has settled, no more of its body is sent.
  * - Fencing: when another process has become the owner, `write` fails, and nothing that the previous owner still writes
  *   or removes changes what the new owner sees.
  * - Errors: `not_found` (from `read`), `disk.full`, `disk.io` (the engine has no readable copy), `volume.locked`, and

@@ -55,7 +55,7 @@ export type OpenPackedVolume = {
   /** Maximum number of running calls; more are rejected with `busy`. */
   readonly maxCalls: number;
   readonly clock: Clock;
-  /** The pool of read buffers. */
+  /** The memory for the blocks that `read` returns. */
   readonly memory?: BlockMemory | undefined;
   readonly onOpening?: OnOpening | undefined;
   readonly onDamage?: ((address: BlockAddress) => void) | undefined;
@@ -150,17 +150,16 @@ export class PackedVolume implements Volume {
 
   put(block: SealedBlock, options: PutOptions = {}): Promise<'stored' | 'present'> {
     const { address } = block;
-    return this.#calls.run(options, () =>
-      this.#lanes.run(addressKey(address), async () => {
-        this.#deleteGate.recordPut(address);
-        if (options.replace !== true && (await this.#confirm(address)) !== undefined) return 'present';
-        const storedBytes = storedBytesOf(block.payloadBytes);
-        await this.#parts.capacity.write(storedBytes, () =>
-          this.#append({ kind: 'put', address, storedBytes }, toStoredForm(block, this.id)),
-        );
-        return 'stored';
-      }),
-    );
+    const put = async () => {
+      this.#deleteGate.recordPut(address);
+      if (options.replace !== true && (await this.#confirm(address)) !== undefined) return 'present';
+      const storedBytes = storedBytesOf(block.payloadBytes);
+      await this.#parts.capacity.write(storedBytes, () =>
+        this.#append({ kind: 'put', address, storedBytes }, toStoredForm(block, this.id)),
+      );
+      return 'stored';
+    };
+    return this.#calls.run(options, () => this.#lanes.run(addressKey(address), put), block.payload);
   }
 
   read(address: BlockAddress, range?: StoredRange, options: CallOptions = {}): Promise<Uint8Array> {
@@ -273,7 +272,7 @@ export class PackedVolume implements Volume {
       const place = placeOf(record);
       if (this.#unreadable.has(place)) throw damaged(address);
       try {
-        return await this.#parts.packs.read(record.segment, inPack, options);
+        return await this.#parts.packs.read(record.segment, inPack, { ...options, memory: this.#parts.memory });
       } catch (error) {
         const now = this.#find(address);
         const hasMoved = now?.segment !== record.segment || now.position !== record.position;

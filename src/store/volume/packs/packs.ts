@@ -4,7 +4,6 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
 import { asBuffer, hex8 } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isCopysetError } from '../../../base/errors.ts';
@@ -42,8 +41,6 @@ export type PacksParts = {
   readonly files: PackFiles;
   readonly identity: VolumeIdentity;
   readonly clock: Clock;
-  /** The pool of read buffers. */
-  readonly memory?: BlockMemory | undefined;
 };
 
 const readsAtOnce = 32;
@@ -116,10 +113,9 @@ export class Packs {
   async read(
     segment: number,
     { from, to }: { readonly from: number; readonly to: number },
-    options: CallOptions = {},
+    options?: Parameters<PackFiles['read']>[2],
   ): Promise<Uint8Array> {
-    const { files, memory } = this.#parts;
-    return files.read(this.#nameOf(segment), { from, to }, { ...options, memory });
+    return this.#parts.files.read(this.#nameOf(segment), { from, to }, options);
   }
 
   /** The records of all frames in the pack, or undefined if its index is damaged. */

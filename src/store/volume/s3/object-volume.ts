@@ -108,18 +108,17 @@ export class ObjectVolume implements Volume {
 
   put(block: SealedBlock, options: PutOptions = {}): Promise<'stored' | 'present'> {
     const { address } = block;
-    return this.#calls.run(options, () =>
-      this.#lanes.run(addressKey(address), async () => {
-        this.#deleteGate.recordPut(address);
-        this.#parts.lateDeletes.assertNone(address);
-        const mayExist = !this.#isCounted || this.#parts.known.mayHave(address);
-        const before = mayExist ? await this.#sizeOf(address) : undefined;
-        const isPresent = before !== undefined && options.replace !== true;
-        if (!isPresent) await this.#write(block, before);
-        await this.#parts.owner.ensureFresh(); // The delete gate of a later owner has not seen this put.
-        return isPresent ? 'present' : 'stored';
-      }),
-    );
+    const put = async () => {
+      this.#deleteGate.recordPut(address);
+      this.#parts.lateDeletes.assertNone(address);
+      const mayExist = !this.#isCounted || this.#parts.known.mayHave(address);
+      const before = mayExist ? await this.#sizeOf(address) : undefined;
+      const isPresent = before !== undefined && options.replace !== true;
+      if (!isPresent) await this.#write(block, before);
+      await this.#parts.owner.ensureFresh(); // The delete gate of a later owner has not seen this put.
+      return isPresent ? 'present' : 'stored';
+    };
+    return this.#calls.run(options, () => this.#lanes.run(addressKey(address), put), block.payload);
   }
 
   read(address: BlockAddress, range?: StoredRange, options: CallOptions = {}): Promise<Uint8Array> {
