@@ -214,7 +214,7 @@ export type BucketStatus = {
   readonly copies: number;
   readonly writeQuorum: number;
   readonly blockBytes: number;
-  /** Whether the ETag of an object uploaded in one request is always its MD5, regardless of its size. */
+  /** Whether the ETags of objects and parts of every size are computed with MD5, as in S3. */
   readonly md5Etags: boolean;
   /** The placement rule: the number of copies per kind of storage, such as `hdfs=1`; a code's kind; or `any`. */
   readonly placement: string;

@@ -237,8 +237,8 @@ type Digests = { readonly md5Etag?: boolean | undefined; readonly addsChecksum?:
 
 export type PartOptions = CallOptions & Charged & Internal & Digests;
 
-/** `isScratch` says that the upload will never be completed, so its parts need not be sent to a standby. */
-type PutPartOptions = PartOptions & CustomerKey & { readonly isScratch?: boolean | undefined };
+/** `isScratch` says that the upload will never be completed, so its parts need no MD5 and no copy at a standby. */
+export type PutPartOptions = PartOptions & CustomerKey & { readonly isScratch?: boolean | undefined };
 
 export type PutOptions = WriteOptions & PartOptions;
 
@@ -262,7 +262,7 @@ export type BucketOptions = {
   /** The write quorum (W): how many copies must be durable, in different failure domains, before the commit. */
   readonly writeQuorum: number;
   readonly blockBytes: number;
-  /** Whether the ETag of `put` is an MD5 at every size, not only for small bodies. It does not apply to parts. */
+  /** Whether the ETag of `put` and `putPart` is an MD5 at every size, not only for small bodies. */
   readonly md5Etags: boolean;
 };
 

@@ -25,7 +25,16 @@ import { type CustomerKey, encryptionInfo, hidesMd5 } from './encryption/encrypt
 import { headersOf, partInfo, uploadInfo } from './info.ts';
 import { checkKey } from './names.ts';
 import { checkLock, withSession } from './objects.ts';
-import type { Body, NewUpload, ObjectPath, PartInfo, PartOptions, UploadInfo, UploadPath } from './store.ts';
+import type {
+  Body,
+  NewUpload,
+  ObjectPath,
+  PartInfo,
+  PartOptions,
+  PutPartOptions,
+  UploadInfo,
+  UploadPath,
+} from './store.ts';
 
 export async function createUpload(
   context: ObjectContext,
@@ -75,12 +84,13 @@ export function uploadPart(
   context: ObjectContext,
   path: PartPath,
   body: Body,
-  options: PartOptions & CustomerKey,
+  options: PutPartOptions,
 ): Promise<PartInfo> {
   const write: WritePart = async (session, { bucket, upload, key }, call) => {
     const checkSize = await partQuotaCheck(context, bucket.record, { ...path, bytes: body.declaredBytes }, call);
-    const md5Etags = options.md5Etag === true;
-    const etags = { md5Etags, hidesMd5: hidesMd5(upload.record.encryption) && !md5Etags };
+    const needsMd5 = options.md5Etag === true;
+    const md5Etags = needsMd5 || (bucket.record.md5Etags && options.isScratch !== true);
+    const etags = { md5Etags, hidesMd5: hidesMd5(upload.record.encryption) && !needsMd5 };
     const stream = key && { key, number: path.number };
     const { checksumKind, encryption } = upload.record;
     const computesCrc64 = options.addsChecksum && !checksumKind && allowsDefaultChecksum(bucket.record, encryption);
@@ -151,7 +161,10 @@ export function placedAs(bucket: BucketRecord, { classId = bucket.classId }: Upl
 }
 
 /** Clients of a mirror read the parts of an internal upload, and its completion does not verify them again. */
-export function checkWriter(upload: UploadRecord, { isInternal }: Pick<PartOptions, 'isInternal'>): void {
+export function checkWriter(
+  upload: UploadRecord,
+  { isInternal }: Pick<PartOptions, PutPartOptions, 'isInternal'>,
+): void {
   if (upload.isInternal !== true || isInternal === true) return;
   throw new CopysetError('access.denied', 'The hub has begun this upload, so clients cannot add to it or complete it', {
     details: { what: 'hub' },

@@ -50,8 +50,26 @@ test('a bucket without MD5 ETags marks those of large bodies, and still verifies
   await expect(wrong).rejects.toMatchObject({ code: 'request.digest_mismatch' });
 });
 
-test('large parts do not pay for MD5', async () => {
+test("uploaded and copied parts get their MD5, and their object gets the ETag of S3's formula", async () => {
+  const { store, put } = await startStore();
+  await put(bodyOf(large));
+  const from = { bucket: 'models', key: 'key' };
+  const range = { kind: 'from', first: 0, last: 99_999 } as const;
+  const upload = { ...from, id: await store.createUpload('models', 'key', { headers }) };
+  const parts = [
+    await store.putPart(upload, 1, bodyOf(large)),
+    await store.copyPart(from, { ...upload, number: 2 }),
+    await store.copyPart(from, { ...upload, number: 3 }, { range }),
+  ];
+  const md5s = [large, large, large.subarray(0, 100_000)].map(md5);
+  expect(parts.map(({ etag }) => etag)).toEqual(md5s.map((each) => each.toString('hex')));
+  expect((await store.completeUpload(upload, { parts })).etag).toBe(`${md5(Buffer.concat(md5s)).toString('hex')}-3`);
+});
+
+test('scratch parts, and parts in a bucket without MD5 ETags, do not pay for MD5', async () => {
   const { store } = await startStore();
-  const id = await store.createUpload('models', 'key', { headers });
-  expect((await store.putPart({ bucket: 'models', key: 'key', id }, 1, bodyOf(large))).etag).toMatch(opaque);
+  const upload = { bucket: 'models', key: 'key', id: await store.createUpload('models', 'key', { headers }) };
+  expect((await store.putPart(upload, 1, bodyOf(large), { isScratch: true })).etag).toMatch(opaque);
+  await store.changeBucket('models', { options: { md5Etags: false } });
+  expect((await store.putPart(upload, 1, bodyOf(large))).etag).toMatch(opaque);
 });

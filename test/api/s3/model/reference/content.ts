@@ -1,7 +1,7 @@
 /**
- * Values that follow from the content alone. ETags are MD5 hashes, but those of parts above 64 KiB are opaque
- * (docs/decisions/etags.md); S3 allows that (API_Object.html, ETag). Without a checksum from the client, an
- * object gets a CRC64NVME (API_Checksum.html), unless its bucket has turned MD5 ETags off.
+ * Values that follow from the content alone. ETags are MD5 hashes. Without a checksum from the client, an object gets a
+ * CRC64NVME (API_Checksum.html). If a bucket has turned MD5 ETags off, it adds no checksum, and the ETags of bodies
+ * above 64 KiB are opaque (docs/decisions/etags.md).
  */
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
@@ -21,9 +21,9 @@ export function contentOf(bytes: Uint8Array, hasChecksum: boolean): Content {
   return { bytes, etag: createHash('md5').update(bytes).digest('hex'), checksum, partBytes: [], partChecksums: [] };
 }
 
-export function partContentOf(bytes: Uint8Array, hasChecksum: boolean): Content {
+export function contentIn({ md5Etags }: Bucket, bytes: Uint8Array, hasChecksum: boolean): Content {
   const content = contentOf(bytes, hasChecksum);
-  return bytes.byteLength <= md5LimitBytes ? content : { ...content, etag: opaqueEtag(bytes) };
+  return md5Etags || bytes.byteLength <= md5LimitBytes ? content : { ...content, etag: opaqueEtag(bytes) };
 }
 
 let encryptedWrites = 0;
@@ -68,15 +68,21 @@ function opaqueEtag(bytes: Uint8Array): Etag {
   return new ServerValue(`ETag of the bytes ${digestOf(bytes).slice(0, 8)}`, /^[0-9a-f]{32}-1$/);
 }
 
+function etagOfParts(parts: readonly Part[]): Etag {
+  const etags = parts.map(({ content: { etag } }) => (typeof etag === 'string' ? etag : etag.name));
+  if (etags.every((etag) => /^[0-9a-f]{32}$/.test(etag)))
+    return `${createHash('md5').update(etags.join(''), 'hex').digest('hex')}-${parts.length}`;
+  return new ServerValue(`ETag of [${etags.join(', ')}]`, new RegExp(`^[0-9a-f]{32}-${parts.length}$`));
+}
+
 /** A checksum of checksums, if the upload announced one and every part has it (checking-object-integrity.html). */
 export function joined(parts: readonly Part[], hasChecksum: boolean): Content {
-  const etags = parts.map(({ content: { etag } }) => (typeof etag === 'string' ? etag : etag.name));
   const sums = parts.map(({ content: { checksum } }) => checksum?.text);
   const isComplete = hasChecksum && sums.every((text) => text !== undefined);
   const composite = () => crc32Text(Buffer.concat(sums.map((text) => Buffer.from(text ?? '', 'base64'))));
   const object: Content = {
     bytes: Buffer.concat(parts.map(({ content }) => content.bytes)),
-    etag: new ServerValue(`ETag of [${etags.join(', ')}]`, new RegExp(`^[0-9a-f]{32}-${parts.length}$`)),
+    etag: etagOfParts(parts),
     checksum: isComplete ? { kind: 'CRC32', text: `${composite()}-${parts.length}`, type: 'COMPOSITE' } : undefined,
     partBytes: parts.map(({ content }) => content.bytes.byteLength),
     partChecksums: isComplete ? sums.map((text) => text ?? '') : [],

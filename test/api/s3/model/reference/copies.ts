@@ -4,7 +4,7 @@
  */
 import type { Answer } from '../answer.ts';
 import { type Condition, type Op, tagSets, type VersionPlace } from '../operations.ts';
-import { partContentOf, storedIn } from './content.ts';
+import { contentIn, contentOf, storedIn } from './content.ts';
 import { needOpen } from './multipart.ts';
 import {
   addVersion,
@@ -71,9 +71,9 @@ export function copyPart(state: State, op: Op<'copyPart'>): Answer {
   const wanted = bytes.subarray(range?.first ?? 0, (range?.last ?? bytes.byteLength) + 1);
   const target = state.bucket(upload.bucket);
   const isRewritten = target?.isEncrypted || state.bucket(op.from.bucket)?.isEncrypted;
-  const copied = isRewritten ? storedIn(target, partContentOf(wanted, false)) : copiedContent(source.content, wanted);
-  const content = upload.hasChecksum ? { ...copied, checksum: partContentOf(copied.bytes, true).checksum } : copied;
   const isRead = isRewritten || wanted.byteLength < bytes.byteLength;
+  const copied = isRead ? storedIn(target, contentIn(upload.home, wanted, false)) : copiedContent(source.content);
+  const content = upload.hasChecksum ? { ...copied, checksum: contentOf(copied.bytes, true).checksum } : copied;
   const hasHiddenCrc64 = isRead && upload.home.md5Etags;
   upload.parts.set(op.number, { number: op.number, content: { ...content, hasHiddenCrc64 } });
   const checksum = content.checksum === undefined ? {} : { checksum: content.checksum.text };
@@ -81,8 +81,7 @@ export function copyPart(state: State, op: Op<'copyPart'>): Answer {
 }
 
 /** A copy of the whole object keeps its ETag and checksum, unless that is a checksum of checksums. */
-function copiedContent(source: Content, bytes: Uint8Array): Content {
-  if (bytes.byteLength < source.bytes.byteLength) return partContentOf(bytes, false);
+function copiedContent(source: Content): Content {
   const checksum = source.checksum?.type === 'FULL_OBJECT' ? source.checksum : undefined;
-  return { bytes, etag: source.etag, checksum, partBytes: [], partChecksums: [] };
+  return { bytes: source.bytes, etag: source.etag, checksum, partBytes: [], partChecksums: [] };
 }

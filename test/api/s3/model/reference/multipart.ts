@@ -2,7 +2,7 @@
 import { type Answer, ServerValue } from '../answer.ts';
 import { contents, minPartBytes } from '../names.ts';
 import type { Op } from '../operations.ts';
-import { joined, partContentOf, storedIn } from './content.ts';
+import { contentIn, joined, storedIn } from './content.ts';
 import {
   addVersion,
   checkConditions,
@@ -41,7 +41,7 @@ export function needOpen(state: State, at: number): Upload {
 export function putPart(state: State, op: Op<'putPart'>): Answer {
   const upload = needOpen(state, op.upload);
   if (op.checksum === 'wrong') throw new Refusal('BadDigest');
-  const sent = partContentOf(contents[op.content], op.checksum === 'right' || upload.hasChecksum);
+  const sent = contentIn(upload.home, contents[op.content], op.checksum === 'right' || upload.hasChecksum);
   const content = { ...storedIn(state.bucket(upload.bucket), sent), hasHiddenCrc64: upload.home.md5Etags };
   upload.parts.set(op.number, { number: op.number, content });
   const { etag, checksum } = content;

@@ -13,7 +13,7 @@ import {
   tagSets,
   type VersionPlace,
 } from '../operations.ts';
-import { contentOf, digestOf, partContentOf, storedIn, withDefaultChecksum } from './content.ts';
+import { contentIn, digestOf, storedIn, withDefaultChecksum } from './content.ts';
 import { Refusal } from './refusal.ts';
 import {
   type Bucket,
@@ -102,8 +102,8 @@ export function put(state: State, op: Op<'put'>): Answer {
   checkConditions(state, op, op.condition);
   if (op.checksum === 'wrong') throw new Refusal('BadDigest');
   const [bytes, hasChecksum] = [contents[op.content], op.checksum === 'right'];
-  const sent = bucket.md5Etags ? withDefaultChecksum(contentOf(bytes, hasChecksum)) : partContentOf(bytes, hasChecksum);
-  const content = storedIn(bucket, sent);
+  const sent = contentIn(bucket, bytes, hasChecksum);
+  const content = storedIn(bucket, bucket.md5Etags ? withDefaultChecksum(sent) : sent);
   const { id } = addVersion(state, op, { content, ...dressOf(op.dress) });
   return {
     status: 200,
