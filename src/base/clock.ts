@@ -82,7 +82,7 @@ export function isMisdated(atMs: number, clock: Clock): boolean {
 export async function settlesWithin(
   work: Promise<unknown>,
   ms: number,
-  { clock, signal }: CallOptions & { readonly clock: Clock },
+  { clock, signal }: CallOptions & { readonly clock: Pick<Clock, 'timer'> },
 ): Promise<boolean> {
   const { promise, resolve } = Promise.withResolvers<boolean>();
   const settled = () => resolve(true);

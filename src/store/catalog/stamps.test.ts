@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { present } from '../../base/assert.ts';
+import { systemClock } from '../../base/clock.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
 import { withCommit } from '../kv/kv.ts';
@@ -85,3 +86,22 @@ test('nodes that overwrite different keys do not conflict', async () => {
   for (; nowMs < 10_000; nowMs += 2_000) await Promise.all(nodes.map((stamps, at) => put(stamps, `key${at}`)));
   expect(counts.conflicts).toBe(0);
 });
+
+test.each(['succeeds', 'fails', 'stalls'])(
+  'concurrent writes share one raise of the bound if the first %s',
+  async (first) => {
+    const memory = new MemoryKv({ random: seededRandom(1) });
+    let commits = 0;
+    const kv = withCommit(memory, async (commit) => {
+      if (++commits > 1 || first === 'succeeds') return await memory.commit(commit);
+      return await new Promise<never>((_, reject) => first === 'fails' && reject(new Error('failed')));
+    });
+    const clock = { wallMs: () => 5_000 };
+    const stamps = new Stamps(clock, 0, 0, systemClock);
+    const reserve = () => stamps.reserve(kv, stamps.next().stamp, {});
+    void Promise.allSettled([reserve()]);
+    await Promise.all(Array.from({ length: 49 }, reserve));
+    expect(commits).toBe(first === 'succeeds' ? 1 : 2);
+    expect((await continueStamps(kv, clock)).next().stamp).toBeGreaterThan(stamps.next().stamp);
+  },
+);

@@ -10,7 +10,7 @@
  * in the past. A write to a replicated bucket therefore also expects that its id has no tombstone.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { Clock } from '../../base/clock.ts';
+import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BucketRecord } from './records/bucket.ts';
@@ -43,14 +43,18 @@ export class Stamps {
   readonly origin: number;
   readonly nodeNumber: number;
   readonly #clock: Dates;
+  readonly #timer: Pick<Clock, 'timer'> | undefined;
   #last: number;
   /** The catalog is known to have a bound that is at least this high. */
   #reservedBelow = 0;
+  /** The latest attempt to raise the bound. It may have ended. */
+  #raising: Promise<void> | undefined;
   #lastEvent = 0;
   #turns = 0;
 
-  /** All new stamps are greater than `last`. */
-  constructor(clock: Dates, last = 0, nodeNumber = 0) {
+  /** All new stamps are greater than `last`. Without `timer`, writes do not wait for each other in `reserve`. */
+  constructor(clock: Dates, last = 0, nodeNumber = 0, timer?: Pick<Clock, 'timer'>) {
+    this.#timer = timer;
     this.origin = nodeNumber << 8;
     this.nodeNumber = nodeNumber;
     this.#clock = clock;
@@ -88,8 +92,22 @@ export class Stamps {
   /**
    * Makes sure that processes which start later continue above the stamp. The bound has a commit of its own. If it were
    * part of each write's commit, the node's concurrent writes would conflict while the catalog is slow.
+   *
+   * One write raises the bound, and the others wait for it. If it fails or stalls, the next one takes over.
    */
-  async reserve(kv: Kv, stamp: number, { signal }: CallOptions): Promise<void> {
+  async reserve(kv: Kv, stamp: number, options: CallOptions): Promise<void> {
+    for (let waits = 0; stamp >= this.#reservedBelow; waits++) {
+      const [running, clock] = [this.#raising, this.#timer];
+      if (running === undefined || clock === undefined || waits === patience.attempts) {
+        this.#raising = this.#raise(kv, stamp, options);
+        return await this.#raising;
+      }
+      await settlesWithin(running, patience.eachMs, { clock, signal: options.signal });
+      if (this.#raising === running) this.#raising = undefined;
+    }
+  }
+
+  async #raise(kv: Kv, stamp: number, { signal }: CallOptions): Promise<void> {
     for (let tries = 0; stamp >= this.#reservedBelow; tries++) {
       if (tries === maxAttempts) throw new CopysetError('conflict', `${tries} attempts to reserve a version id failed`);
       const key = stampBoundKey(this.nodeNumber);
@@ -130,6 +148,9 @@ export class Stamps {
  */
 const reservedMs = { afterStamp: 60_000, afterClock: 1_000 };
 
+/** A write waits for this many attempts of others to raise the bound, and this long for each. */
+const patience = { attempts: 5, eachMs: 100 };
+
 /**
  * Returns a source of stamps that are greater than all reserved ones. Call this at startup.
  *
@@ -139,13 +160,16 @@ const reservedMs = { afterStamp: 60_000, afterClock: 1_000 };
 export async function continueStamps(
   kv: Kv,
   clock: Dates,
-  options: CallOptions & { readonly nodeNumber?: number | undefined; readonly timer?: Pick<Clock, 'sleep'> } = {},
+  options: CallOptions & {
+    readonly nodeNumber?: number | undefined;
+    readonly timer?: Pick<Clock, 'sleep' | 'timer'>;
+  } = {},
 ): Promise<Stamps> {
   const bounds = await collectRecords(kv, stampBoundCodec, allStampBounds, options);
   const below = Math.max(0, ...bounds.map((bound) => bound.below));
   const aheadMs = Math.floor(below / stampsPerMs) - clock.wallMs();
   if (aheadMs > 0) await options.timer?.sleep(Math.min(aheadMs, reservedMs.afterClock), options);
-  return new Stamps(clock, below, options.nodeNumber);
+  return new Stamps(clock, below, options.nodeNumber, options.timer);
 }
 
 type Identity = Pick<VersionRecord, 'stamp' | 'site'>;

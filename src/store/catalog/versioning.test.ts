@@ -37,7 +37,7 @@ class TestBucket {
     const sleep = async (ms: number) => {
       this.nowMs += ms;
     };
-    this.stamps = await continueStamps(this.kv, this.#clock, { timer: { sleep } });
+    this.stamps = await continueStamps(this.kv, this.#clock, { timer: { ...systemClock, sleep } });
   }
 
   bucket() {
