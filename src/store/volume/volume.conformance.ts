@@ -2,7 +2,6 @@
 
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
-import { blockPageOffset } from '../../base/aligned-memory.ts';
 import { addressKey, type BlockAddress, compareAddresses } from '../../base/block-address.ts';
 import { BlockMemory, give } from '../../base/block-memory.ts';
 import { nameOfDigest, partitionOf } from '../../base/block-name.ts';
@@ -116,7 +115,7 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       const memory = new BlockMemory({ budgetBytes: 2 ** 24, poisons: true });
       const blocks = [0, 1, 2, 3].map((number) => blockOf(number, 300_000));
       for (const [turns, block] of blocks.entries()) {
-        const bytes = memory.take(block.payloadBytes, { leadBytes: blockPageOffset });
+        const bytes = memory.take(block.payloadBytes, { leadBytes: 192 * turns });
         copyInto(bytes, block.payload[0] as Uint8Array);
         const caller = new AbortController();
         const put = Promise.allSettled([volume.put({ ...block, payload: [bytes] }, { signal: caller.signal })]);

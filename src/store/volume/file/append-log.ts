@@ -312,7 +312,7 @@ export class AppendLog {
     const frames = placeGroup(jobs, at, alignBytes);
     this.#nextSequence += jobs.length;
     try {
-      await this.#writeDurably(active, encodeGroup(jobs, frames, { seed, volumeId: identity.volumeId }));
+      await this.#writeDurably(active, encodeGroup(jobs, frames, { position, seed, volumeId: identity.volumeId }));
     } catch (error) {
       await this.#cutOff(active);
       throw error;

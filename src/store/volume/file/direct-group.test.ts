@@ -1,10 +1,14 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { allocateAligned, pageOffsetOf } from '../../../base/aligned-memory.ts';
+import { BlockMemory } from '../../../base/block-memory.ts';
 import { concatBytes, totalBytes } from '../../../base/bytes.ts';
+import type { VolumeId } from '../../../base/ids.ts';
 import { libc, pageBytes } from '../../../base/libc.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { alignedMemory } from '../../disk/direct.ts';
+import { sealBlock } from '../stored-form.ts';
+import { encodeGroup, newJob, placeGroup } from './group.ts';
 import { DirectGroup, type DirectWrite } from './group-writer.ts';
 
 const spanBytes = 128 * 1024;
@@ -42,7 +46,7 @@ test('for any pieces at any position, writes consecutive whole pages with exactl
       const writes = writesOf(pieces, begin);
       for (const write of writes) {
         expect(write.position).toBe(position);
-        expect(write.content.byteLength).toBeLessThanOrEqual(spanBytes);
+        expect(write.content.byteLength - write.uncopied).toBeLessThanOrEqual(spanBytes);
         for (const each of write.pieces) {
           expect(each.byteLength % pageBytes).toBe(0);
           expect(each.byteLength).toBeGreaterThan(0);
@@ -78,6 +82,15 @@ describe.runIf(libc !== undefined)('data with the same page alignment as in the 
     const whole = bytesAt(192, bytes);
     const pieces = [whole.subarray(0, 70_000), bytesAt((192 + 70_000) % pageBytes, bytes - 70_000)];
     expect(bytes - uncopiedOf([new Uint8Array(192), ...pieces])).toBeLessThan(3 * pageBytes);
+  });
+
+  test.each([0, 192, 256, 4032])('is what a block at offset %d gets, and it takes one write', (leadBytes) => {
+    const payload = new BlockMemory({ budgetBytes: 0 }).take(2 ** 23, { leadBytes });
+    const jobs = [newJob({ kind: 'put', block: sealBlock([payload], 3, 'blake3') })];
+    const position = pageBytes;
+    const frames = placeGroup(jobs, { segment: 1, position, sequence: 1, writtenAtMs: 0 }, pageBytes);
+    const pieces = encodeGroup(jobs, frames, { position, seed: 1, volumeId: 'a'.repeat(16) as VolumeId });
+    expect(writesOf(pieces, position).map(({ uncopied }) => uncopied >= 2 ** 23 - pageBytes)).toEqual([true]);
   });
 
   test('is copied if it is short', () => {

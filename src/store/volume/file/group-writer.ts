@@ -21,7 +21,7 @@ export type GroupWriter = {
 };
 
 export type SpanLimits = {
-  /** Maximum size of one direct write; a multiple of the device block size. */
+  /** The most bytes that are copied for one direct write; a multiple of the device block size. */
   readonly spanBytes: number;
   /** Maximum number of concurrent direct writes. Each has its own buffer. */
   readonly maxSpansInFlight: number;
@@ -102,6 +102,9 @@ async function writeParts(file: DiskFile, group: DirectGroup, span: Uint8Array):
 /** Smaller pieces are always copied, which is faster than checking their alignment. */
 const minUncopiedBytes = 32 * 1024;
 
+/** A block of the usual size takes one call. Much longer calls would make a slow disk seem to hang. */
+const maxWriteBytes = 9 * 2 ** 20;
+
 /** One direct write: consecutive pieces, each of which consists of whole device blocks. */
 export type DirectWrite = { readonly pieces: readonly Uint8Array[]; readonly position: number };
 
@@ -128,13 +131,13 @@ export class DirectGroup {
     this.#rest = undefined;
   }
 
-  /** Returns the next write, or undefined at the end. `span` limits its size and is the buffer for copied bytes. */
+  /** Returns the next write, or undefined at the end. It ends early if `span`, which takes copied bytes, is full. */
   next(span: Uint8Array): DirectWrite | undefined {
     const position = this.#position;
     const pieces: Uint8Array[] = [];
     let [bytes, copiedBytes] = [0, 0];
-    while (bytes < span.byteLength && this.#rest !== undefined) {
-      const room = span.byteLength - bytes;
+    while (bytes < maxWriteBytes && copiedBytes < span.byteLength && this.#rest !== undefined) {
+      const room = maxWriteBytes - bytes;
       const uncopied = this.#takeUncopied(room);
       const piece = uncopied ?? this.#copyInto(span.subarray(copiedBytes, copiedBytes + room));
       if (uncopied === undefined) copiedBytes += piece.byteLength;

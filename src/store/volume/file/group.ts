@@ -2,12 +2,20 @@
  * The jobs that wait for the append log. This file decides which jobs have enough space, which jobs are committed
  * together with one write and one sync, and where their frames go in the segment.
  */
+
+import { blockPageOffset, pageOffsetOf } from '../../../base/aligned-memory.ts';
 import { type BlockAddress, encodeAddress } from '../../../base/block-address.ts';
 import { alignUp, shortLivedBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import type { Disk } from '../../disk/disk.ts';
-import { encodeFrameHeader, type Frame, frameBytesOf, frameHeaderBytes } from '../segment/format.ts';
+import {
+  encodeFrameHeader,
+  type Frame,
+  alignBytes as frameAlignBytes,
+  frameBytesOf,
+  frameHeaderBytes,
+} from '../segment/format.ts';
 import { type SealedBlock, toStoredForm } from '../stored-form.ts';
 
 /**
@@ -87,7 +95,7 @@ export function placeGroup(
   const { segment, sequence, writtenAtMs } = at;
   let end = at.position;
   return jobs.map(({ content, address, storedBytes, frameBytes }, index) => {
-    const position = frameBytes < largeFrameBytes ? end : alignUp(end, alignBytes);
+    const position = frameBytes < largeFrameBytes ? end : alignedPosition(end, content, alignBytes);
     end = position + frameBytes;
     if (content.kind === 'move') return { ...content.from, segment, position };
     const kind = content.kind === 'put' ? 'put' : 'tombstone';
@@ -95,14 +103,26 @@ export function placeGroup(
   });
 }
 
-/** Encodes the group as a list of pieces. `seed` is the initial value of the segment's checksums. */
+/**
+ * Returns the first position from `end` on at which a large frame can be written without copying. A fragment can start
+ * anywhere within its block's memory, so the position follows from that memory.
+ */
+function alignedPosition(end: number, content: JobContent, alignBytes: number): number {
+  const bytes = content.kind === 'put' ? content.block.payload[0] : undefined;
+  // The address of other memory is random, and a simulation must be repeatable.
+  const offset = bytes?.buffer instanceof SharedArrayBuffer ? pageOffsetOf(bytes) : undefined;
+  const shift = offset !== undefined && offset % frameAlignBytes === 0 ? offset - blockPageOffset : 0;
+  return alignUp(end - shift, alignBytes) + shift;
+}
+
+/** Encodes the group that starts at `position`. `seed` is the initial value of the segment's checksums. */
 export function encodeGroup(
   jobs: readonly Job[],
   frames: readonly Frame[],
-  { seed, volumeId }: { readonly seed: number; readonly volumeId: VolumeId },
+  { position, seed, volumeId }: { readonly position: number; readonly seed: number; readonly volumeId: VolumeId },
 ): Uint8Array[] {
   const pieces: Uint8Array[] = [];
-  let end = frames[0]?.position ?? 0;
+  let end = position;
   for (const [at, { content, frameBytes, storedBytes }] of jobs.entries()) {
     const frame = frames[at] as Frame;
     if (frame.position > end) pieces.push(new Uint8Array(frame.position - end));
