@@ -20,6 +20,9 @@ import { getOrCreate } from './memoize.ts';
 /** Smaller buffers are ordinary memory, unless the caller asks for shared memory. */
 const minPooledBytes = 64 * 1024;
 
+/** The time between two calls of `trim`. */
+export const trimPauseMs = 2_000;
+
 /** Tests overwrite freed memory, so that a use after `give` produces wrong bytes every time. */
 const poisonsByDefault = process.env.COPYSET_POISON_MEMORY === '1';
 const poisonByte = 0xdb;

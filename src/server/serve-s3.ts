@@ -7,6 +7,7 @@ import type { Address, Certificate, HttpServer } from '../api/s3/http/http-serve
 import { defaultS3Limits, minHeldBytes, type S3Limits } from '../api/s3/limits.ts';
 import { type ForwardedOptions, forwardedByEdges, forwardedS3 } from '../api/s3/server.ts';
 import { systemClock } from '../base/clock.ts';
+import { GiB } from '../base/units.ts';
 import type { StoreStatus } from '../clients/admin/contract.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
 import { hubBucketsOf } from '../features/hub/settings.ts';
@@ -16,6 +17,7 @@ import type { ObjectContext } from '../store/object/context.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { ObjectStore } from '../store/object/store.ts';
 import type { Storage } from '../store/startup/storage.ts';
+import { availableMemory } from './memory-shares.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
 import { apiOnStore, type S3Settings, type ServedAccount, startOnStore } from './start-on-store.ts';
@@ -83,7 +85,10 @@ export async function serveClients(parts: ClientParts, settings: Omit<S3Settings
 
 function serve(parts: ClientParts, settings: S3Settings): Promise<ReloadableS3Server> {
   const { threads } = parts.options;
-  const wanted = threads === 'auto' ? defaultThreads({ cores: availableParallelism(), platform }) : threads;
+  const wanted =
+    threads === 'auto'
+      ? defaultThreads({ cores: availableParallelism(), memoryBytes: availableMemory(), platform })
+      : threads;
   return wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, wanted);
 }
 
@@ -167,17 +172,19 @@ async function serveInThreads(parts: ClientParts, settings: S3Settings, wanted: 
   };
 }
 
-/**
- * The default number of S3 threads by number of cores. With fewer cores, extra threads only cost memory and CPU time.
- */
-const steps = [
-  { cores: 8, threads: 4 },
-  { cores: 4, threads: 2 },
-] as const;
+/** With fewer cores, extra threads only cost memory and CPU time. */
+const minCoresForThreads = 4;
+/** One main thread cannot keep more than these busy. */
+const maxDefaultThreads = 16;
+
+type Machine = { readonly cores: number; readonly memoryBytes: number; readonly platform: string };
 
 /** Returns the default number of S3 threads. See docs/decisions/threads.md. */
-export function defaultThreads({ cores, platform }: { readonly cores: number; readonly platform: string }): number {
+export function defaultThreads({ cores, memoryBytes, platform }: Machine): number {
   // Only Linux distributes connections among several sockets that listen on the same port.
   if (platform !== 'linux') return 0;
-  return steps.find((step) => cores >= step.cores)?.threads ?? 0;
+  if (cores < minCoresForThreads) return 0;
+  // Each thread has its own heap, and a small container may see all the cores of a large machine.
+  const fitting = Math.max(2, memoryBytes / GiB);
+  return Math.floor(Math.min(cores / 2, fitting, maxDefaultThreads));
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Writable } from 'node:stream';
 import { startLocalAdmin } from '../api/admin/http/server.ts';
 import { defaultS3Limits } from '../api/s3/limits.ts';
-import { BlockMemory } from '../base/block-memory.ts';
+import { BlockMemory, trimPauseMs } from '../base/block-memory.ts';
 import { fromUtf8, utf8 } from '../base/bytes.ts';
 import { steadyClock, systemClock } from '../base/clock.ts';
 import type { Address } from '../base/config/value.ts';
@@ -33,6 +33,7 @@ import { databasePath, openVerified, removeDatabase } from '../store/startup/cat
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
 import { assembleStorage } from '../store/startup/storage.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
+import { blockMemoryMetrics } from './monitoring/block-memory-metrics.ts';
 import { type Monitoring, startMonitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
 import { serveClients } from './serve-s3.ts';
@@ -87,6 +88,9 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   const { log, audit, metrics, readiness, runner } = monitoring;
   const shares = divideMemory(options.memoryBytes, defaultS3Limits);
   const { context, failed } = await openContext(stack, directory, { shares, monitoring });
+  blockMemoryMetrics(metrics, context.blockMemory);
+  const trimming = { on: 'every-node', withOldCatalog: 'run', pauseMs: trimPauseMs } as const;
+  stack.use(runner.every('memory trimmer', trimming, async () => context.blockMemory.trim()));
   const disks = { home, blocksDisk: openOsDisk(join(directory, 'blocks')), budgetBytes, verifiedForMs };
   const member = memberOf(options);
   const edge = await openEdge(stack, { ...disks, context, token, addresses, member, clock: systemClock, log, runner });

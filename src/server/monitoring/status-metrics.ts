@@ -32,6 +32,7 @@ import { defineTargets } from '../../features/targets/metrics.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { capacityOf } from '../../store/volume/volume.ts';
+import { blockMemoryMetrics } from './block-memory-metrics.ts';
 import { defineObjectLock } from './object-lock-metrics.ts';
 
 const statusTimeoutMs = 5_000;
@@ -377,7 +378,8 @@ export function volumesOf({ registry }: Storage, name: string | undefined) {
 
 /** Defines the metrics that are read from the running store at each scrape. */
 export function storeMetrics(metrics: Metrics, storage: Storage, node: string | undefined): void {
-  const memory = storage.context.memory;
+  const { memory, blockMemory } = storage.context;
+  blockMemoryMetrics(metrics, blockMemory);
   metrics.observed('copyset_memory_used_bytes', 'Bytes of bodies and blocks in memory.', () => [
     { value: memory.inUse },
   ]);

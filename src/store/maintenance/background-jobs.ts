@@ -1,6 +1,7 @@
 /** Starts and stops all background jobs of a store. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { trimPauseMs } from '../../base/block-memory.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -92,7 +93,6 @@ const journalPauseMs = 2_000;
  * How often volume positions are recorded. After a crash, the next start checks the writes since the last recording.
  */
 const positionPauseMs = 10_000;
-const memoryPauseMs = 2_000;
 const diskSpacePauseMs = 1_000;
 /** How often to check whether a scrub is due. */
 const scrubPauseMs = 1_000;
@@ -132,7 +132,7 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
   runner.every('check of late writes', { ...listing, pauseMs: positionPauseMs }, ({ signal }) =>
     positions.checkLateWrites(signal),
   );
-  runner.every('memory trimmer', { ...everywhere, pauseMs: memoryPauseMs }, async () =>
+  runner.every('memory trimmer', { ...everywhere, pauseMs: trimPauseMs }, async () =>
     storage.context.blockMemory.trim(),
   );
   runner.every('disk space check', { ...urgent, pauseMs: diskSpacePauseMs }, ({ signal }) =>
