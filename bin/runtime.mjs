@@ -4,6 +4,7 @@
  */
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
+import os from 'node:os';
 import { fileURLToPath } from 'node:url';
 
 export const root = fileURLToPath(new URL('..', import.meta.url));
@@ -24,10 +25,16 @@ const packagedNode = `${root}node_modules/node/bin/node`;
 const poolThreads = '128';
 
 /**
- * Makes glibc return freed memory to the system earlier; by default it keeps up to 32 MiB per allocation. Sizes are in
- * bytes. Other allocators ignore these variables.
+ * Makes glibc return freed memory to the system earlier; by default it keeps up to 32 MiB per allocation. Other
+ * allocators ignore these variables.
  */
-const allocator = { MALLOC_ARENA_MAX: '2', MALLOC_MMAP_THRESHOLD_: '131072', MALLOC_TRIM_THRESHOLD_: '1048576' };
+const allocator = {
+  // Threads that share an arena wait for each other, but each arena keeps free memory of its own.
+  MALLOC_ARENA_MAX: String(Math.max(2, Math.min(os.availableParallelism?.() ?? 2, 16))),
+  // Larger allocations get new pages every time. The ciphertext of a slice of 256 KiB must stay below this size.
+  MALLOC_MMAP_THRESHOLD_: String(512 * 1024),
+  MALLOC_TRIM_THRESHOLD_: String(4 * 1024 * 1024),
+};
 
 /**
  * Size of V8's young generation. With the default, 64 parallel requests fill it in a few milliseconds, and copying their

@@ -11,7 +11,7 @@
  * Only the thread that took a buffer counts its holders. Each `take` creates a new SharedArrayBuffer object for the
  * same memory, so a view from an earlier use can neither hold nor free the next one.
  */
-import { allocateAlignedShared } from './aligned-memory.ts';
+import { allocateAligned, allocateAlignedShared } from './aligned-memory.ts';
 import { assert } from './assert.ts';
 import { alignUp, copyOf } from './bytes.ts';
 import { libc, pageBytes } from './libc.ts';
@@ -24,7 +24,7 @@ const minPooledBytes = 64 * 1024;
 export const trimPauseMs = 2_000;
 
 /** Tests overwrite freed memory, so that a use after `give` produces wrong bytes every time. */
-const poisonsByDefault = process.env.COPYSET_POISON_MEMORY === '1';
+const poisonsByDefault = () => process.env.COPYSET_POISON_MEMORY === '1';
 const poisonByte = 0xdb;
 
 type Allocation = {
@@ -78,7 +78,7 @@ export class BlockMemory {
   /** The lowest value of `#freeBytes` since the last trim. */
   #minFreeBytes = 0;
 
-  constructor({ budgetBytes, poisons = poisonsByDefault }: BlockMemoryOptions) {
+  constructor({ budgetBytes, poisons = poisonsByDefault() }: BlockMemoryOptions) {
     this.#budgetBytes = budgetBytes;
     this.#poisons = poisons;
   }
@@ -255,7 +255,10 @@ function allocationBytes(bytes: number): number {
 }
 
 function withBallast(pages: Allocation['pages']): Allocation {
-  return { pages, ballast: Buffer.allocUnsafeSlow(pages.byteLength) };
+  const ballast = allocateAligned(pages.byteLength);
+  // The allocator may have handed out pages that were used before.
+  libc?.discard(ballast);
+  return { pages, ballast };
 }
 
 /** Frees ordinary memory immediately. A SharedArrayBuffer cannot be detached, so it is ignored. */

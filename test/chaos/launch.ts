@@ -38,7 +38,8 @@ function startRun({ backend, steps }: Plan, project: string, folder: string): Ch
   if (backend === 'simulated') return spawnSimulation(args, project);
   const timeout = (15 + steps.length / 2) * 60_000;
   const resolver = `--import=${join(project, 'bin/resolve-sources.mjs')}`;
-  return spawn(process.execPath, [resolver, ...args], { stdio: 'inherit', timeout });
+  const env = { ...process.env, COPYSET_POISON_MEMORY: '1' };
+  return spawn(process.execPath, [resolver, ...args], { stdio: 'inherit', env, timeout });
 }
 
 /** `project` is the directory of the program under test. After `signal`, the run still cleans up. */

@@ -116,7 +116,7 @@ export class Life {
       hash: 'blake3',
       bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 1024, md5Etags: false },
       verifiedForMs: 60_000,
-      blockMemory: new BlockMemory({ budgetBytes: 0 }),
+      blockMemory: new BlockMemory({ budgetBytes: 0, poisons: true }),
       limits,
       onBadCopy: (id, address) => life?.oweCopy(id, address),
       onFailure: () => undefined,

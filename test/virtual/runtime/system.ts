@@ -105,6 +105,7 @@ function routeErrors(): void {
 export function installSystem(): void {
   for (const name of Object.keys(process.env)) if (/^(COPYSET|AWS|HF)_|_PROXY$/i.test(name)) delete process.env[name];
   process.env.HOME = home;
+  process.env.COPYSET_POISON_MEMORY = '1';
   installMachine();
   routeErrors();
   installProcess();

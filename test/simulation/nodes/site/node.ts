@@ -65,7 +65,7 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
   const { process, environment, rack, production, ...disks } = hardware;
   const { random } = world;
   const [clock, log, notices] = [steadyClock(process), logOf(world, process), new Notices()];
-  const memory = new BlockMemory({ budgetBytes: 0 });
+  const memory = new BlockMemory({ budgetBytes: 0, poisons: true });
   const metrics = new MetricRegistry();
   const root = stack.use(new JobRunner({ clock: process, log }));
   const server = production && new ServerParts({ stack, process, random, log, metrics, runner: root });
