@@ -48,7 +48,8 @@ test.runIf(process.arch === 'x64')('the kernel works on a CPU without SSE4.1, su
   const script = `
     import { combine } from '${new URL('kernel.ts', import.meta.url).href}';
     const onTile = (output, from, tile) => process.stdout.write(tile);
-    combine({ rows: [[201]], inputs: [[Uint8Array.of(${bytes.join()})]], bytes: 256, onTile }).next();`;
+    const rows = [[0, 0], [0, 1], [7, 201]];
+    combine({ rows, inputs: [[], [Uint8Array.of(${bytes.join()})]], bytes: 256, onTile }).next();`;
   const output = execFileSync(process.execPath, ['--no-enable-sse4-1', '--input-type=module', '--eval', script]);
-  expect([...output]).toEqual(bytes.map((byte) => times(201, byte)));
+  expect([...output]).toEqual([0, 1, 201].flatMap((factor) => bytes.map((byte) => times(factor, byte))));
 });

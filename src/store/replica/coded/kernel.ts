@@ -14,12 +14,11 @@ import { type Row, rowsFor, times } from './matrix.ts';
 
 /** The assembled kernel.wat. */
 export const kernelBase64 = [
-  'AGFzbQEAAAABBwFgA39/fwADAgEABQMBAAkHEAIGbWVtb3J5AgADcnVuAAAK1AIB0QICBH8He0HwD/0ABAAhByAAQYABbCEGA0D9',
-  'DAAAAAAAAAAAAAAAAAAAAAAiDSIMIgshCiADIQRBACEFA0AgBP0ABICSCCEIIAhBBP2NASAH/U4hCSAIIAf9TiEIAkAgCiAF/QAE',
-  'ACAI/YACIAX9AAQQIAn9gAL9Uf1RIQogAUEBRg0AIAsgBf0ABCAgCP2AAiAF/QAEMCAJ/YAC/VH9USELIAFBAkYNACAMIAX9AARA',
-  'IAj9gAIgBf0ABFAgCf2AAv1R/VEhDCABQQNGDQAgDSAF/QAEYCAI/YACIAX9AARwIAn9gAL9Uf1RIQ0LIARBwIACaiEEIAVBgAFq',
-  'IQUgBSAGSQ0ACwJAIAMgCv0LBIAQIAFBAUYNACADIAv9CwTAkAIgAUECRg0AIAMgDP0LBICRBCABQQNGDQAgAyAN/QsEwJEGCyAD',
-  'QRBqIgMgAkkNAAsL',
+  'AGFzbQEAAAABCAFgBH9/f38AAwIBAAUDAQAJBxACBm1lbW9yeQIAA3J1bgAACscCAcQCAgR/C3tB8A/9AAQAIQggAkGAAWwhBwNA',
+  '/QwAAAAAAAAAAAAAAAAAAAAAIhIiDiIRIQ0gBCEFIAAhBgNAIAX9AASAkgghCyALQQT9jQEgCP1OIQwgCyAI/U4hCyAF/QAEkJII',
+  'IQ8gD0EE/Y0BIAj9TiEQIA8gCP1OIQ8gBv0ABAAhCSAG/QAEECEKIA0gCSAL/YACIAogDP2AAv1R/VEhDSARIAkgD/2AAiAKIBD9',
+  'gAL9Uf1RIREgBv0ABCAhCSAG/QAEMCEKIA4gCSAL/YACIAogDP2AAv1R/VEhDiASIAkgD/2AAiAKIBD9gAL9Uf1RIRIgBUHAgAJq',
+  'IQUgBkGAAWohBiAGIAdJDQALIAEgDf0LBAAgASAR/QsEECABIA79CwTAgAIgASAS/QsE0IACIAFBIGohASAEQSBqIgQgA0kNAAsL',
 ].join('');
 
 /** The inputs are processed in tiles of this size, which stay in the CPU's cache. */
@@ -31,7 +30,8 @@ const maxInputs = 12;
 const tableAt = (input: number, output: number) => (input * maxOutputs + output) * 32;
 const maskAt = 2032;
 /** The gaps keep equal offsets of different tiles from competing for the same lines of the cache. */
-const outputAt = (output: number) => 2048 + output * (tileBytes + 64);
+const strideBytes = tileBytes + 64;
+const outputAt = (output: number) => 2048 + output * strideBytes;
 const inputAt = (input: number) => outputAt(maxOutputs + input);
 
 /** Other requests get their turn after this much input. */
@@ -39,7 +39,7 @@ export const bytesPerTurn = 8 * MiB;
 const bytesPerYield = MiB;
 const yieldsPerTurn = 24;
 
-type Kernel = WasmKernel<[inputs: number, outputs: number, bytes: number]>;
+type Kernel = WasmKernel<[tables: number, output: number, inputs: number, bytes: number]>;
 
 export type Combination = {
   /** One row for each output. */
@@ -115,7 +115,8 @@ function combineTile({ memory, run }: Kernel, { rows, inputs, bytes, onTile }: C
     memory.set(tables[input] as Uint8Array, tableAt(count, 0));
     count += 1;
   }
-  run(count, rows.length, length);
+  // With an odd number of outputs, the last call also computes one that nobody reads.
+  for (let output = 0; output < rows.length; output += 2) run(tableAt(0, output), outputAt(output), count, length);
   for (const output of rows.keys()) onTile(output, from, memory.subarray(outputAt(output), outputAt(output) + length));
 }
 
@@ -135,17 +136,17 @@ const tablesOf = memoize((rows: readonly Row[]): Uint8Array[] => {
 function plainKernel(): Kernel {
   const memory = Buffer.alloc(inputAt(maxInputs));
   const byteAt = (at: number) => memory[at] as number;
-  const addMultiple = (input: number, output: number, bytes: number) => {
-    const [table, from, to] = [tableAt(input, output), inputAt(input), outputAt(output)];
+  const addMultiple = (table: number, from: number, to: number, bytes: number) => {
     for (let offset = 0; offset < bytes; offset++) {
       const byte = byteAt(from + offset);
       memory[to + offset] = byteAt(to + offset) ^ byteAt(table + (byte & 15)) ^ byteAt(table + 16 + (byte >> 4));
     }
   };
-  const run: Kernel['run'] = (inputs, outputs, bytes) => {
-    for (let output = 0; output < outputs; output++) {
-      memory.fill(0, outputAt(output), outputAt(output) + bytes);
-      for (let input = 0; input < inputs; input++) addMultiple(input, output, bytes);
+  const run: Kernel['run'] = (tables, first, inputs, bytes) => {
+    for (const [output, to] of [first, first + strideBytes].entries()) {
+      memory.fill(0, to, to + bytes);
+      for (let input = 0; input < inputs; input++)
+        addMultiple(tables + tableAt(input, output), inputAt(input), to, bytes);
     }
   };
   return { memory, run };
