@@ -17,6 +17,8 @@ export type ByteSource = {
    * either. Only one call may run at a time. The sink is never called after the promise has settled.
    */
   receive(sink: ByteSink, options?: CallOptions): Promise<'full' | 'ended'>;
+  /** Whether the source holds bytes back because its thread is busy. The sender is then not the one that is slow. */
+  readonly waitsForServer?: boolean | undefined;
   /** Releases what the source holds. Its consumer calls this when it will receive no more. */
   close?(): Promise<void> | void;
 };

@@ -36,3 +36,25 @@ export function socketBelow(secure: Socket): Socket {
   const { _parent: accepted } = secure as { _parent?: Socket | null };
   return present(accepted ?? undefined, 'the socket below a TLS connection');
 }
+
+/**
+ * Works like the option `onread`, which a TLS server lacks. Call it when the handshake has just ended. `onBytes` may
+ * use its bytes only during the call. If it returns false, the socket reads no more from the kernel until it is
+ * resumed, but TLS still delivers the records that it has read already.
+ *
+ * This sets undocumented fields, which socket-handle.test.ts tests. If they are missing, it uses `data` events.
+ */
+export function readInto(socket: Socket, scratch: Uint8Array, onBytes: (bytes: Uint8Array) => boolean): void {
+  const symbols = Object.getOwnPropertySymbols(socket);
+  const [buffer, callback] = ['kBuffer', 'kBufferCb'].map((name) => symbols.find((it) => it.description === name));
+  const { _handle: handle, _readableState: state } = socket as {
+    _handle?: { useUserBuffer?(memory: Uint8Array): void } | null;
+    _readableState?: { highWaterMark: number };
+  };
+  // A paused stream reads up to this mark, and keeps each record in a buffer of its own, even one of a single byte.
+  if (state !== undefined) state.highWaterMark = 1024;
+  socket.on('data', (bytes: Buffer) => onBytes(bytes) || socket.pause());
+  if (!buffer || !callback || !handle?.useUserBuffer || socket.readableLength > 0) return;
+  Object.assign(socket, { [buffer]: scratch, [callback]: (bytes: number) => onBytes(scratch.subarray(0, bytes)) });
+  handle.useUserBuffer(scratch);
+}

@@ -15,18 +15,17 @@ export type MemoryShares = {
   readonly incomingBytes: number;
   /** The memory cache for small blocks and manifests. */
   readonly tierBytes: number;
-  readonly s3Api: Pick<S3Limits, 'keptBufferBytes' | 'heldChunkBytes' | 'heldDocumentBytes'>;
+  readonly s3Api: Pick<S3Limits, 'heldChunkBytes' | 'heldDocumentBytes'>;
 };
 
 const fractions = {
   incoming: 1 / 8,
   tier: 1 / 8,
-  keptSlabs: 1 / 16,
   heldChunks: 1 / 8,
   heldDocuments: 1 / 32,
 };
 /** The upper limits of these pools. A single process does not benefit from larger ones. */
-const max = { keptBytes: 32 * 2 ** 20, chunkBytes: 64 * 2 ** 20, documentBytes: 16 * 2 ** 20 };
+const max = { chunkBytes: 64 * 2 ** 20, documentBytes: 16 * 2 ** 20 };
 
 /** Divides the budget so that at least one chunk and one document of the `largest` size fit. */
 export function divideMemory(
@@ -36,17 +35,16 @@ export function divideMemory(
 ): MemoryShares {
   const part = (fraction: number, maxBytes: number) => Math.min(Math.floor(memoryBytes * fraction), maxBytes);
   const tierBytes = part(fractions.tier, Number.POSITIVE_INFINITY);
-  const keptBufferBytes = part(fractions.keptSlabs, max.keptBytes);
   const heldChunkBytes = Math.max(part(fractions.heldChunks, max.chunkBytes), minHeldBytes(largest).chunks);
   const heldDocumentBytes = Math.max(part(fractions.heldDocuments, max.documentBytes), minHeldBytes(largest).documents);
   const incomingBytes = isNode ? part(fractions.incoming, Number.POSITIVE_INFINITY) : 0;
-  const poolBytes = keptBufferBytes + heldChunkBytes + heldDocumentBytes;
+  const poolBytes = heldChunkBytes + heldDocumentBytes;
   const bodyBytes = memoryBytes - tierBytes - incomingBytes - poolBytes;
   return {
     bodyBytes,
     incomingBytes,
     tierBytes,
-    s3Api: { keptBufferBytes, heldChunkBytes, heldDocumentBytes },
+    s3Api: { heldChunkBytes, heldDocumentBytes },
   };
 }
 

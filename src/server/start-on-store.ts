@@ -47,7 +47,7 @@ export type S3Settings = ServedAccount & {
   readonly mirror?: MirrorSettings | undefined;
 };
 
-type ThreadOptions = Pick<S3Options, 'log' | 'audit' | 'listen' | 'waiting' | 'isReady' | 'limits' | 'sharesBodies'>;
+type ThreadOptions = Pick<S3Options, 'log' | 'audit' | 'listen' | 'waiting' | 'isReady' | 'limits'>;
 
 export type StoreS3Server = S3Server & {
   /** Makes later requests use these settings. */

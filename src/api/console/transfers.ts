@@ -57,7 +57,6 @@ export class Transfers {
       s3Api: this.s3Api,
       clock,
       limits,
-      sharesBodies: false,
       isDraining: () => false,
       newRequestId: () => hex(random.bytes(idBytes)).toUpperCase() as RequestId,
       date: new HttpDate(clock),

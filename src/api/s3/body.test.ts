@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { afterEach, describe, expect, test } from 'vitest';
 import { sha256Hex, sign, signedChunks, unsignedChunks } from '../../../test/support/s3-signer.ts';
+import { byteSourceOf } from '../../base/byte-source.ts';
 import { concatBytes, hex, utf8 } from '../../base/bytes.ts';
 import { type ChecksumKind, startChecksum } from '../../base/checksum.ts';
 import type { PooledBuffer } from '../../store/object/store.ts';
@@ -26,7 +27,7 @@ const holds = new Set<object>();
 
 function holdChunk() {
   const release = () => void holds.delete(hold);
-  const hold = { cover: () => undefined, release, [Symbol.dispose]: release };
+  const hold = { cover: () => undefined, tryCover: () => true, release, [Symbol.dispose]: release };
   holds.add(hold);
   return hold;
 }
@@ -35,7 +36,15 @@ function open({ payload, bytes, headers = {} }: Sent, maxBytes = 1000): Payload 
   const all = { 'content-length': String(bytes.byteLength), ...headers };
   const mode = parsePayloadMode(payload);
   const expected = readExpectedBody(new HeaderFields(Object.entries(all).flat()), mode);
-  return new Payload({ source: cut(bytes), mode, seed, expected, maxBytes, maxHeldBytes: 500, holdChunk });
+  return new Payload({
+    source: byteSourceOf(cut(bytes)),
+    mode,
+    seed,
+    expected,
+    maxBytes,
+    maxHeldBytes: 500,
+    holdChunk,
+  });
 }
 
 /** Every buffer must be released exactly once. */

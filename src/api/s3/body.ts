@@ -3,25 +3,28 @@
  * the first byte is read, so that invalid requests fail early. `Payload` then decodes the body in any payload mode,
  * counts and hashes its bytes, and `seal` verifies them. Operations with an XML document use `readDocument`.
  */
+
 import { assert } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
 import { computeInSteps, Steps } from '../../base/async/steps.ts';
+import type { ByteSink, ByteSource } from '../../base/byte-source.ts';
+import { copiesOf } from '../../base/byte-stages.ts';
 import { asBuffer, concatBytes, equalBytes, fromUtf8, totalBytes } from '../../base/bytes.ts';
 import { type ChecksumHasher, type ChecksumKind, type ObjectChecksum, startChecksum } from '../../base/checksum.ts';
 import type { Computation } from '../../base/computation.ts';
 import { BodyHasher, startHash } from '../../base/hash.ts';
 import type { ChunkSeed } from '../../clients/s3/sigv4/signing-key.ts';
-import type { Body, BodySeal, BodySource, PooledBuffer } from '../../store/object/store.ts';
+import type { Body, BodySeal } from '../../store/object/store.ts';
 import { s3Error } from './errors.ts';
 import { checksumHeader, checksumKindOf, checksumNames, parseChecksum } from './fields/checksums.ts';
 import { strictBase64 } from './fields/values.ts';
 import type { HeaderFields } from './request.ts';
-import { ChunkDecoder, ChunkSignatures, unwrapChunks } from './signature/aws-chunked.ts';
+import { ChunkDecoder, ChunkSignatures, UnwrappedChunks } from './signature/aws-chunked.ts';
 import type { PayloadMode } from './signature/parse-signature.ts';
-import { joinTinyPieces } from './tiny-pieces.ts';
 import type { Hold } from './transfer-memory.ts';
 
 export type PayloadOptions = {
-  readonly source: BodySource;
+  readonly source: ByteSource;
   readonly mode: PayloadMode;
   readonly seed: ChunkSeed | undefined;
   readonly expected: ExpectedBody;
@@ -34,17 +37,15 @@ export type PayloadOptions = {
   readonly holdChunk: ((bytes: number) => Hold) | undefined;
 };
 
-/** A body up to this size cannot arrive in very many pieces, so its tiny pieces need not be joined. */
-const shortBodyBytes = 4096;
-
 const emptySha256 = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
 
-export class Payload implements Body {
+export class Payload implements Body, ByteSource, ByteSink {
   readonly declaredBytes: number | undefined;
   readonly md5: Uint8Array | undefined;
   readonly #options: PayloadOptions;
   #decoder: ChunkDecoder | undefined;
-  #buffers: BodySource | undefined;
+  #decoded: ByteSource | undefined;
+  #sink: ByteSink | undefined;
   #sha256: BodyHasher | undefined;
   #checksum: ChecksumHasher | undefined;
   #bytes = 0;
@@ -58,11 +59,12 @@ export class Payload implements Body {
     this.md5 = expected.md5;
   }
 
-  get buffers(): BodySource {
-    // Grants are counted in decoded bytes, so the source may have to read more than that for the chunk framing.
-    const grant = (bytes: number) => this.#options.source.grant?.(bytes);
-    this.#buffers ??= Object.assign(this.#read(), { grant });
-    return this.#buffers;
+  get buffers(): this {
+    return this;
+  }
+
+  [Symbol.asyncIterator]() {
+    return copiesOf(this);
   }
 
   /** The kind of checksum that the client sends, if any. */
@@ -85,31 +87,40 @@ export class Payload implements Body {
     return { checksum: this.#verifyChecksum(this.#decoder?.finish()) };
   }
 
-  async *#read(): AsyncGenerator<PooledBuffer> {
-    const { expected, mode, maxBytes } = this.#options;
-    this.#decoder = chunkDecoder(this.#options);
-    if (mode.kind === 'hashed') this.#sha256 = new BodyHasher('sha256');
-    if (expected.checksum !== undefined) this.#checksum = await startChecksum(expected.checksum.kind);
-    for await (const buffer of this.#pieces()) {
-      const { bytes } = buffer;
-      this.#bytes += bytes.byteLength;
-      if (this.#bytes > maxBytes) {
-        buffer.release();
-        throw tooLarge(this.#options);
-      }
-      this.#sha256?.update(bytes);
-      this.#checksum?.update(bytes);
-      yield buffer;
-    }
-    this.#ended = true;
+  get waitsForServer(): boolean | undefined {
+    return this.#decoded?.waitsForServer;
   }
 
-  #pieces(): AsyncIterable<PooledBuffer> {
-    const { source } = this.#options;
-    const isShort = (this.declaredBytes ?? Infinity) <= shortBodyBytes;
-    const joined = (pieces: AsyncIterable<PooledBuffer>) => (isShort ? pieces : joinTinyPieces(pieces));
-    if (this.#decoder === undefined) return joined(source);
-    return joined(unwrapChunks(joined(source), this.#decoder, this.#options.holdChunk));
+  async receive(sink: ByteSink, options?: CallOptions): Promise<'full' | 'ended'> {
+    if (this.checksumKind !== undefined) this.#checksum ??= await startChecksum(this.checksumKind);
+    this.#decoded ??= this.#open();
+    this.#sink = sink;
+    const result = await this.#decoded.receive(this, options);
+    this.#ended = result === 'ended';
+    return result;
+  }
+
+  get wantedBytes(): number {
+    return this.#sink?.wantedBytes ?? 0;
+  }
+
+  write(bytes: Uint8Array): void {
+    this.#bytes += bytes.byteLength;
+    if (this.#bytes > this.#options.maxBytes) throw tooLarge(this.#options);
+    this.#sha256?.update(bytes);
+    this.#checksum?.update(bytes);
+    this.#sink?.write(bytes);
+  }
+
+  close(): Promise<void> | void {
+    return this.#decoded?.close?.();
+  }
+
+  #open(): ByteSource {
+    const { source, mode, holdChunk } = this.#options;
+    if (mode.kind === 'hashed') this.#sha256 = new BodyHasher('sha256');
+    this.#decoder = chunkDecoder(this.#options);
+    return this.#decoder === undefined ? source : new UnwrappedChunks(source, this.#decoder, holdChunk);
   }
 
   #verifySha256(expected: string): void {
@@ -248,9 +259,8 @@ function checkNamedAlgorithm(named: string | undefined, kind: ChecksumKind | und
 export async function readDocument(payload: Payload): Promise<readonly Uint8Array[]> {
   const pieces: Uint8Array[] = [];
   const steps = new Steps();
-  for await (const buffer of payload.buffers) {
-    pieces.push(new Uint8Array(buffer.bytes));
-    buffer.release();
+  for await (const { bytes } of copiesOf(payload)) {
+    pieces.push(bytes);
     // Reading the next buffer hashes it.
     if (steps.isPauseDue()) await steps.pause();
   }

@@ -11,12 +11,14 @@
  */
 
 import { currentTeam } from '../../base/async/current-team.ts';
+import type { ByteSource } from '../../base/byte-source.ts';
+import { copiesOf } from '../../base/byte-stages.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { isHeaderName, isHeaderValue } from '../../base/header-syntax.ts';
 import { KiB } from '../../base/units.ts';
 import type { ForwardedRequest, ForwardOptions } from '../../store/object/forwarded-request.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
-import type { BodySource, ObjectStore, PooledBuffer } from '../../store/object/store.ts';
+import type { ObjectStore, PooledBuffer } from '../../store/object/store.ts';
 import type { Policies } from './bucket-policies.ts';
 import { s3Error } from './errors.ts';
 import { writeConditions } from './fields/conditions.ts';
@@ -25,7 +27,6 @@ import { hasFormBody } from './form/form.ts';
 import { maxFieldBytes } from './form/form-reader.ts';
 import type { AnyOperation, Reply } from './operation.ts';
 import type { HeaderFields, RequestHead } from './request.ts';
-import { joinTinyPieces } from './tiny-pieces.ts';
 
 export type Destination = {
   readonly site: string;
@@ -184,7 +185,7 @@ export function requireCompleteSources({ sources, policies }: Request): void {
 export type Sending = Destination &
   Pick<ForwardOptions, 'team' | 'onTeam' | 'likelyClient' | 'signal'> &
   Pick<ForwardedRequest, 'requestId' | 'domains' | 'clientAddress' | 'isSecure' | 'tlsVersion'> & {
-    readonly source: BodySource;
+    readonly source: ByteSource;
   };
 
 /** Sending a body of this size in vain costs less than the round trip in which the other site would ask for it. */
@@ -201,7 +202,7 @@ export async function forward(store: ObjectStore, head: RequestHead, sending: Se
     const when = whenToSend(head.headers);
     // A stranger's request must not occupy the link while the other site waits for what its decision needs.
     const readsAhead = team === undefined && (when === 'at once' || (when === 'on request' && hasFormBody(head)));
-    const sent = readsAhead ? await readAhead(source, maxFieldBytes) : source;
+    const sent = readsAhead ? await readAhead(source, maxFieldBytes) : copiesOf(source);
     const options = { changes, changedKey, team, onTeam, likelyClient, signal, body: when };
     const { status, headers, body, plan } = await store.forward(request, sent, options);
     // An invalid header from the other site could split the response.
@@ -224,16 +225,14 @@ export async function forward(store: ObjectStore, head: RequestHead, sending: Se
 }
 
 /** Resolves with the same body when `bytes` of it have arrived, or all of a shorter one. */
-async function readAhead(source: BodySource, bytes: number): Promise<AsyncIterable<PooledBuffer>> {
-  const rest = joinTinyPieces(source);
+async function readAhead(source: ByteSource, bytes: number): Promise<AsyncIterable<PooledBuffer>> {
+  const rest = copiesOf(source);
   const first: PooledBuffer[] = [];
   for (let missing = bytes; missing > 0; ) {
     const next = await rest.next();
     if (next.done === true) break;
-    // These are copies, because nothing would release the pieces of a request that is then refused.
-    first.push({ bytes: new Uint8Array(next.value.bytes), release: () => undefined });
+    first.push(next.value);
     missing -= next.value.bytes.byteLength;
-    next.value.release();
   }
   return (async function* () {
     yield* first.splice(0);

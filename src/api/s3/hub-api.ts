@@ -2,11 +2,12 @@
  * The contract for the Hugging Face Hub API, which shares the port of the S3 API and therefore its TLS, limits, logs
  * and load balancers. The module `hub` implements it.
  */
+
 import type { Requester } from '../../base/async/fair-shares.ts';
+import type { ByteSource } from '../../base/byte-source.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { splitTarget } from '../../clients/s3/sigv4/canonical.ts';
 import type { Identity } from '../../store/access/credentials.ts';
-import type { BodySource } from '../../store/object/store.ts';
 import type { S3Failure } from './errors.ts';
 import type { Outcome } from './http/request-record.ts';
 import type { Reply } from './operation.ts';
@@ -18,7 +19,7 @@ import type { Client } from './trusted-proxies.ts';
 export type SideCall = {
   readonly head: RequestHead;
   readonly client: Client;
-  readonly source: BodySource;
+  readonly source: ByteSource;
   readonly link: Transfer['link'];
   readonly requestId: string;
   /** Aborts when the client disconnects. */

@@ -51,8 +51,6 @@ export type S3Limits = {
   readonly heldDocumentBytes: number;
   /** How long a large listing may wait for its client to receive earlier ones. */
   readonly maxResponseWaitMs: number;
-  /** The maximum total size of the unused receive buffers that are pooled for later bodies. */
-  readonly keptBufferBytes: number;
   /** The hub offers larger files over Xet, because the Python client refuses to download them over plain HTTP. */
   readonly maxPlainHubFileBytes: number;
 };
@@ -80,7 +78,6 @@ export const defaultS3Limits: S3Limits = {
   heldChunkBytes: 64 * MiB,
   heldDocumentBytes: 16 * MiB,
   maxResponseWaitMs: 5_000,
-  keptBufferBytes: 32 * MiB,
   maxPlainHubFileBytes: 50e9,
 };
 

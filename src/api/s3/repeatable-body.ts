@@ -1,18 +1,21 @@
 /** Keeps a request body available for another site, in case this site turns out to be the wrong one for the request. */
-import type { BodySource, PooledBuffer } from '../../store/object/store.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { type ByteSink, type ByteSource, byteSourceOf } from '../../base/byte-source.ts';
+import { observed } from '../../base/byte-stages.ts';
+import type { PooledBuffer } from '../../store/object/store.ts';
 
-export class RepeatableBody implements BodySource {
-  readonly grant: BodySource['grant'];
-  readonly #source: BodySource;
+export class RepeatableBody implements ByteSource {
+  readonly #source: ByteSource;
+  readonly #copying: ByteSource;
   readonly #maxBytes: number;
   #state: 'unread' | 'reading' | 'ended' = 'unread';
   #bytes = 0;
   #copy = new Uint8Array(0);
 
   /** A body of up to `maxBytes` is copied while it is read. A larger one is available only until it is read. */
-  constructor(source: BodySource, maxBytes: number) {
-    this.grant = (bytes) => source.grant?.(bytes);
+  constructor(source: ByteSource, maxBytes: number) {
     this.#source = source;
+    this.#copying = observed(source, (bytes) => this.#append(bytes));
     this.#maxBytes = maxBytes;
   }
 
@@ -21,23 +24,30 @@ export class RepeatableBody implements BodySource {
     return this.#copy.byteLength;
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<PooledBuffer> {
+  get waitsForServer(): boolean | undefined {
+    return this.#source.waitsForServer;
+  }
+
+  async receive(sink: ByteSink, options?: CallOptions): Promise<'full' | 'ended'> {
     this.#state = 'reading';
-    for await (const buffer of this.#source) {
-      this.#append(buffer.bytes);
-      yield buffer;
-    }
-    this.#state = 'ended';
+    const result = await this.#copying.receive(sink, options);
+    if (result === 'ended') this.#state = 'ended';
+    return result;
+  }
+
+  /** An unread body stays open for `again`. */
+  close(): Promise<void> | void {
+    if (this.#state !== 'unread') return this.#source.close?.();
   }
 
   /** Returns the whole body as the client has sent it, or undefined if part of it is gone. */
-  again(): BodySource | undefined {
+  again(): ByteSource | undefined {
     if (this.#state === 'unread') return this.#source;
     if (this.#state === 'reading' || this.#bytes > this.#maxBytes) return undefined;
-    return only(this.#copy.subarray(0, this.#bytes));
+    return byteSourceOf(only(this.#copy.subarray(0, this.#bytes)));
   }
 
-  #append(bytes: Uint8Array): void {
+  #append(bytes: Uint8Array): undefined {
     const at = this.#bytes;
     this.#bytes += bytes.byteLength;
     if (this.#bytes > this.#maxBytes) return;

@@ -2,12 +2,13 @@
 
 import { assert } from '../../base/assert.ts';
 import type { Permit } from '../../base/async/semaphore.ts';
+import type { ByteSource } from '../../base/byte-source.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { plainAddress } from '../../base/ip-range.ts';
 import { canonicalPath, splitTarget } from '../../clients/s3/sigv4/canonical.ts';
 import type { LimitCalls } from '../../store/object/limits/contract.ts';
-import type { BodySource, ObjectStore } from '../../store/object/store.ts';
+import type { ObjectStore } from '../../store/object/store.ts';
 import { type AuthorizedRequest, Authorizer, type AuthorizerOptions } from './authorizer.ts';
 import { expectEmpty, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
@@ -44,7 +45,7 @@ export type S3ApiOptions = AuthorizerOptions &
   };
 
 /** The body of a request, its sender, and a signal that aborts when the client disconnects. */
-export type IncomingBody = Transfer & Pick<Call, 'audit'> & { readonly source: BodySource; readonly requestId: string };
+export type IncomingBody = Transfer & Pick<Call, 'audit'> & { readonly source: ByteSource; readonly requestId: string };
 
 /** The maximum number of body bytes to read if the operation takes no body. No memory is reserved for such a body. */
 const maxUnexpectedBytes = 16 * 1024;

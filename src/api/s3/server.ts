@@ -32,8 +32,6 @@ export type S3Options = Omit<S3ApiOptions, 'limits'> & {
   readonly listen: HttpServerOptions['listen'];
   /** The number of requests that wait for memory; 0 by default. */
   readonly waiting?: () => number;
-  /** Whether the store runs in another thread. Bodies are then read into shared memory. */
-  readonly sharesBodies?: boolean;
   readonly isReady?: HttpServerOptions['isReady'];
   readonly limits?: Partial<S3Limits>;
   /** If a certificate is given, the server speaks HTTPS instead of HTTP. */
@@ -46,11 +44,11 @@ export type S3Options = Omit<S3ApiOptions, 'limits'> & {
 export type S3Server = HttpServer & { readonly status: HttpServerStatus };
 
 export async function startS3(options: S3Options): Promise<S3Server> {
-  const { random, httpServer = 'auto', waiting = () => 0, sharesBodies = false } = options;
+  const { random, httpServer = 'auto', waiting = () => 0 } = options;
   const limits = { ...defaultS3Limits, ...options.limits };
   const s3Api = new S3Api({ ...options, limits });
   const newRequestId = requestIds(random);
-  const serverOptions = { ...options, limits, s3Api, waiting, sharesBodies, newRequestId };
+  const serverOptions = { ...options, limits, s3Api, waiting, newRequestId };
   const parser = httpServer === 'portable' ? undefined : loadParser();
   // TLS cannot use `sendfile`, so it loses nothing if the system call is not available.
   const lacksSendfile = libc === undefined && options.tls === undefined;
@@ -68,7 +66,7 @@ export type ForwardedOptions = Omit<S3Options, 'listen' | 'random'>;
 export function forwardedS3(options: ForwardedOptions): Forward {
   const limits = { ...defaultS3Limits, ...options.limits };
   const s3Api = new S3Api({ ...options, limits });
-  return serveForwarded({ waiting: () => 0, ...options, limits, s3Api, sharesBodies: false });
+  return serveForwarded({ waiting: () => 0, ...options, limits, s3Api });
 }
 
 /**

@@ -8,13 +8,15 @@
  * 3. A transfer that is slow while it holds such a reservation is ended as soon as another client has waited for it.
  *    If only the limits of its team slow it, it hurries instead.
  */
+
 import { type Requester, shareOf } from '../../base/async/fair-shares.ts';
 import { MemoryBudget } from '../../base/async/memory-budget.ts';
 import type { Permit } from '../../base/async/semaphore.ts';
+import type { ByteSource } from '../../base/byte-source.ts';
+import { observed } from '../../base/byte-stages.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { KiB } from '../../base/units.ts';
-import type { BodySource } from '../../store/object/store.ts';
 
 /** The connection of one request. */
 type Link = {
@@ -35,6 +37,8 @@ export type Hold = Permit & {
    * if the wait is too long.
    */
   cover(bytes: number): Promise<void> | undefined;
+  /** Works like `cover`, but returns false where that would wait. */
+  tryCover(bytes: number): boolean;
 };
 
 type Options = {
@@ -81,17 +85,19 @@ export class TransferMemory {
   hold(transfer: Transfer, maxBytes: number, maxWaitMs = this.#maxWaitMs): Hold {
     const permits: Permit[] = [];
     let [arrivedBytes, chargedBytes] = [0, 0];
-    const release = () => {
+    let isReleased = false;
+    const releasePermits = () => {
       for (const permit of permits.splice(0)) permit.release();
     };
     const reserveWhole = async () => {
       const reservation = await this.#reserve(transfer, maxBytes, maxWaitMs);
+      if (isReleased) return reservation.release();
       const { clientWait } = transfer.link;
       const [sinceMs, sinceBytes] = [clientWait.totalMs, arrivedBytes];
       const allowedMs = () => slow.afterMs + (arrivedBytes - sinceBytes) / slow.bytesPerMs;
       const reserved = { transfer, isSlow: () => clientWait.isWaiting && clientWait.totalMs - sinceMs > allowedMs() };
       this.#reserved.add(reserved);
-      release();
+      releasePermits();
       const forget = () => {
         this.#reserved.delete(reserved);
         transfer.link.setHurried?.(false);
@@ -99,17 +105,22 @@ export class TransferMemory {
       permits.push(reservation, { release: forget, [Symbol.dispose]: forget });
       chargedBytes = maxBytes;
     };
-    const cover = (bytes: number) => {
+    const tryCover = (bytes: number) => {
       arrivedBytes = bytes;
-      if (Math.min(bytes, maxBytes) <= chargedBytes) return undefined;
+      if (Math.min(bytes, maxBytes) <= chargedBytes) return true;
       const more = Math.min(Math.max(bytes - chargedBytes, minChargeBytes), maxBytes - chargedBytes);
       const permit = this.#arrived.forRequester(transfer.requester).tryAcquire(more);
-      if (permit === undefined) return reserveWhole();
+      if (permit === undefined) return false;
       permits.push(permit);
       chargedBytes += more;
-      return undefined;
+      return true;
     };
-    return { cover, release, [Symbol.dispose]: release };
+    const cover = (bytes: number) => (tryCover(bytes) ? undefined : reserveWhole());
+    const release = () => {
+      isReleased = true;
+      releasePermits();
+    };
+    return { cover, tryCover, release, [Symbol.dispose]: release };
   }
 
   async #reserve({ requester, signal }: Transfer, bytes: number, maxWaitMs: number): Promise<Permit> {
@@ -135,19 +146,10 @@ function displaced(): CopysetError {
 }
 
 /** Returns the same body, whose pieces are charged to `hold` as they arrive. */
-export function charged(source: BodySource, hold: Hold): BodySource {
-  async function* pieces() {
-    let bytes = 0;
-    for await (const buffer of source) {
-      bytes += buffer.bytes.byteLength;
-      try {
-        await hold.cover(bytes);
-      } catch (error) {
-        buffer.release();
-        throw error;
-      }
-      yield buffer;
-    }
-  }
-  return Object.assign(pieces(), { grant: (bytes: number) => source.grant?.(bytes) });
+export function charged(source: ByteSource, hold: Hold): ByteSource {
+  let arrivedBytes = 0;
+  return observed(source, ({ byteLength }) => {
+    arrivedBytes += byteLength;
+    return hold.tryCover(arrivedBytes) ? undefined : async () => await hold.cover(arrivedBytes);
+  });
 }

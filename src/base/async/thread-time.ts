@@ -97,9 +97,25 @@ class ThreadTime {
   isPauseDue(): boolean {
     this.measure();
     if (this.#step !== undefined) return this.#nowMs - this.#step.beganAtMs >= stepMs;
-    const { team, queuedAtMs } = this.#payer as Account;
-    const isHeavy = this.#isHeavy() || team === serverTeam || this.#nowMs - queuedAtMs >= overdueMs;
-    return this.#usedAllowanceMs >= (isHeavy ? allowanceMs.heavy : allowanceMs.ordinary);
+    return !this.#hasAllowance(this.#payer as Account);
+  }
+
+  /**
+   * This method and `chargeSince` serve the callbacks of sockets. Those have no current team, and are too frequent for
+   * `isPauseDue`, which would create a promise for each.
+   */
+  hasAllowance(team: string): boolean {
+    return this.#hasAllowance(this.#accountOf(team));
+  }
+
+  /** Charges work that has just ended, unless it is being measured anyway. Returns its duration. */
+  chargeSince(team: string, beganAtMs: number): number {
+    if (this.#payer !== undefined) return this.#clock.monotonicMs() - beganAtMs;
+    this.#payer = this.#accountOf(team);
+    this.#payer.seenAtMs = beganAtMs;
+    this.#nowMs = beganAtMs;
+    this.#stopMeasuring();
+    return this.#nowMs - beganAtMs;
   }
 
   /** Resolves when the caller's next step begins. Whatever started the work must bound the number of callers. */
@@ -154,6 +170,12 @@ class ThreadTime {
       this.#hasNewTeam = true;
       return new Account(team);
     });
+  }
+
+  #hasAllowance(account: Account): boolean {
+    const { team, queuedAtMs } = account;
+    const isHeavy = this.#isHeavy(account) || team === serverTeam || this.#nowMs - queuedAtMs >= overdueMs;
+    return this.#usedAllowanceMs < (isHeavy ? allowanceMs.heavy : allowanceMs.ordinary);
   }
 
   #isHeavy({ team, recentMs } = this.#payer as Account): boolean {

@@ -11,10 +11,10 @@ import type { Reply } from '../../api/s3/operation.ts';
 import type { RequestHead } from '../../api/s3/request.ts';
 import { storeForRequest } from '../../api/s3/request-store.ts';
 import type { S3Api, S3ApiOptions } from '../../api/s3/s3-api.ts';
-import { joinTinyPieces } from '../../api/s3/tiny-pieces.ts';
 import { charged, TransferMemory } from '../../api/s3/transfer-memory.ts';
 import type { Requester } from '../../base/async/fair-shares.ts';
 import { MemoryBudget } from '../../base/async/memory-budget.ts';
+import { copiesOf } from '../../base/byte-stages.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import { plainAddress } from '../../base/ip-range.ts';
@@ -79,8 +79,7 @@ export class Hub implements HubApi {
   }
 
   async #serve(request: SideCall, repositoryKeys: Set<string>): Promise<Reply> {
-    const { head, client, signal, outcome, stopCountingAsLoad } = request;
-    const source = Object.assign(joinTinyPieces(request.source), { grant: request.source.grant?.bind(request.source) });
+    const { head, client, source, signal, outcome, stopCountingAsLoad } = request;
     const { method, headers } = head;
     const { clock, limits, accountId } = this.#options;
     const { name, path, query, route, params, holder, isEdgesOwn } = await this.#identify(request);
@@ -125,8 +124,7 @@ export class Hub implements HubApi {
         require: (action, ...keys) => permissions.require(action, keys),
         scopedToken: (scope, lifetimeMs) =>
           holder && scopedToken(holder, { bucket: name, scope, expiresAtMs: clock.wallMs() + lifetimeMs }),
-        readBody: (maxBytes = limits.maxDocumentBytes) =>
-          this.#readBody({ ...request, source }, { requester, held, maxBytes }),
+        readBody: (maxBytes = limits.maxDocumentBytes) => this.#readBody(request, { requester, held, maxBytes }),
         holdBody: (maxBytes) => this.#memory.bodies.hold({ requester, signal, link: request.link }, maxBytes),
         steps: permissions.steps,
         random: systemRandom,
@@ -179,7 +177,7 @@ export class Hub implements HubApi {
     if (Number(head.headers.get('content-length')) > maxBytes)
       throw hubError('TooLarge', `The body is larger than ${maxBytes} bytes`);
     const hold = held.use(this.#api.holdDocument(bytes, { requester, signal, link }));
-    return await readBytes(charged(source, hold), bytes, 'The body');
+    return await readBytes(copiesOf(charged(source, hold)), bytes, 'The body');
   }
 
   async #findSites(bucket: string, { head: { forwarded }, signal }: SideCall): Promise<BucketInfo> {

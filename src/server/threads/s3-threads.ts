@@ -328,6 +328,5 @@ export function divideLimits(limits: S3Limits, threads: number): S3Limits {
     // Each thread needs room for at least one chunk and one document.
     heldChunkBytes: Math.max(part(limits.heldChunkBytes), chunks),
     heldDocumentBytes: Math.max(part(limits.heldDocumentBytes), documents),
-    keptBufferBytes: part(limits.keptBufferBytes),
   };
 }

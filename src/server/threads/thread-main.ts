@@ -59,7 +59,6 @@ function open({
     waiting: () => Atomics.load(waitingHere, 0),
     isReady: notReady && (() => Atomics.load(new Int32Array(notReady), 0) === 0),
     limits,
-    sharesBodies: true,
   });
 }
 

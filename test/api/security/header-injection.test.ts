@@ -1,10 +1,12 @@
 /** Text from a client must never become a line of its own in a response, on whichever path it arrives. */
+
 import { describe, expect, test } from 'vitest';
 import { bucketRules } from '../../../src/api/s3/bucket-rules.ts';
 import { forward } from '../../../src/api/s3/forwarding.ts';
 import { formatReplyHead } from '../../../src/api/s3/http/fast/writer.ts';
 import { HeaderFields } from '../../../src/api/s3/request.ts';
 import { forwardedS3 } from '../../../src/api/s3/server.ts';
+import { byteSourceOf } from '../../../src/base/byte-source.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
 import { rootCredentials } from '../../../src/store/access/credentials.ts';
@@ -99,7 +101,12 @@ describe('between sites', () => {
     const headers = { [`x-amz-meta-${splittingName}`]: 'v', 'x-amz-meta-good': 'v' };
     const store = { ...s3Api.storage.store, forward: async () => ({ status: 200, headers, body: noBody() }) };
     const head = { method: 'GET', target: '/bucket/key', headers: new HeaderFields(host.flat()) };
-    const reply = await forward(store, head, { ...sender, isHome: true, changes: undefined, source: noBody() });
+    const reply = await forward(store, head, {
+      ...sender,
+      isHome: true,
+      changes: undefined,
+      source: byteSourceOf(noBody()),
+    });
     expect(reply.headers).toEqual({ 'x-amz-meta-good': 'v' });
   });
 });

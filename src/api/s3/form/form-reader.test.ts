@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest';
+import { byteSourceOf } from '../../../base/byte-source.ts';
+import { copiesOf } from '../../../base/byte-stages.ts';
 import { KiB } from '../../../base/units.ts';
 import type { PooledBuffer } from '../../../store/object/store.ts';
 import { FormReader } from './form-reader.ts';
@@ -10,12 +12,14 @@ const formWith = (file: string) =>
   `${part('Key', '--bo')}${part('empty', '')}${part('file', file)}${part('go', '1')}--bound--\r\n`;
 
 /** A released buffer is overwritten, as a pool would do. */
-async function* sourceOf(pieces: Iterable<string>): AsyncGenerator<PooledBuffer> {
+async function* buffersOf(pieces: Iterable<string>): AsyncGenerator<PooledBuffer> {
   for (const piece of pieces) {
     const bytes = Buffer.from(piece, 'latin1');
     yield { bytes, release: () => void bytes.fill(0) };
   }
 }
+
+const sourceOf = (pieces: Iterable<string>) => byteSourceOf(buffersOf(pieces));
 
 async function read(pieces: Iterable<string>) {
   const reader = new FormReader(type, sourceOf(pieces));
@@ -72,6 +76,8 @@ test('has the original body until the file is read', async () => {
   const body = formWith('x'.repeat(30 * KiB));
   const reader = new FormReader(type, sourceOf([body.slice(0, 9), body.slice(9, -9), body.slice(-9)]));
   await reader.readFields();
-  const replayed = await Array.fromAsync(reader.original() ?? [], ({ bytes }) => Buffer.from(bytes).toString());
+  const replayed = await Array.fromAsync(copiesOf(reader.original() ?? sourceOf([])), ({ bytes }) =>
+    Buffer.from(bytes).toString(),
+  );
   expect(replayed.join('')).toBe(body);
 });

@@ -2,12 +2,15 @@
  * Reads the multipart/form-data body of an upload from a browser (RFC 7578). The fields come first and are kept in
  * memory. The file follows, and is parsed only as fast as it is stored.
  */
+
 import type { Readable } from 'node:stream';
 import { Busboy } from '@fastify/busboy';
+import { type ByteSource, byteSourceOf } from '../../../base/byte-source.ts';
+import { copiesOf } from '../../../base/byte-stages.ts';
 import { concatBytes, fromUtf8 } from '../../../base/bytes.ts';
 import { afterTurn } from '../../../base/clock.ts';
 import { KiB } from '../../../base/units.ts';
-import type { BodySource, PooledBuffer } from '../../../store/object/store.ts';
+import type { PooledBuffer } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';
 
 /** A field's name, in lower case, and its value. */
@@ -32,8 +35,8 @@ export class FormReader {
   #beginning: Uint8Array[] | undefined = [];
   #state: 'open' | 'complete' | 'malformed' = 'open';
 
-  constructor(contentType: string, source: BodySource) {
-    this.#source = source[Symbol.asyncIterator]();
+  constructor(contentType: string, source: ByteSource) {
+    this.#source = copiesOf(source);
     try {
       // Fields are taken as files, too. The parser then reports all parts in order, and decodes nothing.
       const limits = { headerSize: maxFieldBytes };
@@ -79,8 +82,8 @@ export class FormReader {
   }
 
   /** Returns the whole body as the client has sent it, or undefined if part of the file is gone. */
-  original(): BodySource | undefined {
-    return this.#beginning && this.#replay([...this.#beginning, this.#unparsed]);
+  original(): ByteSource | undefined {
+    return this.#beginning && byteSourceOf(this.#replay([...this.#beginning, this.#unparsed]));
   }
 
   async *#replay(pieces: readonly Uint8Array[]): AsyncGenerator<PooledBuffer> {
@@ -101,8 +104,7 @@ export class FormReader {
     while (this.#unparsed.byteLength === 0) {
       const next = await this.#source.next();
       if (next.done === true) return await this.#end();
-      this.#unparsed = new Uint8Array(next.value.bytes);
-      next.value.release();
+      this.#unparsed = next.value.bytes;
     }
     const slice = this.#unparsed.subarray(0, maxBytes);
     this.#unparsed = this.#unparsed.subarray(slice.byteLength);

@@ -7,9 +7,10 @@
  * 3. `putHead` turns the fields into headers.
  * 4. The file is stored. It is committed only if the rest of the form is in order.
  */
+import { type ByteSource, byteSourceOf } from '../../../base/byte-source.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { maxKeyBytes } from '../../../store/object/names.ts';
-import type { BodySource, PooledBuffer } from '../../../store/object/store.ts';
+import type { PooledBuffer } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';
 import { keyFromBytes, type ObjectTarget, type RequestHead } from '../request.ts';
 import { hasMeaning } from './field-names.ts';
@@ -22,9 +23,9 @@ export type Form = {
   /** The fields before the file, by their names in lower case. `${filename}` has been replaced. */
   readonly fields: ReadonlyMap<string, string>;
   /** The file. Reading it fails if its size is outside the range. */
-  file(range: SizeRange | undefined): BodySource;
+  file(range: SizeRange | undefined): ByteSource;
   /** The whole body for another site, or undefined if part of it is gone. */
-  original(): BodySource | undefined;
+  original(): ByteSource | undefined;
 };
 
 export function hasFormBody({ method, headers }: RequestHead): boolean {
@@ -34,7 +35,7 @@ export function hasFormBody({ method, headers }: RequestHead): boolean {
 /** In a form upload, the fields take the place of these headers. */
 const misplacedHeader = /^(?:authorization$|content-md5$|if-|x-copyset-|x-amz-(?!date$|user-agent$))/;
 
-export async function readForm({ headers }: RequestHead, bucket: string, source: BodySource): Promise<Form> {
+export async function readForm({ headers }: RequestHead, bucket: string, source: ByteSource): Promise<Form> {
   const misplaced = headers.names.find((name) => misplacedHeader.test(name));
   if (misplaced !== undefined)
     throw s3Error('InvalidArgument', `A form upload cannot have the header ${misplaced}; use the fields of the form`);
@@ -48,7 +49,7 @@ export async function readForm({ headers }: RequestHead, bucket: string, source:
   return {
     target: { level: 'object', bucket, key: keyFromBytes(utf8(key)) },
     fields,
-    file: (range) => checkedFile(reader, range),
+    file: (range) => byteSourceOf(checkedFile(reader, range)),
     original: () => reader.original(),
   };
 }

@@ -14,13 +14,14 @@ import { LinkedAbort } from '../../../base/async/abort.ts';
 import type { Requester } from '../../../base/async/fair-shares.ts';
 import { Turnstile } from '../../../base/async/gather.ts';
 import { TeamQueue } from '../../../base/async/team-queue.ts';
+import type { ByteSource } from '../../../base/byte-source.ts';
+import { observed } from '../../../base/byte-stages.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { BodySource } from '../../../store/object/store.ts';
 import type { Transfer } from '../transfer-memory.ts';
 import type { HttpServerOptions } from './http-server.ts';
 import { LikelyClients } from './likely-clients.ts';
 import { LoadLimiter, type Work, workIn } from './load-limiter.ts';
-import { Pacer, pacedBody } from './pacer.ts';
+import { Pacer } from './pacer.ts';
 import type { BodySink, Transport } from './transport.ts';
 
 /** A copy that may be paced counts as load for this long, because most copies rewrite nothing and never wait. */
@@ -128,9 +129,9 @@ export class Admission {
   }
 
   /** Works like `readBody` of the transport, at the pace of the team. It may be called before `enter`. */
-  readBody(): BodySource {
+  readBody(): ByteSource {
     const source = this.#transport.readBody();
-    return this.hasEntered && !this.#pacer?.pacesBody ? source : pacedBody(source, () => this.#pacer);
+    return this.hasEntered && !this.#pacer?.pacesBody ? source : observed(source, () => this.#pacer?.duePayment());
   }
 
   /** Call this before waiting for another server, which would otherwise make this one delay its own requests. */

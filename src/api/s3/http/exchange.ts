@@ -4,6 +4,7 @@ import { raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { assignRequestTo, runRequest } from '../../../base/async/current-team.ts';
 import type { Requester } from '../../../base/async/fair-shares.ts';
 import { threadTime } from '../../../base/async/thread-time.ts';
+import type { ByteSource } from '../../../base/byte-source.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
@@ -13,7 +14,6 @@ import { anonymousTeam } from '../../../base/team.ts';
 import { splitTarget } from '../../../clients/s3/sigv4/canonical.ts';
 import { anonymous, type Identity } from '../../../store/access/credentials.ts';
 import { requesterOf } from '../../../store/access/teams.ts';
-import type { BodySource } from '../../../store/object/store.ts';
 import type { AuthorizedRequest } from '../authorizer.ts';
 import type { CorsHeaders } from '../cors.ts';
 import { type EdgeRoute, planInsteadOf } from '../edge-requests.ts';
@@ -284,7 +284,7 @@ export class Exchange {
     }
   }
 
-  #forward(destination: Destination, body: BodySource, outcome: Outcome): Promise<Reply> {
+  #forward(destination: Destination, body: ByteSource, outcome: Outcome): Promise<Reply> {
     // The other site verifies a form again, so it needs the fields as well as the file.
     const source = this.#form === undefined ? body : this.#form.original();
     if (source === undefined) throw hasMoved(destination.site);

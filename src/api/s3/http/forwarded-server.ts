@@ -1,6 +1,8 @@
 /** Serves the requests that replicas forward to this site. They take the same path as those of its own clients. */
+
 import { PassThrough } from 'node:stream';
 import { abortedError, LinkedAbort, raceAbort } from '../../../base/async/abort.ts';
+import { type ByteSource, byteSourceOf } from '../../../base/byte-source.ts';
 import { hex } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { idBytes, type RequestId } from '../../../base/ids.ts';
@@ -96,7 +98,11 @@ class ForwardedTransport implements Transport {
     this.#call = call;
   }
 
-  async *readBody(): AsyncGenerator<PooledBuffer> {
+  readBody(): ByteSource {
+    return byteSourceOf(this.#receive());
+  }
+
+  async *#receive(): AsyncGenerator<PooledBuffer> {
     const buffers = this.#body[Symbol.asyncIterator]();
     for (;;) {
       const arrival = raceAbort(raceAbort(buffers.next(), this.signal), this.#interrupted.signal);

@@ -12,7 +12,13 @@
  */
 
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
-import { createSecureContext, type SecureContextOptions, type TlsOptions, Server as TlsServer } from 'node:tls';
+import {
+  createSecureContext,
+  DEFAULT_CIPHERS,
+  type SecureContextOptions,
+  type TlsOptions,
+  Server as TlsServer,
+} from 'node:tls';
 import { assert } from '../../../base/assert.ts';
 import { threadTime } from '../../../base/async/thread-time.ts';
 import type { Clock } from '../../../base/clock.ts';
@@ -70,8 +76,6 @@ export type HttpServerOptions = {
   readonly audit?: S3Audit | undefined;
   /** The number of requests that wait for memory. */
   readonly waiting: () => number;
-  /** Whether bodies are read into shared memory, so that other threads can access them. */
-  readonly sharesBodies: boolean;
   readonly newRequestId: () => RequestId;
   readonly listen: ListenOptions;
   /** While this returns false, a request with the header `x-copyset-if-not-ready` gets its connection closed. */
@@ -249,8 +253,15 @@ export function checkCertificate(certificate: Certificate): void {
   createSecureContext(contextOptions(certificate));
 }
 
+/**
+ * These are Node's ciphers, but AES-128 comes first, as it does for TLS 1.2. It takes a quarter less time than AES-256.
+ */
+const ciphers = DEFAULT_CIPHERS.split(':')
+  .toSorted((a, b) => Number(b === 'TLS_AES_128_GCM_SHA256') - Number(a === 'TLS_AES_128_GCM_SHA256'))
+  .join(':');
+
 export function contextOptions({ cert, key, clientCa }: Certificate): SecureContextOptions {
-  return { cert, key, minVersion: 'TLSv1.2', ...(clientCa === undefined ? {} : { ca: clientCa }) };
+  return { cert, key, ciphers, minVersion: 'TLSv1.2', ...(clientCa === undefined ? {} : { ca: clientCa }) };
 }
 
 export function tlsOptions(certificate: Certificate): TlsOptions {

@@ -20,7 +20,6 @@ import type { FileSpan } from '../../../base/libc.ts';
 import type { Membership } from '../../../base/team.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import type { ByteRate, LimitCalls } from '../../../store/object/limits/contract.ts';
-import type { BodySource, PooledBuffer } from '../../../store/object/store.ts';
 import type { BodySink, Transport } from './transport.ts';
 
 /** No more than this is paid for before it has arrived. */
@@ -37,13 +36,15 @@ type Timing = { readonly clock: Clock; readonly maxWaitMs: number };
 export class Pacer {
   /** The time for which the limits have delayed the request after its start. */
   waitedMs = 0;
-  /** Whether the body must pass through `receive`. */
+  /** Whether the team pays for the body. */
   readonly pacesBody: boolean;
   readonly #store: LimitCalls;
   readonly #member: Membership;
   readonly #transport: Transport;
   /** The size is undefined if the client has not declared it. */
   readonly #bodyBytes: number | undefined;
+  /** The body has at least this size, even if it comes in chunks. */
+  readonly #expectedBytes: number;
   readonly #clock: Clock;
   readonly #maxWaitMs: number;
   readonly #isLarge: boolean;
@@ -66,15 +67,12 @@ export class Pacer {
     this.#member = { team, limits };
     this.#transport = transport;
     this.#bodyBytes = isDeclared ? declaredBytes : undefined;
+    const decodedBytes = Number(headers.all('x-amz-decoded-content-length')[0]);
+    this.#expectedBytes = this.#bodyBytes ?? (Number.isSafeInteger(decodedBytes) ? decodedBytes : 0);
     this.#clock = clock;
     this.#maxWaitMs = maxWaitMs;
     this.pacesBody = limits?.writeBytes !== undefined && this.#bodyBytes !== 0;
     this.#isLarge = (this.#bodyBytes ?? Infinity) > maxPrepaidBytes;
-  }
-
-  /** Whether `receive` may still have to wait. */
-  get mayDelayBody(): boolean {
-    return this.pacesBody && this.#paidBytes < (this.#bodyBytes ?? Infinity);
   }
 
   /** Resolves with the wait in milliseconds when the request may start. Rejects only if the signal aborts. */
@@ -150,24 +148,24 @@ export class Pacer {
     if (isHurried) this.#payment?.abort(undefined);
   }
 
-  /** Returns the next piece of the body when it is paid for. */
-  async receive(pieces: AsyncIterator<PooledBuffer>): Promise<IteratorResult<PooledBuffer>> {
-    const next = await pieces.next();
-    if (next.done === true) return next;
+  /** Call this when bytes of the body have arrived. If it returns a function, the body must wait for that. */
+  duePayment(): (() => Promise<void>) | undefined {
+    const isDue = this.pacesBody && (this.#needsTurn || this.#paidBytes < this.#transport.receivedBytes);
+    return isDue ? () => this.#payForReceived() : undefined;
+  }
+
+  get #needsTurn(): boolean {
+    return this.#isLarge && this.#endTurn === undefined && this.#transport.receivedBytes > this.#needsTurnAtBytes;
+  }
+
+  async #payForReceived(): Promise<void> {
+    if (this.#needsTurn) await this.#wait(async (signal) => ({ waitedMs: await this.#takeLateTurn(signal) }));
     const { receivedBytes } = this.#transport;
-    try {
-      if (this.#isLarge && this.#endTurn === undefined && receivedBytes > this.#needsTurnAtBytes)
-        await this.#wait(async (signal) => ({ waitedMs: await this.#takeLateTurn(signal) }));
-      // Only the client of an upload with a turn is watched, so no other pays in advance.
-      const aheadBytes = this.#endTurn === undefined ? 0 : maxPrepaidBytes;
-      const goalBytes = Math.max(receivedBytes, Math.min(this.#bodyBytes ?? 0, receivedBytes + aheadBytes));
-      while (this.#paidBytes < receivedBytes)
-        this.#paidBytes += await this.#pay('writeBytes', goalBytes - this.#paidBytes);
-    } catch (error) {
-      next.value.release();
-      throw error;
-    }
-    return next;
+    // Only the client of an upload with a turn is watched, so no other pays in advance.
+    const aheadBytes = this.#endTurn === undefined ? 0 : maxPrepaidBytes;
+    const goalBytes = Math.max(receivedBytes, Math.min(this.#expectedBytes, receivedBytes + aheadBytes));
+    while (this.#paidBytes < receivedBytes)
+      this.#paidBytes += await this.#pay('writeBytes', goalBytes - this.#paidBytes);
   }
 
   /** Returns a sink that passes the body of the response on at the pace of the team. */
@@ -234,24 +232,4 @@ export class Pacer {
       clientWait.work?.resume();
     }
   }
-}
-
-/** Returns the same body at the pace of its team. The team of a form is known only after its fields have been read. */
-export function pacedBody(source: BodySource, findPacer: () => Pacer | undefined): BodySource {
-  return {
-    [Symbol.asyncIterator]() {
-      const pieces = source[Symbol.asyncIterator]();
-      return {
-        next() {
-          const pacer = findPacer();
-          return pacer?.pacesBody ? pacer.receive(pieces) : pieces.next();
-        },
-        return: async () => (await pieces.return?.()) ?? { done: true, value: undefined },
-      };
-    },
-    grant(bytes) {
-      // A grant would let the connection fill a whole block at once, whose memory could then not be given back.
-      if (!findPacer()?.mayDelayBody) source.grant?.(bytes);
-    },
-  };
 }

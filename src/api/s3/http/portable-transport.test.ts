@@ -2,12 +2,13 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
+import { totalBytes } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { MiB } from '../../../base/units.ts';
 import { defaultS3Limits } from '../limits.ts';
 import { PortableTransport } from './portable-transport.ts';
 
-test('the memory of a body is freed when it is released', async () => {
+test('the memory of a body is freed when the sink has had it', async () => {
   const server = createServer().listen(0, '127.0.0.1');
   onTestFinished(() => server.close().closeAllConnections());
   await once(server, 'listening');
@@ -16,10 +17,9 @@ test('the memory of a body is freed when it is released', async () => {
   upload.on('error', () => undefined).end(Buffer.alloc(4 * MiB));
   const [incoming, response] = (await once(server, 'request')) as [IncomingMessage, ServerResponse];
   const options = { clock: systemClock, limits: defaultS3Limits, expectsContinue: false };
-  let keptBytes = 0;
-  for await (const buffer of new PortableTransport(incoming, response, options).readBody()) {
-    buffer.release();
-    keptBytes += buffer.bytes.byteLength;
-  }
-  expect(keptBytes).toBeLessThan(MiB);
+  const pieces: Uint8Array[] = [];
+  incoming.on('data', (piece) => pieces.push(piece));
+  const sink = { wantedBytes: Infinity, write: () => undefined };
+  await new PortableTransport(incoming, response, options).readBody().receive(sink);
+  expect(totalBytes(pieces)).toBeLessThan(MiB);
 });

@@ -2,14 +2,16 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import { finished } from 'node:stream';
 import { raceAbort } from '../../../base/async/abort.ts';
 import { freeMemory } from '../../../base/block-memory.ts';
+import type { ByteSource } from '../../../base/byte-source.ts';
 import { type Clock, deadline, settlesWithin } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import type { PooledBuffer } from '../../../store/object/store.ts';
+import { CopysetError } from '../../../base/errors.ts';
 import type { S3Limits } from '../limits.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
 import { tlsVersionOf } from '../trusted-proxies.ts';
+import { ArrivingBody } from './arriving-body.ts';
 import { ClientWait, type ReplyHead, type SideWriter, type Transport } from './transport.ts';
 import { writeAndWait } from './write-and-wait.ts';
 
@@ -28,7 +30,6 @@ export class PortableTransport implements Transport {
   readonly clientWait: ClientWait;
   /** Resolves when the response has been sent or the connection is closed. */
   readonly closed: Promise<void>;
-  receivedBytes = 0;
   sentBytes = 0;
   /** Whether the response closes the connection. */
   isLast = false;
@@ -36,7 +37,8 @@ export class PortableTransport implements Transport {
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
   readonly #gone = new AbortController();
-  readonly #cut = new AbortController();
+  readonly #body: ArrivingBody;
+  #isInterrupted = false;
   #proceeded = false;
   #isBroken = false;
 
@@ -53,6 +55,7 @@ export class PortableTransport implements Transport {
     this.#request = request;
     this.#response = response;
     this.clientWait = new ClientWait(clock, limits);
+    this.#body = new ArrivingBody(this, clock);
     const { promise, resolve } = Promise.withResolvers<void>();
     this.closed = promise;
     response.once('close', () => this.#onClose(resolve));
@@ -60,6 +63,10 @@ export class PortableTransport implements Transport {
 
   get signal(): AbortSignal {
     return this.#gone.signal;
+  }
+
+  get receivedBytes(): number {
+    return this.#body.receivedBytes;
   }
 
   get isArriving(): boolean {
@@ -76,56 +83,56 @@ export class PortableTransport implements Transport {
 
   /** Whether an error in the request body can still be reported with an error response. */
   get canRefuse(): boolean {
-    return this.isArriving && !this.hasBegun && !this.#cut.signal.aborted;
+    return this.isArriving && !this.hasBegun && !this.#isBroken && !this.#isInterrupted;
   }
 
   /** Ends the body with an error. */
   failBody(reason: CopysetError): void {
     this.#isBroken = true;
-    this.#cut.abort(reason);
+    this.#body.fail(reason);
   }
 
   interrupt(reason: CopysetError): void {
+    this.#isInterrupted = true;
     if (this.hasBegun) this.cut();
-    else this.#cut.abort(reason);
+    else this.#body.fail(reason);
   }
 
   /** Cancels the operation. The object API defines what happens to a write that is cancelled. */
   abort(reason: CopysetError): void {
     if (!this.#response.writableFinished) this.#gone.abort(reason);
+    this.#body.fail(reason);
   }
 
-  readBody(): AsyncGenerator<PooledBuffer> {
-    if (!this.#hasBody()) this.#proceed();
-    return this.#receive();
+  readBody(): ByteSource {
+    if (!this.#hasBody()) this.proceed();
+    return this.#body;
   }
 
-  #proceed(): void {
+  proceed(): void {
+    if (this.#proceeded) return;
     if (this.awaitsContinue) this.#response.writeContinue();
     this.#proceeded = true;
+    if (this.#hasBody()) this.#listen();
+    else this.#body.end();
   }
 
-  /** Yields the pieces of the body. If the consumer stops early, the connection stays open for the error response. */
-  async *#receive(): AsyncGenerator<PooledBuffer> {
-    if (!this.#hasBody()) return;
-    this.#proceed();
-    const pieces = this.#request.iterator({ destroyOnReturn: false });
-    try {
-      for (;;) {
-        const { value, done } = await this.clientWait.during(raceAbort(pieces.next(), this.#cut.signal));
-        if (done) return;
-        const bytes = value as Uint8Array;
-        this.clientWait.received(bytes.byteLength);
-        this.receivedBytes += bytes.byteLength;
-        yield { bytes, release: () => freeChunk(bytes) };
-      }
-    } catch (cause) {
-      if (isCopysetError(cause)) throw cause;
-      throw new CopysetError('request.aborted', 'the client disconnected during its request', { cause });
-    } finally {
-      // This promise is not awaited, because a pending read may not settle until the connection closes.
-      pieces.return?.().catch(() => undefined);
-    }
+  resume(): void {
+    this.#request.resume();
+  }
+
+  #listen(): void {
+    const [request, body] = [this.#request, this.#body];
+    request.on('data', (bytes: Buffer) => {
+      body.push(bytes);
+      freeChunk(bytes);
+      if (body.isFull) request.pause();
+    });
+    finished(request, (cause) => {
+      if (cause)
+        body.fail(new CopysetError('request.aborted', 'the client disconnected during its request', { cause }));
+      else body.end();
+    });
   }
 
   begin({ status, headers }: ReplyHead): void {
@@ -180,7 +187,8 @@ export class PortableTransport implements Transport {
     const { clock, limits } = this.#options;
     if (this.awaitsContinue || this.#isBroken) return;
     const { promise: ended, resolve } = Promise.withResolvers<void>();
-    this.#request.once('close', resolve).once('end', resolve).resume();
+    this.#request.once('close', resolve).once('end', resolve);
+    this.#body.discard();
     await settlesWithin(ended, limits.lingerMs, { clock });
   }
 }

@@ -2,12 +2,13 @@
  * The contract for transferring a request and its response. exchange.ts uses it, and each HTTP server implements it.
  * `ClientWait`, at the end of this file, measures and limits how long the server waits for a client.
  */
+
 import type { Awaitable } from '../../../base/async/promises.ts';
+import type { ByteSource } from '../../../base/byte-source.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { FileSpan } from '../../../base/libc.ts';
 import type { ForwardedReply } from '../../../store/object/forwarded-request.ts';
-import type { BodySource } from '../../../store/object/store.ts';
 import type { S3Limits } from '../limits.ts';
 import type { RequestHead } from '../request.ts';
 import type { Client } from '../trusted-proxies.ts';
@@ -45,7 +46,7 @@ export type Transport = {
    * Reads the body, and must be called only once. A client that waits for `100 Continue` receives it when the first
    * part is requested, or immediately if the body is empty. Rejects if the body is malformed, too slow or incomplete.
    */
-  readBody(): BodySource;
+  readBody(): ByteSource;
   /** Sends the head. Without a Content-Length, `end` marks the end of the body. Throws if a header is invalid. */
   begin(head: ReplyHead): void;
   /**
@@ -97,6 +98,8 @@ export type BodySink = Pick<Transport, 'hasBegun' | 'send' | 'sendFile'>;
 export class ClientWait {
   readonly #clock: Clock;
   readonly #limits: Pick<S3Limits, 'minBytesPerSecond' | 'idleTimeoutMs'>;
+  #waits = 0;
+  /** Since when the server has been waiting without getting a byte. */
   #sinceMs: number | undefined;
   /** The time spent waiting for the client since the transfer rate was last checked. */
   #waitedMs = 0;
@@ -112,18 +115,24 @@ export class ClientWait {
 
   /** Counts the time until `step` settles as waiting for the client. */
   async during<T>(step: Promise<T>): Promise<T> {
-    const sinceMs = this.#clock.monotonicMs();
-    this.#sinceMs = sinceMs;
+    this.#waits += 1;
+    this.#settle();
     this.work?.pause();
     try {
       return await step;
     } finally {
-      const waitedMs = this.#clock.monotonicMs() - sinceMs;
-      this.#waitedMs += waitedMs;
-      this.#totalMs += waitedMs;
-      this.#sinceMs = undefined;
+      this.#waits -= 1;
+      this.#settle();
       this.work?.resume();
     }
+  }
+
+  #settle(): void {
+    const nowMs = this.#clock.monotonicMs();
+    const waitedMs = nowMs - (this.#sinceMs ?? nowMs);
+    this.#waitedMs += waitedMs;
+    this.#totalMs += waitedMs;
+    this.#sinceMs = this.#waits > 0 ? nowMs : undefined;
   }
 
   get isWaiting(): boolean {
@@ -144,6 +153,7 @@ export class ClientWait {
   received(bytes: number): void {
     const { minBytesPerSecond, idleTimeoutMs } = this.#limits;
     this.#receivedBytes += bytes;
+    if (this.isWaiting) this.#settle();
     if (this.#waitedMs < idleTimeoutMs) return;
     if (this.#receivedBytes < (minBytesPerSecond * this.#waitedMs) / 1000) {
       throw tooSlow(`The body was sent with less than ${minBytesPerSecond} bytes per second`);

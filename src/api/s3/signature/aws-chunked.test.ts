@@ -1,10 +1,12 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { sha256Hex, sign, signedChunks, unsignedChunks } from '../../../../test/support/s3-signer.ts';
+import { byteSourceOf } from '../../../base/byte-source.ts';
+import { copiesOf } from '../../../base/byte-stages.ts';
 import { concatBytes, equalBytes, utf8 } from '../../../base/bytes.ts';
 import { deriveSigningKey } from '../../../clients/s3/sigv4/signing-key.ts';
 import { toFailure } from '../errors.ts';
-import { ChunkDecoder, type ChunkDecoderOptions, ChunkSignatures, unwrapChunks } from './aws-chunked.ts';
+import { ChunkDecoder, type ChunkDecoderOptions, ChunkSignatures, UnwrappedChunks } from './aws-chunked.ts';
 
 const key = {
   accessKeyId: 'AKIAIOSFODNN7EXAMPLE',
@@ -62,9 +64,8 @@ function decode(pieces: readonly Uint8Array[], options: Partial<ChunkDecoderOpti
     ...options,
   });
   const data: Uint8Array[] = [];
-  for (const piece of pieces) {
-    for (const event of decoder.push(piece)) if (event.kind === 'data') data.push(...event.pieces);
-  }
+  const sink = { wantedBytes: Infinity, write: (bytes: Uint8Array) => data.push(new Uint8Array(bytes)) };
+  for (const piece of pieces) decoder.push(piece, sink);
   return { trailers: decoder.finish(), data: concatBytes(...data) };
 }
 
@@ -198,13 +199,12 @@ describe('attacks', () => {
       maxHeldBytes: 100,
     });
     const seen: string[] = [];
+    const sink = { wantedBytes: Infinity, write: (data: Uint8Array) => seen.push(Buffer.from(data).toString()) };
     expect(() => {
-      for (const event of decoder.push(bytes)) {
-        if (event.kind === 'data') seen.push(Buffer.concat(event.pieces).toString());
-        else seen.push(`hold ${event.bytes}`);
-      }
-    }).toThrow();
-    expect(seen).toEqual(['hold 5', 'hello', 'hold 5']);
+      for (const byte of bytes) decoder.push(Uint8Array.of(byte), sink);
+    }).toThrow('does not match');
+    decoder.writeReady(sink);
+    expect(seen.join('')).toBe('hello');
   });
 
   test('a missing chunk, swapped chunks, a chunk of another body', () => {
@@ -258,35 +258,26 @@ describe('attacks', () => {
   });
 });
 
-/** Passes signed chunks through buffers that all end in the middle of a chunk's data, and counts their use. */
-async function unwrapCounted(chunks: number, chunkBytes: number, buffersPerChunk: number) {
-  const body = signedChunks(seed, Array(chunks).fill(new Uint8Array(chunkBytes)));
-  const step = Math.floor((body.length - signedChunks(seed, []).length) / chunks / buffersPerChunk);
-  const counts = { open: 0, mostOpen: 0, looks: 0 };
-  async function* source() {
-    for (let end = 100; end - step < body.length; end += step) {
-      const bytes = body.subarray(end === 100 ? 0 : end - step, end);
-      counts.mostOpen = Math.max(counts.mostOpen, ++counts.open);
-      yield {
-        get bytes() {
-          counts.looks += 1;
-          return bytes;
-        },
-        release: () => void counts.open--,
-      };
+test('a signed chunk is charged as it arrives, but never while the sink has no room', async () => {
+  const body = signedChunks(seed, Array(20).fill(new Uint8Array(1000)));
+  const sizes = { decodedBytes: 20_000, maxHeldBytes: 1000 };
+  const decoder = new ChunkDecoder({ signatures: new ChunkSignatures(seed), trailers: [], ...sizes });
+  let chargedBytes = 0;
+  const release = () => {
+    chargedBytes = 0;
+  };
+  const cover = async (bytes: number) => {
+    await new Promise(setImmediate);
+    chargedBytes = bytes;
+  };
+  const hold = { cover, tryCover: (bytes: number) => bytes <= chargedBytes, release, [Symbol.dispose]: release };
+  async function* buffers() {
+    for (let at = 0; at < body.length; at += 300) {
+      expect(chargedBytes).toBe(decoder.unverifiedBytes);
+      yield { bytes: body.subarray(at, at + 300), release: () => undefined };
     }
   }
-  const sizes = { decodedBytes: chunks * chunkBytes, maxHeldBytes: chunkBytes };
-  const decoder = new ChunkDecoder({ signatures: new ChunkSignatures(seed), trailers: [], ...sizes });
-  for await (const piece of unwrapChunks(source(), decoder, undefined)) piece.release();
+  for await (const _ of copiesOf(new UnwrappedChunks(byteSourceOf(buffers()), decoder, () => hold)))
+    expect(chargedBytes).toBe(0);
   decoder.finish();
-  return counts;
-}
-
-test('the buffers of a verified chunk are released although the next chunk has begun', async () => {
-  expect(await unwrapCounted(100, 1000, 1)).toMatchObject({ open: 0, mostOpen: 2 });
-});
-
-test('the work for a chunk grows only in proportion to its buffers', async () => {
-  expect((await unwrapCounted(1, 100_000, 1000)).looks).toBeLessThan(5000);
 });

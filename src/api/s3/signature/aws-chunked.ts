@@ -1,46 +1,99 @@
 /** Decodes aws-chunked bodies and verifies the signatures of their chunks and trailers. */
+
 import type { Hash } from 'node:crypto';
-import { assert } from '../../../base/assert.ts';
+import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import { Steps } from '../../../base/async/steps.ts';
+import { ByteQueue, partOf } from '../../../base/byte-queue.ts';
+import type { ByteSink, ByteSource } from '../../../base/byte-source.ts';
 import { hex } from '../../../base/bytes.ts';
 import { sha256, startHash } from '../../../base/hash.ts';
 import { ChunkChain, type ChunkSeed } from '../../../clients/s3/sigv4/signing-key.ts';
-import type { PooledBuffer } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';
 import type { Hold } from '../transfer-memory.ts';
 import { sameSignature } from './authenticate.ts';
 
+/** The most that is decoded, or passed on from a verified chunk, in one go. */
+const sliceBytes = 128 * 1024;
+
 /**
- * Yields the verified data of an aws-chunked body. `holdChunk` provides the memory for a chunk until it is verified.
+ * The verified data of an aws-chunked body. `holdChunk` provides the memory for a signed chunk until it is verified.
+ * That memory is held only while the sink has room, or two uploads could each wait for the budget that the other holds.
  */
-export async function* unwrapChunks(
-  source: AsyncIterable<PooledBuffer>,
-  decoder: ChunkDecoder,
-  holdChunk: ((bytes: number) => Hold) | undefined,
-): AsyncGenerator<PooledBuffer> {
-  let hold: Hold | undefined;
-  using open = new SharedBuffers();
-  try {
-    for await (const buffer of source) {
-      open.push(buffer);
-      for (const event of decoder.push(buffer.bytes)) {
-        if (event.kind === 'hold') hold = holdChunk?.(event.bytes);
-        else {
-          hold?.release();
-          for (const piece of event.pieces) yield open.piece(piece);
-          open.releasePassed();
-        }
+export class UnwrappedChunks implements ByteSource, ByteSink {
+  readonly #source: ByteSource;
+  readonly #decoder: ChunkDecoder;
+  readonly #holdChunk: ((bytes: number) => Hold) | undefined;
+  #sink: ByteSink = { wantedBytes: 0, write: () => undefined };
+  #hold: Hold | undefined;
+  #needsMemory = false;
+  #hasEnded = false;
+
+  constructor(source: ByteSource, decoder: ChunkDecoder, holdChunk: ((bytes: number) => Hold) | undefined) {
+    this.#source = source;
+    this.#decoder = decoder;
+    this.#holdChunk = holdChunk;
+  }
+
+  get waitsForServer(): boolean | undefined {
+    return this.#decoder.readyBytes > 0 || this.#source.waitsForServer;
+  }
+
+  async receive(sink: ByteSink, options?: CallOptions): Promise<'full' | 'ended'> {
+    this.#sink = sink;
+    try {
+      for (;;) {
+        if (this.#hasEnded && this.#decoder.readyBytes === 0) return 'ended';
+        if (sink.wantedBytes === 0) return 'full';
+        this.#chargeChunk();
+        if (this.#decoder.readyBytes > 0) await this.#writeSlice(options);
+        else if (this.#needsMemory) await raceAbort(this.#waitForMemory(), options?.signal);
+        else this.#hasEnded = (await this.#source.receive(this, options)) === 'ended';
       }
-      if (decoder.heldBytes === 0) open.releaseAll();
-      else await hold?.cover(decoder.heldBytes);
+    } finally {
+      this.#releaseChunk();
     }
-  } finally {
-    hold?.release();
+  }
+
+  get wantedBytes(): number {
+    return this.#isFlowing && !this.#needsMemory ? sliceBytes : 0;
+  }
+
+  write(bytes: Uint8Array): void {
+    const { verifiedChunks } = this.#decoder;
+    this.#decoder.push(bytes, this.#sink);
+    if (this.#decoder.verifiedChunks > verifiedChunks) this.#releaseChunk();
+    this.#chargeChunk();
+  }
+
+  close(): Promise<void> | void {
+    return this.#source.close?.();
+  }
+
+  get #isFlowing(): boolean {
+    return this.#decoder.readyBytes === 0 && this.#sink.wantedBytes > 0;
+  }
+
+  async #writeSlice(options: CallOptions | undefined): Promise<void> {
+    const steps = new Steps();
+    if (steps.isPauseDue()) await steps.pause(options);
+    this.#decoder.writeReady(this.#sink);
+  }
+
+  #chargeChunk(): void {
+    const { unverifiedBytes, chunkBytes } = this.#decoder;
+    if (unverifiedBytes > 0 && this.#isFlowing) this.#hold ??= this.#holdChunk?.(chunkBytes);
+    this.#needsMemory = this.#hold?.tryCover(unverifiedBytes) === false;
+  }
+
+  async #waitForMemory(): Promise<void> {
+    await this.#hold?.cover(this.#decoder.unverifiedBytes);
+  }
+
+  #releaseChunk(): void {
+    this.#hold?.release();
+    this.#hold = undefined;
   }
 }
-
-type ChunkEvent =
-  /** `bytes` bytes of memory are needed until the chunk is verified. */
-  { readonly kind: 'hold'; readonly bytes: number } | { readonly kind: 'data'; readonly pieces: readonly Uint8Array[] };
 
 export type ChunkDecoderOptions = {
   /** Verifies the chunk signatures. It is undefined if the chunks are unsigned. */
@@ -57,15 +110,21 @@ type State = 'head' | 'data' | 'data-end' | 'trailers' | 'done';
 type ChunkHead = { readonly bytes: number; readonly signature: string };
 
 const maxLineBytes = 1024;
+const lineFeed = 10;
 
 /**
- * A state machine: bytes go in, events come out. The data of a signed chunk is returned only after its signature is
- * verified. Until then the data stays in memory, so the size of a chunk is limited and a `hold` event reports it in
- * advance.
+ * A state machine that writes the data of the chunks to a sink, and keeps what the sink does not want yet. The data of
+ * a signed chunk stays here until its signature is verified, so the size of such a chunk is limited.
  *
  *   head -> data -> data-end -> head ... -> (size 0) trailers -> done
  */
 export class ChunkDecoder {
+  /** The size of the current chunk. */
+  chunkBytes = 0;
+  verifiedChunks = 0;
+  /** The data that only waits for a sink. It is at the front of the queue, and unverified data follows it. */
+  readyBytes = 0;
+  readonly #queue = new ByteQueue();
   readonly #options: ChunkDecoderOptions;
   readonly #trailers: TrailerSection;
   #state: State = 'head';
@@ -73,9 +132,7 @@ export class ChunkDecoder {
   #leftInChunk = 0;
   #leftInBody: number;
   #signature = '';
-  #hash: Hash = startHash('sha256');
-  #held: Uint8Array[] = [];
-  #heldBytes = 0;
+  #hash: Hash | undefined;
 
   constructor(options: ChunkDecoderOptions) {
     this.#options = options;
@@ -83,27 +140,25 @@ export class ChunkDecoder {
     this.#trailers = new TrailerSection(options.trailers, options.signatures);
   }
 
-  /**
-   * Processes all of `bytes`; the caller must consume every event. The pieces in a data event are views of the input of
-   * this call or of earlier calls.
-   */
-  *push(bytes: Uint8Array): Generator<ChunkEvent> {
-    let at = 0;
-    while (at < bytes.byteLength) {
+  /** Processes all of `bytes`, which are used only during the call. It must not be called again after an error. */
+  push(bytes: Uint8Array, sink: ByteSink): void {
+    for (let at = 0; at < bytes.byteLength; ) {
       if (this.#state === 'data') {
-        const piece = bytes.subarray(at, at + this.#leftInChunk);
+        const piece = partOf(bytes, at, this.#leftInChunk);
         at += piece.byteLength;
-        yield* this.#data(piece);
-      } else {
-        const byte = bytes[at++] as number;
-        if (this.#endsLine(byte)) yield* this.#takeLine();
-      }
+        this.#takeData(piece, sink);
+      } else if (this.#endsLine(bytes[at++] as number)) this.#takeLine();
     }
+    if (this.readyBytes > 0) this.writeReady(sink);
   }
 
-  /** The size of the views of earlier input that the decoder holds. If it is 0, the caller can release its buffers. */
-  get heldBytes(): number {
-    return this.#heldBytes;
+  /** Writes one slice of the data that is ready. */
+  writeReady(sink: ByteSink): void {
+    this.readyBytes -= this.#queue.writeTo(sink, Math.min(this.readyBytes, sliceBytes));
+  }
+
+  get unverifiedBytes(): number {
+    return this.#queue.bytes - this.readyBytes;
   }
 
   /** Returns the trailers; throws if the body is incomplete. */
@@ -116,34 +171,32 @@ export class ChunkDecoder {
     if (this.#state === 'done') throw malformed('there is data after its end');
     this.#line += String.fromCharCode(byte);
     if (this.#line.length > maxLineBytes) throw malformed('a line is too long');
-    return this.#line.endsWith('\r\n');
+    return byte === lineFeed && this.#line.endsWith('\r\n');
   }
 
-  *#takeLine(): Generator<ChunkEvent> {
+  #takeLine(): void {
     const line = this.#line.slice(0, -2);
     this.#line = '';
-    if (this.#state === 'head')
-      return yield* this.#startChunk(parseChunkHead(line, this.#options.signatures !== undefined));
-    if (this.#state === 'trailers') return this.#takeTrailer(line);
-    if (line !== '') throw malformed('a chunk is longer than its size');
-    this.#state = 'head';
+    if (this.#state === 'head') this.#startChunk(parseChunkHead(line, this.#options.signatures !== undefined));
+    else if (this.#state === 'trailers') this.#takeTrailer(line);
+    else if (line === '') this.#state = 'head';
+    else throw malformed('a chunk is longer than its size');
   }
 
-  *#startChunk(head: ChunkHead): Generator<ChunkEvent> {
+  #startChunk(head: ChunkHead): void {
     if (head.bytes > this.#leftInBody) throw malformed('it is longer than x-amz-decoded-content-length');
     this.#leftInBody -= head.bytes;
     this.#leftInChunk = head.bytes;
     this.#signature = head.signature;
-    if (head.bytes === 0) return this.#lastChunk();
-    this.#state = 'data';
-    if (this.#options.signatures === undefined) return;
-    if (head.bytes > this.#options.maxHeldBytes) {
+    this.chunkBytes = head.bytes;
+    if (this.#options.signatures !== undefined && head.bytes > this.#options.maxHeldBytes) {
       throw s3Error(
         'EntityTooLarge',
         `Signed chunks may have at most ${this.#options.maxHeldBytes} bytes; send smaller ones`,
       );
     }
-    yield { kind: 'hold', bytes: head.bytes };
+    if (head.bytes === 0) this.#lastChunk();
+    else this.#state = 'data';
   }
 
   #lastChunk(): void {
@@ -152,23 +205,27 @@ export class ChunkDecoder {
     this.#state = 'trailers';
   }
 
-  *#data(piece: Uint8Array): Generator<ChunkEvent> {
+  #takeData(piece: Uint8Array, sink: ByteSink): void {
+    const { signatures } = this.#options;
     this.#leftInChunk -= piece.byteLength;
+    if (signatures !== undefined) this.#keepSigned(piece, signatures);
+    else if (this.readyBytes === 0 && piece.byteLength <= sink.wantedBytes) sink.write(piece);
+    else {
+      this.#queue.append(piece);
+      this.readyBytes = this.#queue.bytes;
+    }
     if (this.#leftInChunk === 0) this.#state = 'data-end';
-    if (this.#options.signatures === undefined) return yield { kind: 'data', pieces: [piece] };
-    this.#hash.update(piece);
-    this.#held.push(piece);
-    this.#heldBytes += piece.byteLength;
-    if (this.#leftInChunk === 0) yield this.#release(this.#options.signatures);
   }
 
-  #release(signatures: ChunkSignatures): ChunkEvent {
+  #keepSigned(piece: Uint8Array, signatures: ChunkSignatures): void {
+    this.#hash ??= startHash('sha256');
+    this.#hash.update(piece);
+    this.#queue.append(piece);
+    if (this.#leftInChunk > 0) return;
     signatures.chunk(this.#hash.digest(), this.#signature);
-    const pieces = this.#held;
-    this.#held = [];
-    this.#heldBytes = 0;
-    this.#hash = startHash('sha256');
-    return { kind: 'data', pieces };
+    this.#hash = undefined;
+    this.verifiedChunks += 1;
+    this.readyBytes = this.#queue.bytes;
   }
 
   #takeTrailer(line: string): void {
@@ -270,56 +327,4 @@ function accept(expected: Uint8Array, signature: string): void {
   if (!sameSignature(hex(expected), signature)) {
     throw s3Error('SignatureDoesNotMatch', 'The signature of a chunk or trailer does not match');
   }
-}
-
-type CountedBuffer = { readonly buffer: PooledBuffer; holders: number };
-
-/**
- * Counts the references to buffers from the socket. The parts of a decoded body are views of these buffers. A buffer is
- * released when all its views are released and no further view can be created.
- */
-class SharedBuffers {
-  /** The open buffers, oldest first. A buffer is open while more views of it may be created. */
-  readonly #open: CountedBuffer[] = [];
-  /** How many open buffers come before the one of the latest view. */
-  #passed = 0;
-
-  push(buffer: PooledBuffer): void {
-    this.#open.push({ buffer, holders: 1 });
-  }
-
-  /** Returns a view that is released separately. `bytes` must be in an open buffer, behind all earlier views. */
-  piece(bytes: Uint8Array): PooledBuffer {
-    let counted = this.#open[this.#passed];
-    while (counted !== undefined && !isWithin(bytes, counted.buffer.bytes)) counted = this.#open[++this.#passed];
-    assert(counted !== undefined, 'a part is a view of an open buffer');
-    counted.holders += 1;
-    return { bytes, release: () => drop(counted) };
-  }
-
-  /** Closes the buffers before the one of the latest view, which may also hold the beginning of the next chunk. */
-  releasePassed(): void {
-    for (const counted of this.#open.splice(0, this.#passed)) drop(counted);
-    this.#passed = 0;
-  }
-
-  /** Closes all open buffers. Call this when no more views of them will be created. */
-  releaseAll(): void {
-    this.#passed = this.#open.length;
-    this.releasePassed();
-  }
-
-  [Symbol.dispose](): void {
-    this.releaseAll();
-  }
-}
-
-function drop(counted: CountedBuffer): void {
-  counted.holders -= 1;
-  if (counted.holders === 0) counted.buffer.release();
-}
-
-function isWithin(piece: Uint8Array, whole: Uint8Array): boolean {
-  const from = piece.byteOffset - whole.byteOffset;
-  return piece.buffer === whole.buffer && from >= 0 && from + piece.byteLength <= whole.byteLength;
 }

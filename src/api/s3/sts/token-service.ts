@@ -3,6 +3,8 @@
 import { hash } from 'node:crypto';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { assignRequestTo } from '../../../base/async/current-team.ts';
+import type { ByteSource } from '../../../base/byte-source.ts';
+import { copiesOf } from '../../../base/byte-stages.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { splitTarget } from '../../../clients/s3/sigv4/canonical.ts';
@@ -18,7 +20,6 @@ import { mayAssumeRoles } from '../../../store/access/decide.ts';
 import { StepBudget } from '../../../store/access/step-budget.ts';
 import { teamOf } from '../../../store/access/teams.ts';
 import { type Grant, issueTemporaryCredentials } from '../../../store/access/temporary-credentials.ts';
-import type { BodySource } from '../../../store/object/store.ts';
 import { holderOf, isTrusted, type JwtClaims } from '../../openid/jwt-claims.ts';
 import type { TokenVerifier } from '../../openid/token-verifier.ts';
 import type { AuthorizerOptions } from '../authorizer.ts';
@@ -28,7 +29,6 @@ import type { Reply } from '../operation.ts';
 import type { RequestHead } from '../request.ts';
 import { contextOf } from '../sender-context.ts';
 import { type Authenticated, Authenticator } from '../signature/authenticate.ts';
-import { joinTinyPieces } from '../tiny-pieces.ts';
 import type { Client } from '../trusted-proxies.ts';
 import type { XmlFields } from '../xml.ts';
 import { stsError, stsReply } from './protocol.ts';
@@ -36,7 +36,7 @@ import { stsError, stsReply } from './protocol.ts';
 export type StsCall = CallOptions & {
   readonly head: RequestHead;
   readonly client: Client;
-  readonly source: BodySource;
+  readonly source: ByteSource;
   readonly requestId: string;
   /** Gets what the logs and metrics need, as soon as it is known. */
   readonly outcome: { -readonly [Field in 'operation' | 'action' | 'accessKeyId' | 'team']?: RequestRecord[Field] };
@@ -193,15 +193,13 @@ export class TokenService {
   }
 }
 
-async function readBody(source: BodySource): Promise<Buffer> {
-  const pieces: Buffer[] = [];
+async function readBody(source: ByteSource): Promise<Buffer> {
+  const pieces: Uint8Array[] = [];
   let bytes = 0;
-  for await (const buffer of joinTinyPieces(source)) {
-    const fits = bytes + buffer.bytes.byteLength <= maxBodyBytes;
-    if (fits) pieces.push(Buffer.from(buffer.bytes));
-    bytes += buffer.bytes.byteLength;
-    buffer.release();
-    if (!fits) throw stsError('ValidationError', `The request is larger than ${maxBodyBytes} bytes`);
+  for await (const copy of copiesOf(source)) {
+    pieces.push(copy.bytes);
+    bytes += copy.bytes.byteLength;
+    if (bytes > maxBodyBytes) throw stsError('ValidationError', `The request is larger than ${maxBodyBytes} bytes`);
   }
   return Buffer.concat(pieces);
 }

@@ -11,6 +11,7 @@ import type { Reply } from '../../../api/s3/operation.ts';
 import { HeaderFields } from '../../../api/s3/request.ts';
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
+import { byteSourceOf } from '../../../base/byte-source.ts';
 import { emptyBytes } from '../../../base/bytes.ts';
 import { deadline } from '../../../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
@@ -76,7 +77,7 @@ export function questionOf(request: SideCall, target: string, signal: AbortSigna
   const kept = senderHeaders.flatMap((name) => head.headers.all(name).flatMap((value) => [name, value]));
   const question = { ...head, method: 'GET', target, headers: new HeaderFields(kept) };
   const apart = { outcome: { ...request.outcome }, stopCountingAsLoad: () => undefined };
-  return { ...request, ...apart, head: question, signal, source: bodyOf(emptyBytes).buffers };
+  return { ...request, ...apart, head: question, signal, source: byteSourceOf(bodyOf(emptyBytes).buffers) };
 }
 
 async function askForCommit({ clock }: HubCall, { name, revision, askHome }: Wanted): Promise<string | undefined> {

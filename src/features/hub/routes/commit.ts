@@ -4,6 +4,7 @@ import * as v from 'valibot';
 import type { Reply } from '../../../api/s3/operation.ts';
 import { charged } from '../../../api/s3/transfer-memory.ts';
 import { computeInSteps, mapInSteps } from '../../../base/async/steps.ts';
+import { copiesOf } from '../../../base/byte-stages.ts';
 import { MiB } from '../../../base/units.ts';
 import { type Commit, hashOf } from '../../../clients/hub/format/documents.ts';
 import { revisionPrefix } from '../../../clients/hub/format/layout.ts';
@@ -116,7 +117,7 @@ async function commitFiles(call: HubCall): Promise<Reply> {
   using held = new DisposableStack();
   findBranch(repository, branch);
   const body = held.use(call.holdBody(bodyBytes(call, maxLineBytes)));
-  const lines = readLines(charged(call.source, body), maxLineBytes);
+  const lines = readLines(copiesOf(charged(call.source, body)), maxLineBytes);
   const { summary, description, parentCommit } = (await parseJson(headerSchema, (await lines.next()).value ?? ''))
     .value;
   // The commit may outlast this call.
@@ -149,7 +150,7 @@ async function commitFiles(call: HubCall): Promise<Reply> {
 async function validateCard({ source, limits }: HubCall): Promise<Reply> {
   // No permission is needed, so nothing is kept. A client that is still sending would not read the reply.
   let bytes = 0;
-  for await (const buffer of source) {
+  for await (const buffer of copiesOf(source)) {
     bytes += buffer.bytes.byteLength;
     buffer.release();
     if (bytes > limits.maxDocumentBytes) break;

@@ -14,6 +14,7 @@ import type { Reply } from '../../../api/s3/operation.ts';
 import { charged } from '../../../api/s3/transfer-memory.ts';
 import { MemoryBudget } from '../../../base/async/memory-budget.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
+import { copiesOf } from '../../../base/byte-stages.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
 import { throwIfBug, toCopysetError } from '../../../base/errors.ts';
@@ -65,7 +66,7 @@ async function receiveXorb(call: HubCall): Promise<Reply> {
   const { session } = await findUpload(call);
   const { hash = '' } = call.params;
   if (!/^[0-9a-f]{64}$/.test(hash)) throw hubError('BadRequest', 'The hash of a xorb has 64 hex digits');
-  await session.storeXorb(hash, call.source, declaredBytes(call)).catch((error) => giveUp(session, error));
+  await session.storeXorb(hash, copiesOf(call.source), declaredBytes(call)).catch((error) => giveUp(session, error));
   return jsonReply({ was_inserted: true });
 }
 
@@ -77,7 +78,7 @@ async function receiveShard(
   const bytes = declaredBytes(call) ?? maxShardBytes;
   if (bytes > maxShardBytes) throw hubError('TooLarge', `A shard may have at most ${maxShardBytes} bytes`);
   using held = new DisposableStack();
-  const shard = await readShard(charged(call.source, held.use(call.holdBody(bytes))), bytes);
+  const shard = await readShard(copiesOf(charged(call.source, held.use(call.holdBody(bytes)))), bytes);
   // The budgets limit this work. As load, its long duration would make the server refuse other requests.
   call.stopCountingAsLoad();
   const progress = { verified: 0, total: shard.files.length };

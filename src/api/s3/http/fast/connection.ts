@@ -2,12 +2,10 @@
 import type { Socket } from 'node:net';
 import { CopysetError } from '../../../../base/errors.ts';
 import type { RequestId } from '../../../../base/ids.ts';
-import type { PooledBuffer } from '../../../../store/object/store.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from '../client-errors.ts';
 import { Exchange, type ExchangeContext } from '../exchange.ts';
 import type { HttpConnection } from '../http-server.ts';
 import { tooSlow } from '../transport.ts';
-import type { BufferPool, FillingBuffer } from './buffer-pool.ts';
 import type { ClientSocket, Receiver } from './client-socket.ts';
 import { type Llhttp, type ParsedHead, RequestParser } from './request-parser.ts';
 import { type ConnectionContext, FastTransport } from './transport.ts';
@@ -16,10 +14,8 @@ import { type ConnectionContext, FastTransport } from './transport.ts';
 export type SharedState = {
   readonly context: ExchangeContext;
   readonly llhttp: Llhttp;
-  /** All connections read heads and small bodies into this buffer, and process or copy them before the next read. */
+  /** All connections read into this buffer, and process or copy the bytes before the next read. */
   readonly readBuffer: Uint8Array;
-  /** The buffers into which large bodies are read. */
-  readonly buffers: BufferPool;
   /** Delays a request briefly, so that requests that arrive together start together. */
   readonly gatherRequests: () => Promise<void>;
   readonly onClose: (connection: FastConnection) => void;
@@ -29,10 +25,6 @@ export type SharedState = {
 const maxHeldBytes = 64 * 1024;
 /** Each buffered piece counts as at least this many bytes, because its Buffer object needs memory too. */
 const minHeldPieceBytes = 128;
-/** The size of the first read after a pause in a large body. That read goes to the shared buffer and is copied. */
-const firstReadBytes = 2048;
-/** The first bytes of bodies up to this size are copied to a pooled buffer. */
-const copiedBodyBytes = 4 * 2 ** 20;
 
 /**
  * One client connection. Its requests run one after the other. Pipelined requests are buffered unparsed, and the
@@ -51,7 +43,6 @@ export class FastConnection implements HttpConnection {
   #last: Promise<void> = Promise.resolve();
   readonly #closed = Promise.withResolvers<void>();
   readonly #gone = new AbortController();
-  #buffer: FillingBuffer | undefined;
   #held: Buffer[] = [];
   #heldBytes = 0;
   #isPaused = false;
@@ -69,8 +60,8 @@ export class FastConnection implements HttpConnection {
     this.#parser = new RequestParser(shared.llhttp, limits.maxHeadBytes);
     this.sinceMs = clock.monotonicMs();
     const { socket, writer, files, tlsVersion } = open({
-      buffer: () => this.#nextBuffer(),
-      callback: (bytes) => this.#onRead(bytes),
+      buffer: shared.readBuffer,
+      onBytes: (bytes) => this.#onRead(bytes),
     });
     this.#socket = socket;
     this.#connection = {
@@ -158,8 +149,6 @@ export class FastConnection implements HttpConnection {
     this.#isOver = true;
     this.#abort(new CopysetError('request.aborted', 'the client disconnected during its request'));
     this.#parser.close();
-    this.#buffer?.drop();
-    this.#buffer = undefined;
     this.#shared.onClose(this);
     this.#closed.resolve();
   }
@@ -191,33 +180,17 @@ export class FastConnection implements HttpConnection {
     else this.#refuse(headFailure(failure));
   }
 
-  /**
-   * Returns the destination of the next read. The socket calls this after each read. While the connection is open, only
-   * this method may drop the pooled buffer, because the socket may still read into it. A paused connection holds none.
-   */
-  #nextBuffer(): Uint8Array {
-    const { readBuffer, buffers } = this.#shared;
-    const wantsPooledBuffer = this.#current?.pooledBodyBytes !== undefined;
-    if (!wantsPooledBuffer || this.#isPaused || this.#buffer?.isFull) {
-      this.#buffer?.drop();
-      this.#buffer = undefined;
-    }
-    if (!wantsPooledBuffer) return readBuffer;
-    if (this.#isPaused) return readBuffer.subarray(0, firstReadBytes);
-    this.#buffer ??= buffers.take(this.#current?.leadBytes);
-    return this.#buffer.room.subarray(0, this.#current?.readableBytes);
-  }
-
   /** Processes the bytes that the socket has read. Returns whether to continue reading. */
-  #onRead(bytes: number): boolean {
-    const read = this.#buffer?.fill(bytes) ?? this.#shared.readBuffer.subarray(0, bytes);
-    if (!this.#isOver) this.#take(read, this.#buffer);
+  #onRead(bytes: Uint8Array): boolean {
+    this.#take(bytes);
+    // TLS delivers records after a pause. If one of them ends the reason for it, only `resume` starts the socket again.
+    this.#resumeReading();
     this.#isPaused = this.#mustPause();
     return !this.#isPaused;
   }
 
   #mustPause(): boolean {
-    return this.#heldBytes >= maxHeldBytes || this.#current?.isFull === true;
+    return this.#heldBytes >= maxHeldBytes || this.#current?.body.isFull === true;
   }
 
   #resumeReading(): void {
@@ -226,65 +199,44 @@ export class FastConnection implements HttpConnection {
     this.#socket.resume();
   }
 
-  /** Passes received bytes to the parser. `buffer` is the pooled buffer that contains `bytes`, if there is one. */
-  #take(bytes: Uint8Array, buffer?: FillingBuffer): void {
-    let rest = bytes;
-    while (rest.byteLength > 0 && !this.#isOver) {
+  #take(bytes: Uint8Array): void {
+    for (let at = 0; at < bytes.byteLength && !this.#isOver; ) {
+      const rest = at === 0 ? bytes : bytes.subarray(at);
       const current = this.#current;
-      if (current === undefined) rest = this.#takeHead(rest);
-      else if (current.isArriving) rest = this.#takeBody(rest, { current, buffer });
-      else rest = this.#hold(rest);
+      if (current === undefined) at += this.#takeHead(rest);
+      else if (current.isArriving) at += this.#takeBody(rest, current);
+      else at += this.#hold(rest);
     }
   }
 
   /** Buffers pipelined requests until the current request has been answered. */
-  #hold(bytes: Uint8Array): Uint8Array {
+  #hold(bytes: Uint8Array): number {
     this.#held.push(Buffer.from(bytes));
     this.#heldBytes += Math.max(bytes.byteLength, minHeldPieceBytes);
-    return bytes.subarray(bytes.byteLength);
+    return bytes.byteLength;
   }
 
-  /** Parses a request head, and starts the request once the head is complete. Returns the bytes after the head. */
-  #takeHead(bytes: Uint8Array): Uint8Array {
+  /** Parses a request head, and starts the request once the head is complete. Returns the number of bytes taken. */
+  #takeHead(bytes: Uint8Array): number {
     if (!this.#parser.isInHead) this.sinceMs = this.#shared.context.clock.monotonicMs();
     const { taken, failure, head } = this.#parser.takeHead(bytes);
     if (failure !== undefined) this.#refuse(headFailure(failure));
     else if (head?.method === 'CONNECT') this.#refuse(tunnelFailure());
     else if (head !== undefined) this.#start(head);
-    return bytes.subarray(taken);
+    return taken;
   }
 
-  #takeBody(bytes: Uint8Array, { current, buffer }: { current: FastTransport; buffer: FillingBuffer | undefined }) {
-    const { taken, failure } = this.#parser.takeBody(bytes, (from, to) => {
-      const piece = bytes.subarray(from, to);
-      current.receive(buffer?.view(piece) ?? this.#copyPiece(piece, current));
-    });
-    if (failure !== undefined) return this.#breakBody(failure, current);
-    if (this.#parser.isComplete) current.arrived();
-    return bytes.subarray(taken);
-  }
-
-  /**
-   * Copies bytes out of the shared read buffer. Medium-sized bodies are copied to pooled buffers to avoid garbage.
-   * Large bodies are not, because each of many waiting requests would occupy a whole buffer. The copy never goes to the
-   * buffer that the socket reads into, because the free space there may already be the destination of the next read.
-   */
-  #copyPiece(piece: Uint8Array, current: FastTransport): PooledBuffer {
-    const { pooledBodyBytes = Number.POSITIVE_INFINITY } = current;
-    const usesPooledBuffer = pooledBodyBytes <= copiedBodyBytes && piece.byteLength > firstReadBytes;
-    if (!usesPooledBuffer) return { bytes: Buffer.from(piece), release: () => undefined };
-    const buffer = this.#shared.buffers.take(current.leadBytes);
-    buffer.room.set(piece);
-    const view = buffer.view(buffer.fill(piece.byteLength));
-    buffer.drop();
-    return view;
+  #takeBody(bytes: Uint8Array, current: FastTransport): number {
+    const { taken, failure } = this.#parser.takeBody(bytes, current.body);
+    if (failure !== undefined) this.#breakBody(failure, current);
+    else if (this.#parser.isComplete) current.arrived();
+    return taken;
   }
 
   /** Fails a malformed body. The start of the next request is unknown, so the response closes the connection. */
-  #breakBody(failure: ParserError, current: FastTransport): Uint8Array {
+  #breakBody(failure: ParserError, current: FastTransport): void {
     this.#isOver = true;
     current.failBody(bodyFailure(failure));
-    return new Uint8Array(0);
   }
 
   #start(head: ParsedHead): void {

@@ -5,7 +5,6 @@
 import { createServer, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer, type TLSSocket, Server as TlsServer } from 'node:tls';
 import { startTogether } from '../../../../base/async/gather.ts';
-import { pageBytes } from '../../../../base/libc.ts';
 import { newQueues } from '../admission.ts';
 import { HttpDate } from '../http-date.ts';
 import {
@@ -17,17 +16,14 @@ import {
   Listener,
   tlsOptions,
 } from '../http-server.ts';
-import { BufferPool } from './buffer-pool.ts';
 import { encryptedSocket, plainSocket } from './client-socket.ts';
 import { FastConnection, type SharedState } from './connection.ts';
 import type { Llhttp } from './request-parser.ts';
 import { WriteBuffer } from './writer.ts';
 
+/** A connection that nobody reads from keeps up to one read in memory. */
 const readBytes = 64 * 1024;
-/** A pooled buffer has one extra page, because the first block starts at an offset within its page. */
-const bufferBytes = 256 * 1024 + pageBytes;
 const maxBetweenChecksMs = 1_000;
-const trimEveryMs = 2_000;
 /** This is far fewer than the load limiter always accepts, so a burst of quick requests does not look like overload. */
 const maxStartedTogether = 16;
 
@@ -61,12 +57,7 @@ class FastHttpServer {
         isDraining: () => this.listener.isDraining,
       },
       llhttp,
-      readBuffer: Buffer.allocUnsafeSlow(readBytes),
-      buffers: new BufferPool({
-        bufferBytes,
-        maxFreeBytes: options.limits.keptBufferBytes,
-        isShared: options.sharesBodies,
-      }),
+      readBuffer: new Uint8Array(readBytes),
       gatherRequests: startTogether(maxStartedTogether),
       onClose: (connection) => this.#forget(connection),
     };
@@ -127,15 +118,11 @@ class FastHttpServer {
     const { headTimeoutMs, keepAliveTimeoutMs, idleTimeoutMs } = limits;
     const everyMs = Math.min(maxBetweenChecksMs, headTimeoutMs / 4, keepAliveTimeoutMs / 4, idleTimeoutMs / 4);
     this.#isChecking = true;
-    let trimmedAtMs = clock.monotonicMs();
     while (this.listener.connections.size > 0 && !this.#stopped.signal.aborted) {
       await clock.sleep(everyMs, this.#stopped).catch(() => undefined); // Only the signal rejects.
       const nowMs = clock.monotonicMs();
       for (const connection of this.listener.connections)
         if (connection instanceof FastConnection) connection.check(nowMs);
-      if (nowMs - trimmedAtMs < trimEveryMs) continue;
-      trimmedAtMs = nowMs;
-      this.#shared.buffers.trim();
     }
     this.#isChecking = false;
   }

@@ -2,8 +2,11 @@
  * Parses the requests of one connection. It reads each head, and then finds out which bytes belong to the body. llhttp
  * makes all decisions about framing; `RequestParser` only adds limits.
  */
+
 import { createRequire } from 'node:module';
 import { assert } from '../../../../base/assert.ts';
+import { partOf } from '../../../../base/byte-queue.ts';
+import { emptyBytes } from '../../../../base/bytes.ts';
 import { HeaderFields, type RequestHead } from '../../request.ts';
 import type { ParserError } from '../client-errors.ts';
 
@@ -12,18 +15,18 @@ export type ParsedHead = RequestHead & {
   /** Whether the client allows the connection to be reused. */
   readonly keepsAlive: boolean;
   readonly hasBody: boolean;
-  /** The Content-Length, if there is one. */
-  readonly bodyBytes: number | undefined;
   readonly expectsContinue: boolean;
 };
 
 /** The number of bytes that were parsed. After a failure the connection must be closed. */
 type ParseResult = { readonly taken: number; readonly failure: ParserError | undefined };
 
-/** Called with the start and end of each part of the input that belongs to the body. */
-type OnBody = (from: number, to: number) => void;
+/** Gets each part of the input that belongs to the body. It must not throw. */
+type BodyReceiver = { push(bytes: Uint8Array): void };
 
 const sliceBytes = 16 * 1024;
+/** Between two chunks, llhttp gets copies of this size. */
+const framingBytes = 256;
 /** The limit for the size line of a chunk, including its extensions. node:http has the same limit. */
 const maxChunkHeadBytes = 16 * 1024;
 
@@ -34,13 +37,19 @@ export class RequestParser {
   readonly #message = new Message((from, bytes) => {
     // Body bytes are not overhead. They are subtracted here, because `takeBody` adds all parsed bytes.
     this.#overheadBytes = -bytes;
-    this.#onBody(this.#bodyStart + from, this.#bodyStart + from + bytes);
+    this.#bodyEnd = this.#bodyStart + from + bytes;
+    this.#receiver?.push(partOf(this.#input, this.#bodyStart + from, bytes));
   });
   #headBytes = 0;
   #isChunked = false;
   #overheadBytes = 0;
+  /** The bytes that certainly belong to the current chunk and have yet to arrive. */
+  #leftInChunk = 0;
+  #input: Uint8Array = emptyBytes;
+  /** Where in the input the current call of llhttp has begun, and where the last body bytes have ended. */
   #bodyStart = 0;
-  #onBody: OnBody = () => undefined;
+  #bodyEnd = 0;
+  #receiver: BodyReceiver | undefined;
 
   constructor(llhttp: Llhttp, maxHeadBytes: number) {
     this.#llhttp = llhttp;
@@ -81,12 +90,12 @@ export class RequestParser {
   }
 
   /** Parses until the body is complete. The bytes after it are not consumed. */
-  takeBody(bytes: Uint8Array, onBody: OnBody): ParseResult {
-    this.#onBody = onBody;
+  takeBody(bytes: Uint8Array, receiver: BodyReceiver): ParseResult {
+    this.#input = bytes;
+    this.#receiver = receiver;
     let taken = 0;
     while (taken < bytes.byteLength && !this.#message.isComplete) {
-      this.#bodyStart = taken;
-      const { code, taken: more } = this.#step(bytes.subarray(taken));
+      const { code, taken: more } = this.#step(bytes, taken);
       taken += more;
       this.#overheadBytes += more;
       if (this.#isChunked && this.#overheadBytes > maxChunkHeadBytes) return { taken, failure: chunkHeadTooLarge };
@@ -102,16 +111,26 @@ export class RequestParser {
     return code === ok || code === paused ? undefined : this.#failure(code);
   }
 
-  /** Parses the next bytes of a chunked body. The bytes of a body with a Content-Length are only counted. */
-  #step(bytes: Uint8Array): Execution {
-    if (this.#isChunked) return this.#llhttp.execute(this.#parser, bytes.subarray(0, sliceBytes), this.#message);
-    return this.#llhttp.count(this.#parser, bytes.byteLength, this.#message);
+  /** Only the framing of chunks is copied to llhttp. All other bytes are just counted. */
+  #step(bytes: Uint8Array, at: number): Execution {
+    const [llhttp, parser, message] = [this.#llhttp, this.#parser, this.#message];
+    this.#bodyStart = at;
+    this.#bodyEnd = -1;
+    if (!this.#isChunked) return llhttp.count(parser, bytes.byteLength - at, message);
+    const countedBytes = Math.min(this.#leftInChunk, bytes.byteLength - at);
+    const execution =
+      countedBytes > 0
+        ? llhttp.count(parser, countedBytes, message)
+        : llhttp.execute(parser, bytes.subarray(at, at + framingBytes), message);
+    const endsInData = execution.code === ok && this.#bodyEnd === at + execution.taken;
+    assert(endsInData || countedBytes === 0, 'llhttp takes all counted bytes as data');
+    this.#leftInChunk = endsInData ? llhttp.leftInChunk(parser) : 0;
+    return execution;
   }
 
   #finishHead(): ParsedHead {
     const [llhttp, parser, message] = [this.#llhttp, this.#parser, this.#message];
     const headers = new HeaderFields(message.rawHeaders);
-    const bodyBytes = headers.all('content-length')[0];
     const minorVersion = llhttp.minorVersion(parser);
     message.isComplete = false;
     this.#isChunked = headers.has('transfer-encoding');
@@ -126,7 +145,6 @@ export class RequestParser {
       minorVersion,
       keepsAlive: message.keepsAlive,
       hasBody: !message.isComplete,
-      bodyBytes: bodyBytes === undefined ? undefined : Number(bodyBytes),
       expectsContinue: minorVersion > 0 && headers.all('expect').at(-1)?.toLowerCase() === '100-continue',
     };
     if (message.isComplete) this.#finishMessage();
@@ -142,6 +160,8 @@ export class RequestParser {
       llhttp.count(parser, 0, message);
     }
     this.#headBytes = 0;
+    this.#input = emptyBytes;
+    this.#receiver = undefined;
     message.reset();
   }
 
@@ -213,6 +233,10 @@ type Exports = {
  */
 type Callback = (...args: [parser: number, at: number, bytes: number, keepsAlive: number]) => number;
 
+/**
+ * The offset of `content_length`, a 64-bit field, in the struct of a parser. llhttp has no function that returns it.
+ */
+const contentLengthOffset = 32;
 const request = 1;
 export const ok = 0;
 export const paused = 21;
@@ -262,13 +286,19 @@ export class Llhttp {
   }
 
   /**
-   * Like `execute`, but for a body with a Content-Length. llhttp only counts such bytes, so they are not copied and
+   * Like `execute`, but for the data of a body or chunk. llhttp only counts such bytes, so they are not copied and
    * their number is not limited.
    */
   count(parser: number, bytes: number, message: Message): Execution {
     this.#message = message;
     const code = this.#exports.llhttp_execute(parser, this.#scratch, bytes);
     return { code, taken: code === ok ? bytes : this.#exports.llhttp_get_error_pos(parser) - this.#scratch };
+  }
+
+  /** Valid only if the last input has ended with data of a chunk. */
+  leftInChunk(parser: number): number {
+    const at = parser + contentLengthOffset;
+    return this.#memory.readUInt32LE(at) + this.#memory.readUInt32LE(at + 4) * 2 ** 32;
   }
 
   /** Tells llhttp that the input has ended. Returns `ok`, or an error code if the input must not end here. */

@@ -1,16 +1,16 @@
 /** A request and its response on a raw socket. All pending calls settle when the connection closes. */
+
 import type { Socket } from 'node:net';
-import { blockPageOffset } from '../../../../base/aligned-memory.ts';
 import { assert } from '../../../../base/assert.ts';
 import { throwIfAborted } from '../../../../base/async/abort.ts';
 import type { Awaitable } from '../../../../base/async/promises.ts';
+import type { ByteSource } from '../../../../base/byte-source.ts';
 import { type Clock, settlesWithin } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import { type FileSpan, pageBytes } from '../../../../base/libc.ts';
-import type { BodySource, PooledBuffer } from '../../../../store/object/store.ts';
+import type { FileSpan } from '../../../../base/libc.ts';
 import type { S3Limits } from '../../limits.ts';
+import { ArrivingBody } from '../arriving-body.ts';
 import { ClientWait, type ReplyHead, type SideWriter, type Transport } from '../transport.ts';
-import { BodyQueue, type NextPiece } from './body-queue.ts';
 import type { ParsedHead } from './request-parser.ts';
 import { type FileSender, formatReplyHead, type ReplyWriter } from './writer.ts';
 
@@ -34,10 +34,6 @@ export type ConnectionContext = {
   cut(reason: CopysetError): void;
 };
 
-/** The connection stops reading from its socket once this many bytes of the body are waiting to be consumed. */
-const maxQueuedBytes = 64 * 1024;
-/** Bodies above this size are read into pooled buffers. */
-const largeBytes = 64 * 1024;
 const nothing = new Uint8Array(0);
 const lastChunk = Buffer.from('0\r\n\r\n');
 
@@ -48,22 +44,13 @@ export class FastTransport implements Transport {
   readonly clientWait: ClientWait;
   readonly sendFile: ((span: FileSpan) => Awaitable<number>) | undefined;
   readonly signal: AbortSignal;
+  readonly body: ArrivingBody;
   isArriving: boolean;
   hasBegun = false;
   /** Whether the connection is closed after the response. */
   isLast = false;
-  receivedBytes = 0;
   sentBytes = 0;
   readonly #connection: ConnectionContext;
-  readonly #body = new BodyQueue(maxQueuedBytes);
-  #arrivedBytes = 0;
-  /**
-   * The consumer of the body calls `grant` to allow the connection to read more bytes. This field is the offset in the
-   * body at which the granted bytes end. It is undefined before the first grant.
-   */
-  #grantedBytes: number | undefined;
-  /** The offset in the body at which the latest grant starts. */
-  #grantBegins = 0;
   #isBroken = false;
   #proceeded = false;
   #isChunked = false;
@@ -80,8 +67,9 @@ export class FastTransport implements Transport {
     this.signal = connection.signal;
     this.#connection = connection;
     this.isArriving = head.hasBody;
-    if (!head.hasBody) this.#body.end();
     this.clientWait = new ClientWait(clock, limits);
+    this.body = new ArrivingBody(this, clock);
+    if (!head.hasBody) this.body.end();
     const { files } = connection;
     this.sendFile = files && ((span) => this.#sendFile(files, span));
   }
@@ -103,34 +91,8 @@ export class FastTransport implements Transport {
     return this.isArriving && !this.hasBegun && !this.#isBroken;
   }
 
-  /** Whether the connection must stop reading, because the queue is full or no more of the body has been requested. */
-  get isFull(): boolean {
-    return this.readableBytes === 0;
-  }
-
-  /** How many bytes the connection may read now. */
-  get readableBytes(): number {
-    if (this.isArriving && !this.#proceeded && !this.hasBegun) return 0;
-    if (this.#grantedBytes === undefined) return this.#body.isFull ? 0 : Number.POSITIVE_INFINITY;
-    const grantedBytes = this.#grantedBytes - this.#arrivedBytes;
-    if (grantedBytes > 0) return grantedBytes;
-    return this.#body.isAwaited ? Number.POSITIVE_INFINITY : 0;
-  }
-
-  /**
-   * The offset within a page at which to store the next byte, so that a block can be written with direct I/O without a
-   * copy.
-   */
-  get leadBytes(): number {
-    const offset = (blockPageOffset + this.#arrivedBytes - this.#grantBegins) % pageBytes;
-    // The offset is negative if the grant starts after the last received byte.
-    return offset < 0 ? offset + pageBytes : offset;
-  }
-
-  /** The size of the body while it is being read into pooled buffers, and otherwise undefined. */
-  get pooledBodyBytes(): number | undefined {
-    const { bodyBytes = 0 } = this.head;
-    return this.isArriving && bodyBytes > largeBytes ? bodyBytes : undefined;
+  get receivedBytes(): number {
+    return this.body.receivedBytes;
   }
 
   /** Whether the client receives the response too slowly. */
@@ -138,49 +100,36 @@ export class FastTransport implements Transport {
     return nowMs > this.#writeEndsAtMs;
   }
 
-  receive(buffer: PooledBuffer): void {
-    this.#arrivedBytes += buffer.bytes.byteLength;
-    // Pieces are gathered only until the granted bytes have arrived, because the connection then stops reading.
-    const expectsMore = this.pooledBodyBytes !== undefined && this.#arrivedBytes < (this.#grantedBytes ?? 0);
-    if (this.tlsVersion !== undefined && expectsMore) this.#body.gather(buffer);
-    else this.#body.push(buffer);
-  }
-
   /** Called when the body is complete. */
   arrived(): void {
     this.isArriving = false;
-    this.#body.end();
+    this.body.end();
     this.#onArrived?.();
   }
 
   /** Ends the body with an error. */
   failBody(reason: CopysetError): void {
     this.#isBroken = true;
-    this.#body.fail(reason);
+    this.body.fail(reason);
     this.#onArrived?.();
   }
 
   interrupt(reason: CopysetError): void {
     if (this.hasBegun) this.cut();
-    else this.#body.fail(reason);
+    else this.body.fail(reason);
   }
 
-  readBody(): BodySource {
-    if (!this.head.hasBody) this.#proceed();
-    return this;
+  readBody(): ByteSource {
+    if (!this.head.hasBody) this.proceed();
+    return this.body;
   }
 
-  [Symbol.asyncIterator](): AsyncIterator<PooledBuffer> {
-    return { next: () => this.#next() };
+  proceed(): void {
+    if (this.awaitsContinue) this.#sendContinue();
+    this.#proceeded = true;
   }
 
-  /**
-   * Allows the connection to read `bytes` more bytes. The new grant starts where the previous grant ends, or after the
-   * consumed data if the consumer has read further than that.
-   */
-  grant(bytes: number): void {
-    this.#grantBegins = Math.max(this.#grantedBytes ?? 0, this.receivedBytes);
-    this.#grantedBytes = this.#grantBegins + bytes;
+  resume(): void {
     this.#connection.onReadable();
   }
 
@@ -239,29 +188,6 @@ export class FastTransport implements Transport {
     this.#connection.cut(new CopysetError('request.aborted', 'the response cannot be sent completely'));
   }
 
-  async #next(): Promise<NextPiece> {
-    this.#proceed();
-    let next = this.#body.take();
-    if (next === undefined) next = await this.#waitForPiece();
-    else if (!next.done) this.#connection.onReadable(); // The queue has room for more data.
-    if (next.done) return next;
-    const { byteLength } = next.value.bytes;
-    this.receivedBytes += byteLength;
-    this.clientWait.received(byteLength);
-    return next;
-  }
-
-  #waitForPiece(): Promise<NextPiece> {
-    const arrival = this.#body.wait();
-    this.#connection.onReadable();
-    return this.clientWait.during(arrival);
-  }
-
-  #proceed(): void {
-    if (this.awaitsContinue) this.#sendContinue();
-    this.#proceeded = true;
-  }
-
   #sendContinue(): void {
     this.#connection.writer.write('HTTP/1.1 100 Continue\r\n\r\n', nothing)?.catch(() => undefined);
   }
@@ -297,11 +223,9 @@ export class FastTransport implements Transport {
   async #linger(): Promise<void> {
     if (this.awaitsContinue || this.#isBroken) return;
     const { clock, limits } = this.#connection;
-    this.#body.discard();
-    this.#grantedBytes = undefined;
+    this.body.discard();
     const { promise: arrived, resolve } = Promise.withResolvers<void>();
     this.#onArrived = resolve;
-    this.#connection.onReadable();
     await settlesWithin(arrived, limits.lingerMs, { clock });
   }
 }
