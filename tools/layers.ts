@@ -392,6 +392,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'clients/admin',
       'clients/balancer',
       'store/disk',
+      'store/rpc',
       'store/kv',
       'store/catalog',
       'store/volume',

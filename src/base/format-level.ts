@@ -8,10 +8,10 @@ import { CopysetError } from './errors.ts';
  * The level of new stores, and the lowest that is accepted. Until the first release, raise both levels with every
  * incompatible change of a format. After that release, this one never changes.
  */
-export const firstFormatLevel = 10;
+export const firstFormatLevel = 11;
 
 /** The highest level that this program can read and write. store/catalog/format-level.ts raises a store to it. */
-export const supportedFormatLevel = 10;
+export const supportedFormatLevel = 11;
 
 const importAdvice =
   'start a new store with its own directory, volumes, catalog and backups, and copy the objects into that one with ' +

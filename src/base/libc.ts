@@ -51,6 +51,8 @@ export type Libc = {
   isOnlyOpener(fd: number): boolean;
   /** Whether the kernel's clock follows a time server (adjtimex(2)). Undefined if unknown. */
   isClockSynchronized(): boolean | undefined;
+  /** Returns a second descriptor that child processes do not inherit, or -1 (fcntl(2), F_DUPFD_CLOEXEC). */
+  duplicate(fd: number): number;
   /** Returns the whole pages within `bytes` to the kernel. They then read as zeros (madvise(2), MADV_DONTNEED). */
   discard(bytes: Uint8Array): void;
   /** The memory address of `bytes`. It never changes. */
@@ -156,6 +158,7 @@ function bind(koffi: Koffi): Libc {
     load: bindLoad(sendfile, (fd) => cachestat(cachestatCall, fd, BigUint64Array.of(0n, 1n), stat, 0) === 0),
     request: bindRequest(lib),
     discard: bindDiscard(koffi, lib),
+    duplicate: bindDuplicate(lib),
     hasHungUp: bindHasHungUp(lib),
     isOnlyOpener: bindIsOnlyOpener(lib),
     ...bindFileStatus(lib),
@@ -172,6 +175,12 @@ function bindDiscard(koffi: Koffi, lib: ReturnType<Koffi['load']>): Libc['discar
     const to = Math.floor((address + bytes.byteLength) / unit) * unit;
     if (from < to) madvise(from, to - from, dontNeed);
   };
+}
+
+function bindDuplicate(lib: ReturnType<Koffi['load']>): Libc['duplicate'] {
+  const fcntl = lib.func('int fcntl(int fd, int command, long argument)');
+  const [duplicateWithCloseOnExec, firstAfterStandardStreams] = [1030, 3];
+  return (fd) => fcntl(fd, duplicateWithCloseOnExec, firstAfterStandardStreams);
 }
 
 function bindHasHungUp(lib: ReturnType<Koffi['load']>): Libc['hasHungUp'] {

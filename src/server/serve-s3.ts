@@ -16,6 +16,7 @@ import type { AccessKey } from '../store/access/credentials.ts';
 import type { ObjectContext } from '../store/object/context.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { ObjectStore } from '../store/object/store.ts';
+import type { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import { availableMemory } from './memory-shares.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
@@ -40,6 +41,7 @@ type ServeS3Options = {
   readonly dataKey: Uint8Array | undefined;
   readonly monitoring: Monitoring;
   readonly storage: Storage;
+  readonly blockThreads: BlockThreads;
   readonly sites: Pick<Sites, 'forward' | 'serveForwarded' | 'replication' | 'edges'>;
   readonly options: ServerOptions;
   readonly limits: Partial<S3Limits>;
@@ -48,7 +50,7 @@ type ServeS3Options = {
 };
 
 /** What a site and an edge both need to serve their clients. */
-type ClientParts = Pick<ServeS3Options, 'monitoring' | 'limits'> & {
+type ClientParts = Pick<ServeS3Options, 'monitoring' | 'limits' | 'blockThreads'> & {
   readonly store: ObjectStore;
   readonly context: ObjectContext;
   readonly options: Pick<ServerOptions, 'listen' | 'tls' | 'threads'>;
@@ -152,6 +154,7 @@ async function serveInThreads(parts: ClientParts, settings: S3Settings, wanted: 
   const server = await startS3Threads({
     settings,
     threads: wanted,
+    blockThreads: parts.blockThreads,
     store,
     listen: parts.options.listen,
     limits,

@@ -1,4 +1,5 @@
 /** Starts the process of an edge: its directory, its S3 API, its metrics, and the admin API on a Unix socket. */
+
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { Writable } from 'node:stream';
@@ -29,6 +30,7 @@ import { Stamps } from '../store/catalog/stamps.ts';
 import type { Disk } from '../store/disk/disk.ts';
 import { openOsDisk } from '../store/disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../store/disk/whole-file.ts';
+import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
 import { databasePath, openVerified, removeDatabase } from '../store/startup/catalog/database.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
 import { assembleStorage } from '../store/startup/storage.ts';
@@ -92,10 +94,12 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   const trimming = { on: 'every-node', withOldCatalog: 'run', pauseMs: trimPauseMs } as const;
   stack.use(runner.every('memory trimmer', trimming, async () => context.blockMemory.trim()));
   const disks = { home, blocksDisk: openOsDisk(join(directory, 'blocks')), budgetBytes, verifiedForMs };
-  const member = memberOf(options);
+  const blockThreads = new BlockThreads();
+  const asMember = memberOf(options);
+  const member = asMember && { ...asMember, threads: blockThreads };
   const edge = await openEdge(stack, { ...disks, context, token, addresses, member, clock: systemClock, log, runner });
   const { store, view } = edge;
-  const parts = { store, context, monitoring, limits: shares.s3Api, options };
+  const parts = { store, context, monitoring, blockThreads, limits: shares.s3Api, options };
   const s3 = await serveClients(parts, s3SettingsOf(options, token, view.served));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
   view.onServed = (served) => s3.setAccount({ accountId: served.accountId, view: served });

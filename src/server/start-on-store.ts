@@ -114,6 +114,8 @@ export type ThreadTask = S3Settings & {
 export type ThreadData = ThreadTask & {
   /** The port for calls of the object API. */
   readonly store: MessagePort;
+  /** The port for block connections between nodes. */
+  readonly blocks: MessagePort;
   readonly auditsWrites: boolean;
 };
 

@@ -45,6 +45,7 @@ import { refreshSiteFile } from '../store/managed-etcd/follow-site.ts';
 import { withFormerSettings } from '../store/managed-etcd/former-node.ts';
 import { openManagedStore } from '../store/managed-etcd/open-store.ts';
 import { defaultQuorum } from '../store/object/buckets.ts';
+import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../store/startup/cache-tiers.ts';
 import { cutReporter } from '../store/startup/cut-reports.ts';
 import { identifyHolder } from '../store/startup/directory/holder.ts';
@@ -111,6 +112,7 @@ type Opened = OpenStore & {
   readonly jobs: Jobs;
   readonly shares: MemoryShares;
   readonly memory: BlockMemory;
+  readonly blockThreads: BlockThreads;
   /** Undefined for a store on one machine. */
   readonly cluster?: Cluster;
 };
@@ -383,13 +385,14 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const { incomingBytes } = shares;
   const calls = monitoring.metrics.counter('copyset_node_calls_total', 'Calls that other nodes made to this one.');
   const countLapse = lasting.lapseCounter(monitoring.metrics);
-  const node = { ...options, own, version, runner, incomingBytes, calls, countLapse, onWaiting };
+  const blockThreads = new BlockThreads();
+  const node = { ...options, own, blockThreads, version, runner, incomingBytes, calls, countLapse, onWaiting };
   const opened = await (url === undefined
     ? openLocalStore(stack, { ...options, own, jobs }, call)
     : managed === undefined
       ? openNode(stack, await withFormerSettings({ ...node, url }), call)
       : explainWhileWaiting(managed, monitoring, () => openManagedStore(stack, { ...node, url, managed }, call)));
-  return { clock, monitoring, notices, diskErrors, history, claims, jobs, shares, memory, ...opened };
+  return { clock, monitoring, notices, diskErrors, history, claims, jobs, shares, memory, blockThreads, ...opened };
 }
 
 async function startStorage(

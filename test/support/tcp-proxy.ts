@@ -12,6 +12,7 @@ export class TcpProxy {
   readonly #targets = new Set<Socket>();
   readonly #targetHost: string;
   #isBlackhole = false;
+  #stall: { readonly bytes: number; readonly resolve: (proceed: () => void) => void } | undefined;
 
   private constructor(targetPort: number, targetHost: string) {
     this.#targetHost = targetHost;
@@ -47,6 +48,13 @@ export class TcpProxy {
     };
   }
 
+  /** Stops the first connection that has carried this many bytes. Resolves with the function that lets it go on. */
+  stallAfter(bytes: number): Promise<() => void> {
+    return new Promise((resolve) => {
+      this.#stall = { bytes, resolve };
+    });
+  }
+
   /** Closes all connections. New ones work. */
   cut(): void {
     for (const socket of this.#sockets) socket.destroy();
@@ -74,6 +82,10 @@ export class TcpProxy {
       from.on('data', (chunk: Buffer) => {
         chunks.push(chunk);
         to.write(chunk);
+        if (this.#stall === undefined || from.bytesRead + to.bytesRead < this.#stall.bytes) return;
+        from.pause();
+        this.#stall.resolve(() => from.resume());
+        this.#stall = undefined;
       });
     }
   }

@@ -20,6 +20,7 @@ import type { AuditLog } from '../../base/observe/audit.ts';
 import type { AuditGate } from '../../base/observe/audit-gate.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
+import type { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
 import {
   deserializeRecord,
   type S3Settings,
@@ -36,6 +37,8 @@ export type S3ThreadsOptions = {
   readonly settings: S3Settings;
   readonly threads: number;
   readonly store: ObjectStore;
+  /** Gets each thread for as long as it runs, for the block connections to other nodes or members. */
+  readonly blockThreads?: BlockThreads | undefined;
   readonly listen: Address;
   readonly clock: Clock;
   readonly record: S3Log;
@@ -139,18 +142,20 @@ export class S3Threads implements HttpServer {
     const thread = new S3Thread(task, { store, audit, log: record });
     this.threads.add(thread);
     void thread.ended.then(() => this.threads.delete(thread));
-    void this.#count(thread);
+    void this.#useWhileRunning(thread);
     return thread;
   }
 
-  async #count(thread: S3Thread): Promise<void> {
+  async #useWhileRunning(thread: S3Thread): Promise<void> {
     try {
       await thread.listening;
     } catch {
       return; // the caller of #start gets the error
     }
     this.#serving += 1;
+    const onExit = this.#options.blockThreads?.add(thread.blockPort);
     await thread.gone;
+    onExit?.();
     this.#serving -= 1;
   }
 
@@ -197,6 +202,8 @@ type Listening = Omit<Extract<ThreadReport, { kind: 'listening' }>, 'kind'>;
 
 /** Controls one S3 thread. When the thread ends for any reason, everything that it used in the store is released. */
 export class S3Thread {
+  /** The port at which the thread serves block connections. */
+  readonly blockPort: MessagePort;
   readonly #log: S3Log;
   readonly #audit: AuditLog | undefined;
   readonly #port: MessagePort;
@@ -214,12 +221,17 @@ export class S3Thread {
     { store, audit, log }: Pick<S3ThreadsOptions, 'store' | 'audit'> & { readonly log: S3Log },
   ) {
     const { port1, port2 } = new MessageChannel();
-    const workerData: ThreadData = { ...task, store: port2, auditsWrites: audit?.includesWrites === true };
+    const { port1: blockPort, port2: blocks } = new MessageChannel();
+    this.blockPort = blockPort;
+    const workerData: ThreadData = { ...task, store: port2, blocks, auditsWrites: audit?.includesWrites === true };
     this.#audit = audit?.log;
     this.#log = log;
     this.#port = port1;
     this.#calls = serveStore(store, port1);
-    this.#worker = new Worker(new URL('./thread-main.ts', import.meta.url), { workerData, transferList: [port2] });
+    this.#worker = new Worker(new URL('./thread-main.ts', import.meta.url), {
+      workerData,
+      transferList: [port2, blocks],
+    });
     this.#commands = new Outbox(this.#worker);
     const stopWatching = audit?.gate.watch((room, isFull) => this.#commands.add({ kind: 'room', room, isFull }));
     void this.gone.then(stopWatching);

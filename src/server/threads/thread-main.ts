@@ -8,6 +8,7 @@ import { reportThreadTime } from '../../base/async/thread-time.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { AuditLog } from '../../base/observe/audit.ts';
 import { AuditGate } from '../../base/observe/audit-gate.ts';
+import { serveBlockSockets } from '../../store/rpc/blocks/block-sockets.ts';
 import {
   type StoreS3Server,
   serializeRecord,
@@ -44,6 +45,7 @@ try {
 
 function open({
   store: port,
+  blocks,
   waiting,
   notReady,
   listen,
@@ -51,6 +53,7 @@ function open({
   auditsWrites,
   ...settings
 }: ThreadData): Promise<StoreS3Server> {
+  serveBlockSockets(blocks);
   const waitingHere = new Int32Array(waiting);
   return startOnStore(connectStore(port).store, settings, {
     log: (record) => reports.add({ kind: 'answered', record: serializeRecord(record) }),

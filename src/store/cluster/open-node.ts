@@ -19,6 +19,7 @@ import { isReplacedKey, rootKeyIdOf } from '../access/data-key.ts';
 import { defaultLeaseMs as leaseMs } from '../catalog/lease.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { Kv } from '../kv/kv.ts';
+import type { BlockThreads } from '../rpc/blocks/block-threads.ts';
 import { connectRpc } from '../rpc/connect.ts';
 import { listenRpc, type RpcListener } from '../rpc/listen.ts';
 import type { RpcHandler, RpcHandlers } from '../rpc/rpc.ts';
@@ -69,6 +70,7 @@ export type NodeOptions = NodeSettings &
     readonly lostAfterMs?: number;
     /** The memory for the calls of other nodes. */
     readonly incomingBytes: number;
+    readonly blockThreads?: BlockThreads;
     /** Counts the calls of other nodes. */
     readonly calls?: Counter;
     readonly countLapse?: () => void;
@@ -109,7 +111,7 @@ export async function openNode(
   const key = options.rootKey ?? (await storedRootKey(options, database, call));
   const process = newId<ProcessId>(random);
   const encryptsBlocks = options.encryptBlocks === 'on' || options.tls !== undefined;
-  const transport = { encryptsBlocks, memory, silenceMs: leaseMs };
+  const transport = { encryptsBlocks, memory, threads: options.blockThreads, silenceMs: leaseMs };
   const { listener, address } = await listen(options, { ...transport, callee: process });
   stack.defer(() => listener.close());
   const member = await join({ ...options, own }, { database, process, address, key }, call);
@@ -201,7 +203,10 @@ async function waitForDatabase(options: Starting, call: CallOptions): Promise<Da
   }
 }
 
-type Transport = Pick<Parameters<typeof listenRpc>[0], 'callee' | 'encryptsBlocks' | 'memory' | 'silenceMs'>;
+type Transport = Pick<
+  Parameters<typeof listenRpc>[0],
+  'callee' | 'encryptsBlocks' | 'memory' | 'threads' | 'silenceMs'
+>;
 
 /** Opens the node port, and returns the address that the other nodes should call. */
 async function listen(options: Starting, transport: Transport): Promise<{ listener: RpcListener; address: Address }> {

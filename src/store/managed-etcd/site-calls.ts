@@ -56,7 +56,7 @@ export async function callNode<Request, Response>(
   { signal }: CallOptions,
 ): Promise<Response> {
   const ends = { caller: anyProcess, callee: anyProcess };
-  const connection = connectRpc({ ...entrance, ...ends, address: parseAddress(address), blockConnections: 0 });
+  const connection = connectRpc({ ...entrance, ...ends, address: parseAddress(address) });
   try {
     return await operation.call(connection, request, { signal });
   } finally {

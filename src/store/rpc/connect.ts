@@ -3,10 +3,11 @@ import { throwIfAborted } from '../../base/async/abort.ts';
 import { BlockMemory } from '../../base/block-memory.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { ClientSession, type ClientSessionOptions, type RpcAddress } from './client-session.ts';
+import { BlockThreads } from './blocks/block-threads.ts';
+import { ClientSession, type ClientSessionOptions } from './client-session.ts';
 import { defaultSilenceMs } from './framed-socket.ts';
 import { protocolVersions, tlsClient, type VersionRange } from './handshake.ts';
-import type { RpcCallOptions, RpcConnection } from './rpc.ts';
+import type { RpcAddress, RpcCallOptions, RpcConnection } from './rpc.ts';
 
 export type ConnectOptions = {
   readonly address: RpcAddress;
@@ -22,9 +23,11 @@ export type ConnectOptions = {
   readonly name?: string;
   /** Whether large blocks are encrypted, too. They are if either side sets this. */
   readonly encryptsBlocks?: boolean;
-  /** The number of connections for large blocks. The default is 2. */
+  /** The most connections for large blocks. The default is one for each data thread, from 2 to 8. */
   readonly blockConnections?: number;
-  /** The pool for responses. The caller may give their buffers back to it. */
+  /** The threads for these connections. Without them, they are in this thread. */
+  readonly threads?: BlockThreads | undefined;
+  /** The pool for the responses of block transfers. The caller may give their buffers back to it. */
   readonly memory?: BlockMemory | undefined;
   /** After this long without any data from the callee, its calls fail. The default is 4 s. */
   readonly silenceMs?: number;
@@ -56,11 +59,13 @@ export class SocketConnection implements RpcConnection {
   #closed: CopysetError | undefined;
 
   constructor(options: ConnectOptions) {
-    const { address, caller, callee, name = 'the node', blockConnections = 2, encryptsBlocks = false } = options;
+    const { address, caller, callee, name = 'the node', blockConnections, encryptsBlocks = false } = options;
     this.#where = `${name} at ${'path' in address ? address.path : `${address.host}:${address.port}`}`;
     this.#options = {
       address,
-      hello: { versions: options.versions ?? protocolVersions, caller, callee, blockConnections, encryptsBlocks },
+      hello: { versions: options.versions ?? protocolVersions, caller, callee, encryptsBlocks },
+      blockConnections,
+      threads: options.threads ?? new BlockThreads(options.clock),
       startTls: tlsClient(options.secret, options.identity),
       memory: options.memory ?? new BlockMemory({ budgetBytes: 0 }),
       silenceMs: options.silenceMs ?? defaultSilenceMs,

@@ -1,16 +1,24 @@
 /**
- * One socket that carries frames. A connection never stops reading, because memory is reserved before a large body is
- * sent. Both ends send heartbeats while they have nothing else to send. Silence therefore always means that the peer is
+ * One socket that carries frames. It never waits for memory, because that is reserved before a large body is sent. Both
+ * ends send heartbeats while they have nothing else to send. Silence therefore always means that the peer's thread is
  * paused or unreachable, and the connection closes instead of waiting for TCP, whose retries can be minutes apart.
  */
-import { Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { hold } from '../../base/block-memory.ts';
 import { totalBytes } from '../../base/bytes.ts';
 import { afterTurn, type Clock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import { takeHandle } from '../../base/socket-handle.ts';
-import { KiB, MiB } from '../../base/units.ts';
-import { encodeFrame, type Frame, FrameReader, type FrameReceiver, frameKinds, violation } from './frames.ts';
+import { readInto } from '../../base/socket-handle.ts';
+import { KiB } from '../../base/units.ts';
+import {
+  type BodySink,
+  encodeFrame,
+  type Frame,
+  FrameReader,
+  type FrameReceiver,
+  frameKinds,
+  violation,
+} from './frames.ts';
 
 export type SocketTiming = {
   readonly clock: Clock;
@@ -28,12 +36,10 @@ export function handshakeTimeoutMs({ silenceMs }: SocketTiming): number {
 
 const maxHeartbeatMs = 500;
 const minHeartbeatsPerSilence = 8;
-/** The socket gets this much at a time, because TLS copies all of it at once. */
-const maxBatchBytes = MiB;
-/**
- * All plain connections read into this buffer, except for wanted bodies. Each read is processed before the next one.
- */
-const sharedBuffer = Buffer.allocUnsafeSlow(64 * KiB);
+/** The socket gets this much at a time, which limits the ciphertext that waits for a slow peer. */
+const maxBatchBytes = 256 * KiB;
+/** All connections of a thread read into this buffer. Each read is processed before the next one. */
+const scratch = Buffer.allocUnsafeSlow(128 * KiB);
 
 /** A frame that waits to be sent. `pieces` has the part that the socket does not have yet, in reverse order. */
 type Outgoing = {
@@ -67,21 +73,12 @@ export class FramedSocket {
     return this.#socket.remoteAddress;
   }
 
-  /** Wraps a TLS socket, whose data arrives in chunks that must be copied. */
-  static encrypted(socket: Socket): FramedSocket {
-    const connection = new FramedSocket(() => socket);
-    socket.on('data', (chunk: Buffer) => connection.receive(chunk));
-    return connection;
-  }
-
-  /** Takes over a plain socket that a server has accepted. */
-  static accepted(socket: Socket): FramedSocket {
-    return new FramedSocket((onread) => new Socket({ handle: takeHandle(socket), onread } as object));
-  }
-
-  /** `open` creates the socket. With the option `onread`, bodies are read directly into their destination. */
-  constructor(open: (onread: { buffer: () => Uint8Array; callback: (bytes: number) => boolean }) => Socket) {
-    this.#socket = open({ buffer: () => this.#reader.room ?? sharedBuffer, callback: (bytes) => this.#onRead(bytes) });
+  constructor(socket: Socket) {
+    this.#socket = socket;
+    readInto(socket, scratch, (bytes) => {
+      this.#receive(bytes);
+      return !this.#reader.isWaiting;
+    });
     this.#socket.on('error', (cause) => this.close(new CopysetError('closed', cause.message, { cause })));
     const onEnd = () => this.close(new CopysetError('closed', 'the connection was closed'));
     this.#socket.on('end', onEnd).on('close', onEnd);
@@ -120,9 +117,16 @@ export class FramedSocket {
     if (this.#unsent[at]?.hasBegun === false) this.#release(1, at);
   }
 
-  /** Processes bytes that were read from the socket by other means. */
-  receive(chunk: Uint8Array): void {
-    this.#parse(() => this.#reader.push(chunk));
+  /** Says where the body goes for which `onFrame` has returned `later`. */
+  continueWith(sink: BodySink | undefined): void {
+    if (this.#isClosed) return;
+    this.#silentMs = 0;
+    try {
+      this.#reader.continueWith(sink);
+      if (!this.#reader.isWaiting) this.#socket.resume();
+    } catch (error) {
+      this.close(toCopysetError(error));
+    }
   }
 
   /** Silence is counted in timer intervals, so a pause of this process does not count as silence of the peer. */
@@ -131,7 +135,7 @@ export class FramedSocket {
     const { clock, silenceMs } = timing;
     const intervalMs = Math.min(maxHeartbeatMs, silenceMs / minHeartbeatsPerSilence);
     this.#stopHeartbeats = clock.timer(intervalMs, () => {
-      this.#silentMs += intervalMs;
+      if (!this.#reader.isWaiting) this.#silentMs += intervalMs;
       if (this.#silentMs > silenceMs) this.close(new CopysetError('timeout', `nothing arrived for ${silenceMs} ms`));
       else if (!this.#hasSent && !this.#isWriting) this.send({ kind: frameKinds.heartbeat });
       this.#hasSent = false;
@@ -150,17 +154,11 @@ export class FramedSocket {
     this.#release(this.#unsent.length);
   }
 
-  #onRead(bytes: number): boolean {
-    if (this.#reader.room === undefined) this.receive(sharedBuffer.subarray(0, bytes));
-    else this.#parse(() => this.#reader.advance(bytes));
-    return true;
-  }
-
-  #parse(step: () => void): void {
+  #receive(bytes: Uint8Array): void {
     if (this.#isClosed) return;
     this.#silentMs = 0;
     try {
-      step();
+      this.#reader.push(bytes);
     } catch (error) {
       this.close(toCopysetError(error));
     }
@@ -207,12 +205,4 @@ export class FramedSocket {
       onDone?.();
     }
   }
-}
-
-/** The connection that has the least data waiting, or undefined if there is none. */
-export function leastBusy(connections: readonly FramedSocket[]): FramedSocket | undefined {
-  let best = connections[0];
-  for (const connection of connections)
-    if (best === undefined || connection.unsentBytes < best.unsentBytes) best = connection;
-  return best;
 }

@@ -27,6 +27,9 @@ export const frameKinds = {
   error: 9,
   cancel: 10,
   closing: 11,
+  open: 12,
+  ticket: 13,
+  detach: 14,
 } as const;
 
 /** A block of 64 KiB with its header and checksums. A larger request is sent only when the callee invites it. */
@@ -36,8 +39,9 @@ export const maxUncountedBytes = KiB;
 /** The limit for the JSON in a handshake or error frame. */
 const maxControlBytes = 64 * KiB;
 
-const fixedBytes = 12;
+export const fixedBytes = 12;
 const maxFieldBytes = 255;
+const maxNameBytes = maxFieldBytes - 16;
 const maxErrorMessageLength = 4000;
 
 export type FrameHead = {
@@ -51,13 +55,19 @@ export type FrameHead = {
 /** The memory for the body of a frame. After `done` or `abandon`, nothing writes to it any more. */
 export type BodySink = {
   readonly into: Uint8Array;
+  /** Asks a block connection for the checksums of the whole chunks from this offset on. */
+  readonly chunksFrom?: number | undefined;
+  readonly onProgress?: (filledBytes: number) => void;
   readonly done: () => void;
   /** Called instead of `done` if the connection closes before the body is complete. */
   readonly abandon?: () => void;
 };
 
-/** Returns undefined to skip the body. Throws if the frame violates the protocol, which closes the connection. */
-export type FrameReceiver = (head: FrameHead) => BodySink | undefined;
+/**
+ * Returns undefined to skip the body, or `later` to answer with `continueWith`. Throws if the frame violates the
+ * protocol, which closes the connection.
+ */
+export type FrameReceiver = (head: FrameHead) => BodySink | undefined | 'later';
 
 export type Frame = {
   readonly kind: number;
@@ -77,7 +87,7 @@ export function encodeFrame({ kind, id = 0, fields = emptyBytes, body = [] }: Fr
   return [head, ...body];
 }
 
-/** Splits a stream of bytes into frames. It allocates nothing: the receiver decides where each body goes. */
+/** Splits a stream of bytes into frames. The receiver decides where each body goes. */
 export class FrameReader {
   readonly #receive: FrameReceiver;
   readonly #head = Buffer.alloc(fixedBytes + maxFieldBytes);
@@ -85,23 +95,24 @@ export class FrameReader {
   #sink: BodySink | undefined;
   /** The bytes of the current body that have not arrived yet. */
   #missingBytes = 0;
+  /** The bytes that have arrived since the receiver said `later`. */
+  #early: Uint8Array[] | undefined;
 
   constructor(receive: FrameReceiver) {
     this.#receive = receive;
   }
 
-  /** The part of the current body that is still empty, if the body is wanted. A socket can read directly into it. */
-  get room(): Uint8Array | undefined {
-    return this.#sink?.into.subarray(this.#sink.into.byteLength - this.#missingBytes);
+  /** While this is true, all bytes pile up, so the socket must stop reading. */
+  get isWaiting(): boolean {
+    return this.#early !== undefined;
   }
 
-  /** Reports that bytes of the body have been written to `room`, or skipped. */
-  advance(bytes: number): void {
-    this.#missingBytes -= bytes;
-    if (this.#missingBytes > 0) return;
-    const sink = this.#sink;
-    this.#sink = undefined;
-    sink?.done();
+  continueWith(sink: BodySink | undefined): void {
+    const early = this.#early;
+    this.#early = undefined;
+    this.#sink = sink;
+    this.#advance(0);
+    if (early !== undefined) for (const chunk of early) this.push(chunk);
   }
 
   abandon(): void {
@@ -111,17 +122,30 @@ export class FrameReader {
 
   /** Copies what it needs, so the chunk can be reused afterwards. */
   push(chunk: Uint8Array): void {
-    for (let at = 0; at < chunk.byteLength; ) {
+    let at = 0;
+    while (at < chunk.byteLength && this.#early === undefined)
       at += this.#missingBytes > 0 ? this.#takeBody(chunk, at) : this.#takeHead(chunk, at);
-    }
+    if (at < chunk.byteLength) this.#early?.push(new Uint8Array(chunk.subarray(at)));
   }
 
   #takeBody(chunk: Uint8Array, at: number): number {
-    const part = chunk.subarray(at, at + this.#missingBytes);
-    const into = this.#sink?.into;
-    if (into !== undefined) copyInto(into, part, into.byteLength - this.#missingBytes);
-    this.advance(part.byteLength);
-    return part.byteLength;
+    const bytes = Math.min(chunk.byteLength - at, this.#missingBytes);
+    const sink = this.#sink;
+    if (sink !== undefined) {
+      const filledBytes = sink.into.byteLength - this.#missingBytes;
+      copyInto(sink.into, bytes === chunk.byteLength ? chunk : chunk.subarray(at, at + bytes), filledBytes);
+      sink.onProgress?.(filledBytes + bytes);
+    }
+    this.#advance(bytes);
+    return bytes;
+  }
+
+  #advance(bytes: number): void {
+    this.#missingBytes -= bytes;
+    if (this.#missingBytes > 0) return;
+    const sink = this.#sink;
+    this.#sink = undefined;
+    sink?.done();
   }
 
   #takeHead(chunk: Uint8Array, at: number): number {
@@ -135,8 +159,9 @@ export class FrameReader {
     if (bodyBytes > maxMessageBytes) throw violation(`a frame has ${bodyBytes} bytes`);
     this.#headBytes = 0;
     this.#missingBytes = bodyBytes;
-    this.#sink = this.#receive({ kind: head[0] as number, id: head.readUIntLE(2, 6), fields, bodyBytes });
-    this.advance(0);
+    const sink = this.#receive({ kind: head[0] as number, id: head.readUIntLE(2, 6), fields, bodyBytes });
+    if (sink === 'later') this.#early = [];
+    else this.continueWith(sink);
     return end - at;
   }
 }
@@ -152,23 +177,29 @@ export type CallFields = {
   readonly requestBytes: number;
   readonly operation: string;
   readonly queue: string;
+  /** The number of the block connection for a large request or response, or 0 for the control connection. */
+  readonly via: number;
 };
 
-export function encodeCallFields({ isBlockTransfer, requestBytes, operation, queue }: CallFields): Uint8Array {
-  const writer = new ByteWriter().byte(Number(isBlockTransfer)).varint(requestBytes);
+export function encodeCallFields({ isBlockTransfer, requestBytes, operation, queue, via }: CallFields): Uint8Array {
+  const writer = new ByteWriter().byte(Number(isBlockTransfer)).varint(requestBytes).varint(via);
   for (const name of [operation, queue]) writer.varint(Buffer.byteLength(name)).text(name);
-  const fields = writer.finish();
-  if (fields.byteLength <= maxFieldBytes) return fields;
+  return writer.finish();
+}
+
+/** Throws `request.invalid` unless the names leave enough room for the other fields of a call. */
+export function checkCallNames(operation: string, queue: string): void {
+  if (Buffer.byteLength(operation) + Buffer.byteLength(queue) <= maxNameBytes) return;
   throw new CopysetError('request.invalid', `the names of the operation ${operation} and its queue are too long`);
 }
 
 /** Ignores unknown flags and further fields, which a later release may add. */
 export function decodeCallFields(fields: Uint8Array): CallFields {
   const reader = new ByteReader(fields);
-  const [flags, requestBytes] = [reader.byte(), reader.varint()];
+  const [flags, requestBytes, via] = [reader.byte(), reader.varint(), reader.varint()];
   if (requestBytes > maxMessageBytes) throw violation(`a request has ${requestBytes} bytes`);
   const [operation, queue] = [asBuffer(reader.block()).toString(), asBuffer(reader.block()).toString()];
-  return { isBlockTransfer: (flags & 1) === 1, requestBytes, operation, queue };
+  return { isBlockTransfer: (flags & 1) === 1, requestBytes, operation, queue, via };
 }
 
 /** Receives a body that must be a JSON object. */

@@ -21,6 +21,8 @@ export const protocolVersions: VersionRange = { min: firstFormatLevel, max: firs
 
 export const maxBlockConnections = 8;
 export const ticketBytes = 16;
+/** The size of the secret that comes with the ticket of an encrypted block connection. */
+export const blockSecretBytes = 32;
 /** The first byte that a TLS client sends (RFC 8446, section 5.1). */
 export const tlsHandshakeByte = 22;
 
@@ -28,33 +30,21 @@ export type Hello = {
   readonly versions: VersionRange;
   readonly caller: string;
   readonly callee: string;
-  readonly blockConnections: number;
   readonly encryptsBlocks: boolean;
 };
 
-export type Welcome = {
-  readonly version: number;
-  /** One ticket in hex for each block connection. */
-  readonly tickets: readonly string[];
-  /** True if either side asks for it. */
-  readonly encryptsBlocks: boolean;
-};
+export type Welcome = { readonly version: number };
 
 export function parseHello(value: Record<string, unknown>): Hello {
-  const { versions, caller, callee, blockConnections } = value as Partial<Hello>;
-  const hasNumbers = [versions?.min, versions?.max, blockConnections].every(Number.isSafeInteger);
+  const { versions, caller, callee } = value as Partial<Hello>;
+  const hasNumbers = [versions?.min, versions?.max].every(Number.isSafeInteger);
   if (!hasNumbers || typeof caller !== 'string' || typeof callee !== 'string') throw violation('an invalid hello');
   return value as Hello;
 }
 
-export function parseWelcome(value: Record<string, unknown>, { versions, blockConnections }: Hello): Welcome {
-  const { version = Number.NaN, tickets } = value as Partial<Welcome>;
-  const hasTickets =
-    Array.isArray(tickets) &&
-    tickets.length <= blockConnections &&
-    tickets.every((ticket) => typeof ticket === 'string' && ticket.length === 2 * ticketBytes);
-  if (!hasTickets || !(versions.min <= version && version <= versions.max)) throw violation('an invalid welcome');
-  return value as Welcome;
+export function checkWelcome(value: Record<string, unknown>, { versions }: Hello): void {
+  const { version = Number.NaN } = value as Partial<Welcome>;
+  if (!(versions.min <= version && version <= versions.max)) throw violation('an invalid welcome');
 }
 
 /** Returns the highest version that both sides speak. Throws `unsupported` if there is none. */

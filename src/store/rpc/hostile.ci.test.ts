@@ -1,7 +1,7 @@
 /** Peers that lack the secret, break the protocol, or use more than their share. */
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
-import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
+import { connect as connectTls, createServer as createTlsServer, TLSSocket } from 'node:tls';
 import { queryObjects } from 'node:v8';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { startTestRpc, type TestRpc, testSecret } from '../../../test/support/rpc.ts';
@@ -11,8 +11,8 @@ import { maxNewcomers } from '../../base/newcomers.ts';
 import { pick, type Random, seededRandom } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { maxCallsPerQueue } from './call-budget.ts';
-import { encodeCallFields, encodeFrame, errorFrame, type Frame, frameKinds } from './frames.ts';
-import { type Hello, protocolVersions, tlsClient, tlsServer, type Welcome } from './handshake.ts';
+import { encodeCallFields, encodeFrame, errorFrame, type Frame, FrameReader, frameKinds } from './frames.ts';
+import { type Hello, maxBlockConnections, protocolVersions, ticketBytes, tlsClient, tlsServer } from './handshake.ts';
 import { encodeJson, jsonOperation, type RpcHandlers } from './rpc.ts';
 
 const unreachable = (text = '') => ({ code: 'node.unreachable', message: expect.stringContaining(text) });
@@ -21,7 +21,6 @@ const hello: Hello = {
   versions: protocolVersions,
   caller: 'a',
   callee: 'b',
-  blockConnections: 1,
   encryptsBlocks: false,
 };
 const bytesOf = (frame: Frame) => Buffer.concat(encodeFrame(frame));
@@ -56,13 +55,27 @@ async function authenticate(rpc: TestRpc): Promise<Socket> {
 async function openSession(rpc: TestRpc): Promise<{ socket: Socket; attach: Buffer }> {
   const socket = await authenticate(rpc);
   socket.write(bytesOf({ kind: frameKinds.hello, body: [encodeJson(hello)] }));
-  const [frame] = (await once(socket, 'data')) as [Buffer];
-  const { tickets } = JSON.parse(frame.subarray(12, 12 + frame.readUInt32LE(8)).toString()) as Welcome;
-  return { socket, attach: bytesOf({ kind: frameKinds.attach, fields: Buffer.from(tickets[0] as string, 'hex') }) };
+  const ticket = Promise.withResolvers<Buffer>();
+  const reader = new FrameReader(({ kind, fields }) => {
+    if (kind === frameKinds.welcome) socket.write(bytesOf({ kind: frameKinds.open, id: 1 }));
+    if (kind === frameKinds.ticket) ticket.resolve(Buffer.from(fields.subarray(0, ticketBytes)));
+    return undefined;
+  });
+  socket.on('data', (chunk: Buffer) => reader.push(chunk));
+  return { socket, attach: bytesOf({ kind: frameKinds.attach, fields: await ticket.promise }) };
+}
+
+/** Shows the ticket, and waits for the first answer. */
+async function dialWith(rpc: TestRpc, attach: Buffer): Promise<Socket> {
+  const socket = dial(rpc);
+  socket.write(attach);
+  await once(socket, 'data');
+  return socket;
 }
 
 function callFrame(id: number, operation: string, body: Uint8Array, requestBytes = body.byteLength): Frame {
-  const fields = encodeCallFields({ operation, queue: `queue ${id % 3}`, requestBytes, isBlockTransfer: id % 2 === 0 });
+  const isBlockTransfer = id % 2 === 0;
+  const fields = encodeCallFields({ operation, queue: `queue ${id % 3}`, requestBytes, isBlockTransfer, via: 1 });
   return { kind: frameKinds.call, id, fields, body: [body] };
 }
 
@@ -115,27 +128,37 @@ describe('authentication', () => {
   test('a ticket works once, and only while its session lasts', async () => {
     const rpc = await start();
     const [first, second] = [await openSession(rpc), await openSession(rpc)];
-    const plain = dial(rpc);
-    plain.write(first.attach);
-    await once(plain, 'data');
+    await dialWith(rpc, first.attach);
     expect(await exchange(dial(rpc), first.attach)).toHaveLength(0);
     await exchange(second.socket, new Uint8Array(0));
     expect(await exchange(dial(rpc), second.attach)).toHaveLength(0);
   });
 
-  test('a ticket does not work without TLS if blocks are encrypted', async () => {
+  test('if blocks are encrypted, a ticket gives nothing to one who has only seen it on the wire', async () => {
     const rpc = await start({}, { encryptsBlocks: true });
-    const plain = dial(rpc);
-    plain.write((await openSession(rpc)).attach);
-    await once(plain.resume(), 'close');
-    expect(plain.bytesRead).toBe(0);
+    const thief = dial(rpc);
+    const { attach } = await openSession(rpc);
+    await new Promise((resolve) => thief.write(attach, resolve));
+    const received: Buffer[] = [];
+    const secure = new TLSSocket(thief, { isServer: true, ...testCertificate }).on('error', () => undefined);
+    await new Promise((resolve) => secure.on('data', (chunk: Buffer) => received.push(chunk)).on('close', resolve));
+    expect(received).toEqual([]);
+    const plain = await dialWith(rpc, (await openSession(rpc)).attach);
+    plain.write(bytesOf({ kind: frameKinds.heartbeat }));
+    await once(plain, 'close');
+  });
+
+  test('a session gets only a few tickets at a time', async () => {
+    const { socket } = await openSession(await start());
+    for (let id = 2; id <= maxBlockConnections + 1; id++) socket.write(bytesOf({ kind: frameKinds.open, id }));
+    await once(socket, 'close');
   });
 
   test('a plain connection cannot make a call', async () => {
     const put = vi.fn(async () => []);
     const rpc = await start({ put });
-    const plain = dial(rpc);
-    plain.write(Buffer.concat([(await openSession(rpc)).attach, bytesOf(callFrame(2, 'put', new Uint8Array(9)))]));
+    const plain = await dialWith(rpc, (await openSession(rpc)).attach);
+    plain.write(bytesOf(callFrame(2, 'put', new Uint8Array(9))));
     await once(plain.resume(), 'close');
     expect(put).not.toHaveBeenCalled();
   });
@@ -165,11 +188,8 @@ describe('authentication', () => {
 describe('random frames', () => {
   const json = [
     hello,
-    { ...hello, blockConnections: 2 ** 40 },
-    { ...hello, blockConnections: -1 },
     { versions: null },
-    { version: protocolVersions.max, tickets: [] },
-    { version: protocolVersions.max, tickets: ['x'.repeat(32)] },
+    { version: protocolVersions.max },
     { code: 'bug', message: '' },
     { code: {}, details: 1 },
     null,
@@ -196,7 +216,8 @@ describe('random frames', () => {
   }
 
   const allKinds = [...Object.values(frameKinds), 0, 22, 255];
-  const { call, request, cancel, heartbeat, invite, response, error, closing, welcome } = frameKinds;
+  const { call, request, cancel, heartbeat, invite, response, error, closing, welcome, open, ticket, detach } =
+    frameKinds;
 
   test.each(['a stranger', 'a new node', 'a session', 'a block connection'])('from %s do no harm', async (sender) => {
     const hang: RpcHandlers[string] = async (_, { signal }) => {
@@ -207,7 +228,7 @@ describe('random frames', () => {
     const connection = rpc.connect();
     for (let seed = 0; seed < 150; seed++) {
       const random = seededRandom(seed);
-      const kinds = seed % 4 === 0 ? allKinds : [call, call, call, request, cancel, heartbeat];
+      const kinds = seed % 4 === 0 ? allKinds : [call, call, call, request, cancel, heartbeat, open, detach];
       if (sender === 'a stranger') {
         const answer = await exchange(dial(rpc), seed % 2 ? randomFrames(random, allKinds) : random.bytes(300));
         expect(answer.byteLength, `seed ${seed}`).toBeLessThanOrEqual(7); // This is the size of a TLS alert.
@@ -215,9 +236,9 @@ describe('random frames', () => {
         await exchange(await authenticate(rpc), randomFrames(random, seed % 2 ? allKinds : [frameKinds.hello]));
       } else {
         const { socket, attach } = await openSession(rpc);
+        const blocks = sender === 'a block connection' ? await dialWith(rpc, attach) : undefined;
         socket.write(randomFrames(random, kinds));
-        if (sender === 'a block connection')
-          await exchange(dial(rpc), Buffer.concat([attach, randomFrames(random, [request])]));
+        if (blocks !== undefined) await exchange(blocks, randomFrames(random, [request]));
         if (!socket.destroyed) await exchange(socket, randomFrames(random, kinds));
       }
       expect(await ping.call(connection, seed)).toBe(seed);
@@ -231,8 +252,8 @@ describe('random frames', () => {
     const answer = (secure: Socket) => {
       const random = seededRandom(seed);
       if (seed % 4 === 0) return void secure.resume().end(randomFrames(random, [welcome, error]));
-      secure.write(bytesOf({ kind: welcome, body: [encodeJson({ version: protocolVersions.max, tickets: [] })] }));
-      secure.resume().end(randomFrames(random, [invite, response, error, closing, heartbeat]));
+      secure.write(bytesOf({ kind: welcome, body: [encodeJson({ version: protocolVersions.max })] }));
+      secure.resume().end(randomFrames(random, [invite, response, error, closing, heartbeat, ticket, detach]));
     };
     const address = await listening(createServer((socket) => startTls(socket, answer)));
     const rpc = await start();
@@ -303,16 +324,16 @@ describe('limits', () => {
   test('a caller that does not read cannot make responses pile up', async () => {
     const large = vi.fn(async () => [new Uint8Array(MiB)]);
     const rpc = await start({ large });
-    const { socket } = await openSession(rpc);
+    const { socket, attach } = await openSession(rpc);
+    const blocks = (await dialWith(rpc, attach)).pause();
     const calls = Array.from({ length: 200 }, (_, id) => bytesOf(callFrame(id, 'large', new Uint8Array(0))));
     socket.pause().write(Buffer.concat(calls));
     await expect.poll(() => large.mock.calls.length).toBe(200);
     let receivedBytes = 0;
-    socket
-      .on('data', (chunk: Buffer) => {
-        receivedBytes += chunk.byteLength;
-      })
-      .resume();
+    const count = (chunk: Buffer) => {
+      receivedBytes += chunk.byteLength;
+    };
+    for (const each of [socket, blocks]) each.on('data', count).resume();
     await expect.poll(() => rpc.listener.load.calls).toBe(0);
     expect(receivedBytes).toBeLessThan(64 * MiB);
   });
@@ -320,9 +341,7 @@ describe('limits', () => {
   test('a cancelled block is not sent, unless its transfer has begun', async () => {
     const rpc = await start({ block: async () => [new Uint8Array(24 * MiB)] });
     const { socket, attach } = await openSession(rpc);
-    const plain = dial(rpc);
-    plain.write(attach);
-    await once(plain, 'data');
+    const plain = await dialWith(rpc, attach);
     plain.pause();
     const ids = [2, 4];
     socket.write(Buffer.concat(ids.map((id) => bytesOf(callFrame(id, 'block', new Uint8Array(0))))));

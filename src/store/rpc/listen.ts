@@ -1,8 +1,8 @@
 /**
- * The callee's end of rpc.ts over sockets. The first byte of a connection shows whether it uses TLS. A TLS connection
- * starts a session with `hello` or joins one with a ticket; a plain connection can only join. Until then a connection
- * gets no data, has a time limit, and is closed when a newer one needs its place. One port can have several
- * listeners, each with its own TLS identity and secret.
+ * The callee's end of rpc.ts over sockets. A connection either begins with TLS and starts a session with `hello`, or
+ * shows a ticket and becomes a block connection. Until then it stays in the main thread, gets no data, has a time
+ * limit, and is closed when a newer one needs its place. One port can have several listeners, each with its own TLS
+ * identity and secret.
  */
 import { once } from 'node:events';
 import { chmod } from 'node:fs/promises';
@@ -16,16 +16,14 @@ import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { Handshakes, listenBacklog } from '../../base/handshakes.ts';
 import { type Newcomer, Newcomers } from '../../base/newcomers.ts';
 import { type Log, silentLog } from '../../base/observe/log.ts';
-import { systemRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
+import { BlockThreads } from './blocks/block-threads.ts';
 import { CallBudget } from './call-budget.ts';
-import type { RpcAddress } from './client-session.ts';
 import { defaultSilenceMs, FramedSocket, handshakeTimeoutMs, type SocketTiming } from './framed-socket.ts';
-import { errorFrame, frameKinds, jsonSink, violation } from './frames.ts';
+import { errorFrame, fixedBytes, frameKinds, jsonSink, violation } from './frames.ts';
 import {
   commonVersion,
   type Hello,
-  maxBlockConnections,
   nodeIdentity,
   parseHello,
   protocolVersions,
@@ -35,8 +33,8 @@ import {
   type VersionRange,
   type Welcome,
 } from './handshake.ts';
-import { encodeJson, type RpcHandlers } from './rpc.ts';
-import { ServerSession } from './server-session.ts';
+import { encodeJson, type RpcAddress, type RpcHandlers } from './rpc.ts';
+import { ServerSession, type Tickets } from './server-session.ts';
 
 export type ListenOptions = {
   /** Port 0 selects a free port. Only the owner of the process can use a Unix socket. */
@@ -49,6 +47,8 @@ export type ListenOptions = {
   readonly budgetBytes?: number;
   /** The pool for large incoming blocks. Without one, each block gets new memory. */
   readonly memory?: BlockMemory | undefined;
+  /** The threads for block connections. Without them, these are in this thread. */
+  readonly threads?: BlockThreads | undefined;
   /** After this long without any data from a caller, its calls are cancelled. The default is 4 s. */
   readonly silenceMs?: number;
   readonly clock?: Clock;
@@ -118,14 +118,13 @@ async function bind(options: PortOptions): Promise<SocketPort> {
   }
 }
 
-type Ticket = { readonly session: ServerSession; readonly needsTls: boolean };
 type Served = RpcService & { readonly listener: SocketListener };
 type ListenerOptions = Omit<ListenOptions, 'listen'> & { readonly onClose?: () => void };
 
 class SocketPort implements RpcPort {
   /** The services by their TLS identities. */
   readonly services = new Map<string, Served>();
-  readonly tickets = new Map<string, Ticket>();
+  readonly tickets: Tickets = new Map();
   readonly #server: Server;
   readonly #newcomers: Newcomers;
   readonly #handshakes = new Handshakes();
@@ -158,37 +157,43 @@ class SocketPort implements RpcPort {
     const newcomer = this.#newcomers.add(socket);
     this.#handshakes.begin(socket);
     socket.once('data', (first: Buffer) => {
-      if (first[0] !== tlsHandshakeByte)
-        return this.#greet(FramedSocket.accepted(socket), newcomer, undefined).receive(first);
+      if (first[0] !== tlsHandshakeByte) return this.#readTicket(socket, newcomer, first);
       socket.pause().unshift(first);
       this.#startTls(socket, (secure, service) => {
         this.#handshakes.end(socket);
-        this.#greet(FramedSocket.encrypted(secure), newcomer, service);
+        this.#greet(new FramedSocket(secure), newcomer, service);
       });
       this.#handshakes.noteWork(socket);
     });
   }
 
-  /** Waits for the first frame. `service` is undefined unless the peer has proved that it has the secret. */
-  #greet(connection: FramedSocket, newcomer: Newcomer, service: Served | undefined): FramedSocket {
-    newcomer.becomes(connection, service !== undefined);
+  /** The caller sends nothing after its `attach` frame, so the socket has no unread bytes when it changes threads. */
+  #readTicket(socket: Socket, newcomer: Newcomer, bytes: Buffer): void {
+    const isAttach = bytes[0] === frameKinds.attach;
+    if (isAttach && bytes.byteLength < fixedBytes + ticketBytes) {
+      socket.once('data', (more: Buffer) => this.#readTicket(socket, newcomer, Buffer.concat([bytes, more])));
+      return;
+    }
+    const ticket = hex(bytes.subarray(fixedBytes));
+    const attach = isAttach ? this.tickets.get(ticket) : undefined;
+    if (attach === undefined) return void socket.destroy();
+    this.tickets.delete(ticket);
+    this.#handshakes.end(socket);
+    newcomer.admit();
+    attach(socket);
+  }
+
+  /** Waits for the first frame of a peer that has proved that it has the secret. */
+  #greet(connection: FramedSocket, newcomer: Newcomer, service: Served): void {
+    newcomer.becomes(connection, true);
     connection.onFrame = (head) => {
       connection.onFrame = () => {
         throw violation('a frame arrived before the welcome');
       };
-      if (head.kind === frameKinds.hello && service !== undefined) {
-        const greeting = { connection, newcomer, service };
-        return jsonSink(head, (hello) => void service.listener.welcome(greeting, parseHello(hello)));
-      }
-      const key = hex(head.fields);
-      const ticket = head.kind === frameKinds.attach ? this.tickets.get(key) : undefined;
-      if (ticket === undefined || (ticket.needsTls && service === undefined)) throw violation('an invalid ticket');
-      this.tickets.delete(key);
-      newcomer.admit();
-      ticket.session.attach(connection);
-      return undefined;
+      if (head.kind !== frameKinds.hello) throw violation(`a frame of kind ${head.kind} instead of a hello`);
+      const greeting = { connection, newcomer, service };
+      return jsonSink(head, (hello) => void service.listener.welcome(greeting, parseHello(hello)));
     };
-    return connection;
   }
 }
 
@@ -199,6 +204,7 @@ class SocketListener implements RpcListener {
   readonly #log: Log;
   readonly #budget: CallBudget;
   readonly #memory: BlockMemory;
+  readonly #threads: BlockThreads;
   /** The sessions, each with a promise for its end. */
   readonly #sessions = new Map<ServerSession, Promise<void>>();
   #identity: string | undefined;
@@ -211,6 +217,7 @@ class SocketListener implements RpcListener {
     this.#timing = { clock, silenceMs };
     this.#log = options.log ?? silentLog;
     this.#budget = new CallBudget(budgetBytes, clock);
+    this.#threads = options.threads ?? new BlockThreads(clock);
     this.#memory = options.memory ?? new BlockMemory({ budgetBytes: 0 });
   }
 
@@ -256,7 +263,8 @@ class SocketListener implements RpcListener {
       if (this.#closing !== undefined) throw new CopysetError('closed', 'it is stopping');
       signal.throwIfAborted();
       newcomer.admit();
-      const welcome: Welcome = { version, ...this.#startSession(connection, service, hello) };
+      this.#startSession(connection, service, hello);
+      const welcome: Welcome = { version };
       connection.send({ kind: frameKinds.welcome, body: [encodeJson(welcome)] });
     } catch (thrown) {
       const error = toCopysetError(thrown);
@@ -266,21 +274,17 @@ class SocketListener implements RpcListener {
     }
   }
 
-  #startSession(connection: FramedSocket, { handlers }: RpcService, hello: Hello): Omit<Welcome, 'version'> {
-    const needsTls = hello.encryptsBlocks === true || this.#options.encryptsBlocks === true;
-    const length = Math.min(hello.blockConnections, maxBlockConnections);
-    const tickets = Array.from({ length }, () => hex(systemRandom.bytes(ticketBytes)));
+  #startSession(connection: FramedSocket, { handlers }: RpcService, hello: Hello): void {
+    const encryptsBlocks = hello.encryptsBlocks === true || this.#options.encryptsBlocks === true;
     const ended = Promise.withResolvers<void>();
     const onEnd = () => {
-      for (const ticket of tickets) this.#port.tickets.delete(ticket);
       this.#sessions.delete(session);
       ended.resolve();
     };
     const shared = { ...this.#timing, budget: this.#budget, memory: this.#memory, log: this.#log };
-    const session = new ServerSession(connection, { ...shared, caller: hello.caller, handlers, onEnd });
+    const blocks = { threads: this.#threads, tickets: this.#port.tickets, encryptsBlocks };
+    const session = new ServerSession(connection, { ...shared, ...blocks, caller: hello.caller, handlers, onEnd });
     this.#sessions.set(session, ended.promise);
-    for (const ticket of tickets) this.#port.tickets.set(ticket, { session, needsTls });
-    return { tickets, encryptsBlocks: needsTls };
   }
 }
 

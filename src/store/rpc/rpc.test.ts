@@ -3,7 +3,7 @@ import { startTestRpc, type TestRpc, testSecret } from '../../../test/support/rp
 import { TcpProxy } from '../../../test/support/tcp-proxy.ts';
 import { blockPageOffset, pageOffsetOf } from '../../base/aligned-memory.ts';
 import { raceAbort } from '../../base/async/abort.ts';
-import { BlockMemory } from '../../base/block-memory.ts';
+import { BlockMemory, give } from '../../base/block-memory.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { libc } from '../../base/libc.ts';
@@ -82,7 +82,7 @@ test.each([
   const wire = Buffer.concat(proxy.recorded.flat());
   const readable = ['large block', 'small block', 'large report'].filter((text) => wire.includes(text));
   expect(readable).toEqual(encrypts.caller || encrypts.callee ? [] : ['large block']);
-  expect(proxy.recorded).toHaveLength(3);
+  expect(proxy.recorded).toHaveLength(2);
 });
 
 test('JSON operations carry values, undefined and the id of the caller', async () => {
@@ -175,7 +175,7 @@ test('the memory of an aborted request is not reused while it is being sent', as
   const abort = new AbortController();
   proxy.tamper = (chunk) => void (chunk.includes('first bytes') && abort.abort());
   const call = rpc.connect({ address: proxy.address }).call('echo', [block], { ...asBlock, signal: abort.signal });
-  memory.give(block);
+  give(block);
   await expect(call).rejects.toMatchObject({ code: 'request.aborted' });
   expect(memory.usedBytes).toBeGreaterThan(0);
   await expect.poll(() => memory.usedBytes).toBe(0);

@@ -4,8 +4,8 @@
  * simulation can pass them to the same handlers in memory.
  *
  * Guarantees
- * - At most once: a call is never repeated. After `node.unreachable`, `closed` or an abort, its handler may have run,
- *   may still be running, or may never start.
+ * - At most once: only a block transfer is ever repeated. After `node.unreachable`, `closed` or an abort, a call's
+ *   handler may have run, may still be running, or may never start.
  * - Order: calls may start and finish in any order.
  * - Errors: a `CopysetError` of the handler reaches the caller with its code, message and details. The exception is
  *   `bug`, which becomes `node.failed`, so that a bug in one node cannot stop another. An operation without a handler
@@ -19,7 +19,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { CopysetError, type ErrorCode } from '../../base/errors.ts';
-import { MiB } from '../../base/units.ts';
+import { KiB, MiB } from '../../base/units.ts';
 
 /** The maximum size of a request or response. The largest block fits, with its header and checksums. */
 export const maxMessageBytes = 129 * MiB;
@@ -27,14 +27,24 @@ export const maxMessageBytes = 129 * MiB;
 /** A large request of a block transfer is aligned for direct I/O, assuming that this many bytes precede the data. */
 export const blockHeaderBytes = 128;
 
+/** The data of a block has a CRC-32 for each chunk of this size. */
+export const blockChunkBytes = 64 * KiB;
+
+export type RpcAddress = { readonly host: string; readonly port: number } | { readonly path: string };
+
 export type RpcCallOptions = CallOptions & {
   /**
    * Names the resource that the call waits for, such as a volume. The calls of one queue can use only a part of the
    * callee's memory, so a resource that hangs does not delay the others. The default is the name of the operation.
    */
   readonly queue?: string;
-  /** Allows a large request or response to use the connections for blocks, which may be unencrypted. */
+  /**
+   * Allows a large request or response to use a block connection, which may be unencrypted. If that connection is lost,
+   * the call is repeated, so its handler must be idempotent. The response may be in `BlockMemory`.
+   */
   readonly isBlockTransfer?: boolean;
+  /** The offset of the first chunk in the response of a block transfer; see blocks/arrival-checksums.ts. */
+  readonly chunksFrom?: number;
   /** A longer response gets no memory, and the call rejects with `request.too_large`. */
   readonly maxResponseBytes?: number;
 };
@@ -42,10 +52,7 @@ export type RpcCallOptions = CallOptions & {
 export type RpcConnection = {
   /** The request is the concatenation of its pieces. */
   call(operation: string, request: readonly Uint8Array[], options?: RpcCallOptions): Promise<Uint8Array>;
-  /**
-   * Rejects all pending and later calls with `reason`, by default `closed`. When it returns, no request is read any
-   * more, including those of aborted calls.
-   */
+  /** Rejects all pending and later calls with `reason`, by default `closed`. */
   close(reason?: CopysetError): void;
 };
 
@@ -68,8 +75,8 @@ export type RpcContext = {
 };
 
 /**
- * Returns the pieces of the response. The request of a block transfer is valid only until the handler has succeeded;
- * other requests belong to the handler.
+ * Returns the pieces of the response. The request of a block transfer is valid only until the handler has settled,
+ * unless somebody holds it. Other requests belong to the handler.
  */
 export type RpcHandler = (request: Uint8Array, context: RpcContext) => Promise<readonly Uint8Array[]>;
 

@@ -5,15 +5,19 @@
  *
  *   waiting -> invited -> receiving -> running -> (response or error) -> finished
  */
-import { blockPageOffset, pageOffsetOf } from '../../base/aligned-memory.ts';
-import type { BlockMemory } from '../../base/block-memory.ts';
-import { shortLivedBytes, totalBytes } from '../../base/bytes.ts';
+import type { Socket } from 'node:net';
+import { blockPageOffset } from '../../base/aligned-memory.ts';
+import { type BlockMemory, give } from '../../base/block-memory.ts';
+import { concatBytes, hex, shortLivedBytes, totalBytes } from '../../base/bytes.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { pageBytes } from '../../base/libc.ts';
 import type { Log } from '../../base/observe/log.ts';
+import { systemRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
+import { BlockConnection, type BlockHead } from './blocks/block-connection.ts';
+import type { BlockThreads } from './blocks/block-threads.ts';
 import { type CallBudget, maxCalls } from './call-budget.ts';
-import { type FramedSocket, leastBusy, type SocketTiming } from './framed-socket.ts';
+import type { FramedSocket, SocketTiming } from './framed-socket.ts';
 import {
   type BodySink,
   type CallFields,
@@ -25,13 +29,20 @@ import {
   maxUncountedBytes,
   violation,
 } from './frames.ts';
+import { blockSecretBytes, maxBlockConnections, ticketBytes } from './handshake.ts';
 import { blockHeaderBytes, handlerOf, maxMessageBytes, type RpcHandler, type RpcHandlers } from './rpc.ts';
+
+/** The unused tickets of a port in hex, each with the function that takes the socket that shows it. */
+export type Tickets = Map<string, (socket: Socket) => void>;
 
 export type ServerSessionOptions = SocketTiming & {
   readonly caller: string;
   readonly handlers: RpcHandlers;
   readonly budget: CallBudget;
   readonly memory: BlockMemory;
+  readonly threads: BlockThreads;
+  readonly tickets: Tickets;
+  readonly encryptsBlocks: boolean;
   readonly log: Log;
   readonly onEnd: () => void;
 };
@@ -50,11 +61,13 @@ type Call = CallFields & {
 const maxUnreservedBytes = 32 * MiB;
 /** A caller that leaves this many frames unread is not waiting for them. */
 const maxUnsentFrames = 2 * maxCalls;
+/** Places a request so that a volume can write the data of its block with direct I/O, without copying it. */
+const leadBytes = (pageBytes + blockPageOffset - blockHeaderBytes) % pageBytes;
 
 export class ServerSession {
   readonly #options: ServerSessionOptions;
   readonly #control: FramedSocket;
-  readonly #blockConnections: FramedSocket[] = [];
+  readonly #blockConnections = new Map<number, BlockConnection>();
   readonly #calls = new Map<number, Call>();
   #unreservedBytes = 0;
   #isClosing = false;
@@ -63,19 +76,9 @@ export class ServerSession {
   constructor(control: FramedSocket, options: ServerSessionOptions) {
     this.#options = options;
     this.#control = control;
-    this.#adopt(control, (head) => this.#onControlFrame(head));
-  }
-
-  /** Adds a block connection. It may be unencrypted, so it can only deliver blocks that have been invited. */
-  attach(connection: FramedSocket): void {
-    this.#blockConnections.push(connection);
-    this.#adopt(connection, (head) => {
-      if (head.kind === frameKinds.request && this.#calls.get(head.id)?.isBlockTransfer !== false) {
-        return this.#onRequest(head);
-      }
-      throw violation('a block connection carries something other than a block');
-    });
-    connection.send({ kind: frameKinds.welcome });
+    control.onFrame = (head) => this.#onControlFrame(head);
+    control.onClose = (reason) => this.close(reason);
+    control.startHeartbeats(options);
   }
 
   /** Refuses further calls. The caller ends the session when it has all its responses. */
@@ -90,28 +93,49 @@ export class ServerSession {
     this.#hasEnded = true;
     const { log, caller, onEnd } = this.#options;
     if (reason.code !== 'closed') log.warn('dropped the connection of another node', { caller, error: reason });
-    for (const connection of [this.#control, ...this.#blockConnections]) connection.close(reason);
-    for (const call of this.#calls.values()) {
-      this.#cancel(call);
-      if (call.state === 'receiving') this.#finish(call);
-    }
+    for (const connection of [this.#control, ...this.#blockConnections.values()]) connection.close(reason);
+    for (const call of this.#calls.values()) this.#cancel(call);
     onEnd();
-  }
-
-  #adopt(connection: FramedSocket, onFrame: FramedSocket['onFrame']): void {
-    connection.onFrame = onFrame;
-    connection.onClose = (reason) => this.close(reason);
-    connection.startHeartbeats(this.#options);
   }
 
   #onControlFrame(head: FrameHead): BodySink | undefined {
     if (this.#control.unsentFrames > maxUnsentFrames) throw violation('the caller does not read its responses');
     if (head.kind === frameKinds.call) return this.#onCall(head);
     if (head.kind === frameKinds.request) return this.#onRequest(head);
-    if (head.kind !== frameKinds.cancel) throw violation(`a frame of kind ${head.kind} from the caller`);
-    const call = this.#calls.get(head.id);
-    if (call !== undefined) this.#cancel(call);
+    if (head.kind === frameKinds.open) this.#issueTicket(head.id);
+    else if (head.kind === frameKinds.cancel) this.#cancel(this.#calls.get(head.id));
+    else if (head.kind !== frameKinds.detach) throw violation(`a frame of kind ${head.kind} from the caller`);
+    else this.#blockConnections.get(head.id)?.close(new CopysetError('closed', 'the caller has lost it'));
     return undefined;
+  }
+
+  /** When a block connection is lost, the caller cancels its calls and repeats them. */
+  #issueTicket(number: number): void {
+    const { tickets, encryptsBlocks, log, caller } = this.#options;
+    if (number === 0 || this.#blockConnections.has(number) || this.#blockConnections.size >= maxBlockConnections)
+      throw violation('a block connection has an invalid number, or is one too many');
+    const ticket = systemRandom.bytes(ticketBytes);
+    const secret = encryptsBlocks ? systemRandom.bytes(blockSecretBytes) : undefined;
+    const onClose = (error: CopysetError) => {
+      tickets.delete(hex(ticket));
+      this.#blockConnections.delete(number);
+      this.#control.send({ kind: frameKinds.detach, id: number });
+      if (error.code !== 'closed' && !this.#hasEnded)
+        log.warn('dropped a block connection of another node', { caller, error });
+    };
+    const onFrame = (head: BlockHead) => this.#onBlockFrame(number, head);
+    const connection = new BlockConnection({ ...this.#options, onFrame, onClose });
+    this.#blockConnections.set(number, connection);
+    tickets.set(hex(ticket), (socket) => connection.open({ socket }, secret));
+    this.#control.send({ kind: frameKinds.ticket, id: number, fields: secret ? concatBytes(ticket, secret) : ticket });
+  }
+
+  /** A block connection may be unencrypted, so it can only deliver blocks that have been invited. */
+  #onBlockFrame(number: number, head: BlockHead): BodySink | undefined {
+    const call = this.#calls.get(head.id);
+    const isExpected = call === undefined || (call.isBlockTransfer && call.via === number);
+    if (head.kind === frameKinds.request && isExpected) return this.#onRequest(head);
+    throw violation('a block connection carries something other than a block');
   }
 
   #onCall({ id, fields, bodyBytes }: FrameHead): BodySink | undefined {
@@ -166,7 +190,7 @@ export class ServerSession {
   }
 
   /** The request of an unknown call is skipped, because it may have been sent before the call was cancelled. */
-  #onRequest({ id, bodyBytes }: FrameHead): BodySink | undefined {
+  #onRequest({ id, bodyBytes }: BlockHead): BodySink | undefined {
     const call = this.#calls.get(id);
     if (call === undefined) return undefined;
     if (call.state !== 'invited' || bodyBytes !== call.requestBytes) throw violation('a request was not invited');
@@ -176,13 +200,17 @@ export class ServerSession {
   #receive(call: Call): BodySink {
     const { isBlockTransfer, requestBytes } = call;
     const isLargeBlock = isBlockTransfer && requestBytes > maxInlineBytes;
-    const into = isLargeBlock ? takeAligned(this.#options.memory, requestBytes) : shortLivedBytes(requestBytes);
+    const { memory } = this.#options;
+    const into = isLargeBlock ? memory.take(requestBytes, { leadBytes }) : shortLivedBytes(requestBytes);
+    if (isLargeBlock) call.releases.push(() => give(into));
     call.state = 'receiving';
-    return { into, done: () => void this.#run(call, into) };
+    const done = () => void this.#run(call, into);
+    return { into, chunksFrom: blockHeaderBytes, done, abandon: () => this.#finish(call) };
   }
 
+  /** The handler does not start if the call was cancelled or the session has ended while the request arrived. */
   async #run(call: Call, request: Uint8Array): Promise<void> {
-    const { caller, memory } = this.#options;
+    const { caller } = this.#options;
     const { signal } = call.abort;
     call.state = 'running';
     try {
@@ -194,8 +222,6 @@ export class ServerSession {
       const afterResponse = (release: () => void) => void call.releases.push(release);
       const address = this.#control.remoteAddress;
       const response = await call.handler(request, { caller, address, signal, reserve, afterResponse });
-      // After a failure the memory is not reused, because a write that timed out may still be reading it.
-      if (call.isBlockTransfer) call.releases.push(() => memory.give(request));
       if (signal.aborted) this.#finish(call);
       else this.#respond(call, response);
     } catch (error) {
@@ -216,7 +242,11 @@ export class ServerSession {
       });
     }
     const isLargeBlock = call.isBlockTransfer && bytes > maxInlineBytes;
-    const connection = (isLargeBlock ? leastBusy(this.#blockConnections) : undefined) ?? this.#control;
+    const connection = isLargeBlock && call.via !== 0 ? this.#blockConnections.get(call.via) : this.#control;
+    if (connection === undefined) {
+      this.#finish(call); // The caller has been told that the connection is lost.
+      return;
+    }
     const frame = { kind: frameKinds.response, id: call.id, body };
     // On a busy connection, a block can wait for seconds. Its caller may get it elsewhere or lose its client meanwhile.
     if (isLargeBlock) call.abort.signal.addEventListener('abort', () => connection.withdraw(frame), { once: true });
@@ -232,9 +262,9 @@ export class ServerSession {
   }
 
   /** In all states except `invited`, something is in progress that finishes the call when it sees the signal. */
-  #cancel(call: Call): void {
-    call.abort.abort();
-    if (call.state === 'invited') this.#finish(call);
+  #cancel(call: Call | undefined): void {
+    call?.abort.abort();
+    if (call?.state === 'invited') this.#finish(call);
   }
 
   #finish(call: Call): void {
@@ -242,11 +272,4 @@ export class ServerSession {
     this.#options.budget.leave(call.queue);
     for (const release of call.releases) release();
   }
-}
-
-/** Places the request so that a volume can write the data of the block with direct I/O, without copying it. */
-function takeAligned(memory: BlockMemory, bytes: number): Uint8Array {
-  const buffer = memory.take(bytes + pageBytes);
-  const start = (pageBytes + blockPageOffset - blockHeaderBytes - (pageOffsetOf(buffer) ?? 0)) % pageBytes;
-  return buffer.subarray(start, start + bytes);
 }

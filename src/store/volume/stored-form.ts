@@ -20,6 +20,7 @@ import { asBuffer, equalBytes, hex, shortLivedBuffer, totalBytes, writeHex } fro
 import { CopysetError } from '../../base/errors.ts';
 import { crc32, crc32c, digestBytes, type NameHash, nameDigest, sha256 } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { takeArrivalChecksums } from '../rpc/blocks/arrival-checksums.ts';
 
 export const storedHeaderBytes = 128;
 export const chunkBytes = 64 * 1024;
@@ -246,7 +247,8 @@ export function findChunkDamage(stored: Uint8Array, expected: Expected): string 
   if (stored.byteLength !== storedBytesOf(header.payloadBytes)) return 'it is shorter or longer than its header says';
   const payload = stored.subarray(storedHeaderBytes, storedHeaderBytes + header.payloadBytes);
   const table = tableOf(stored, header.payloadBytes);
-  return chunksMatch(payload, table) ? undefined : 'its chunks and their checksums do not match';
+  const computed = takeArrivalChecksums(stored, storedHeaderBytes);
+  return chunksMatch(payload, table, computed) ? undefined : 'its chunks and their checksums do not match';
 }
 
 /** The data that is needed to verify parts of a payload. */
@@ -318,9 +320,16 @@ export function payloadSpan({ from, to }: Span): Span {
 
 type Span = { readonly from: number; readonly to: number };
 
-/** Whether each chunk of `data`, which must start at a chunk, matches its checksum in `table`. */
-export function chunksMatch(data: Uint8Array, table: Uint8Array): boolean {
-  return equalBytes(checksumTable([data], data.byteLength), table);
+/**
+ * Whether each chunk of `data`, which must start at a chunk, matches its checksum in `table`. Whole chunks are not read
+ * again if their checksums were `computed` when they arrived from another node.
+ */
+export function chunksMatch(data: Uint8Array, table: Uint8Array, computed = takeArrivalChecksums(data, 0)): boolean {
+  const chunks = Math.min(computed.length, Math.floor(data.byteLength / chunkBytes), Math.floor(table.byteLength / 4));
+  if (chunks === 0) return equalBytes(checksumTable([data], data.byteLength), table);
+  const expected = asBuffer(table);
+  for (let at = 0; at < chunks; at++) if (computed[at] !== expected.readUInt32LE(4 * at)) return false;
+  return chunksMatch(data.subarray(chunks * chunkBytes), table.subarray(4 * chunks));
 }
 
 /** Bytes [from, to) of the stored form. */

@@ -14,6 +14,7 @@ import type { FleetAtMember, MemberState } from '../../../clients/admin/edge-ser
 import type { MemberInfo } from '../../../store/catalog/records/edge-member.ts';
 import type { Disk } from '../../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../../store/disk/whole-file.ts';
+import type { BlockThreads } from '../../../store/rpc/blocks/block-threads.ts';
 import { connectRpc } from '../../../store/rpc/connect.ts';
 import { listenRpc, type RpcListener } from '../../../store/rpc/listen.ts';
 import type { RpcHandlers } from '../../../store/rpc/rpc.ts';
@@ -28,6 +29,7 @@ export type MemberSettings = {
   /** Where the others call this member; by default `listen`. The site replaces a wildcard by the address it sees. */
   readonly address?: Address | undefined;
   readonly encryptsBlocks: boolean;
+  readonly threads?: BlockThreads;
 };
 
 type MembershipOptions = MemberSettings & {
@@ -59,12 +61,12 @@ export class Membership {
   #isListStored = true;
 
   private constructor(options: MembershipOptions, listener: RpcListener) {
-    const { name, token, listen, address: own = listen, encryptsBlocks, clock, log } = options;
+    const { name, token, listen, address: own = listen, encryptsBlocks, threads, clock, log } = options;
     this.#options = options;
     this.#listener = listener;
     this.#address = printAddress({ host: own.host, port: own.port || listener.port });
     // Blocks come from many members at once, so one connection to each is enough.
-    const transport = { ...memberKeyOf(token), caller: name, encryptsBlocks, blockConnections: 1, clock };
+    const transport = { ...memberKeyOf(token), caller: name, encryptsBlocks, blockConnections: 1, threads, clock };
     const connect: FleetOptions['connect'] = (member) => {
       const address = addressType.read(member.address) ?? { host: '', port: -1 };
       return connectRpc({ ...transport, address, callee: member.name, name: `member ${member.name}` });
@@ -79,10 +81,13 @@ export class Membership {
 
   /** Rejects with `request.invalid` for a name or address that the site would refuse, and like `listenRpc`. */
   static async open(options: MembershipOptions): Promise<Membership> {
-    const { name, listen, encryptsBlocks, clock, log } = options;
+    const { name, listen, encryptsBlocks, threads, clock, log } = options;
     checkSettings(options);
     const list = await readList(options).catch(throwIfBug);
-    const membership = new Membership(options, await listenRpc({ listen, callee: name, encryptsBlocks, clock, log }));
+    const membership = new Membership(
+      options,
+      await listenRpc({ listen, callee: name, encryptsBlocks, threads, clock, log }),
+    );
     if (list !== undefined) membership.#adopt(list);
     return membership;
   }

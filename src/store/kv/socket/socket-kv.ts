@@ -16,7 +16,6 @@ export async function openSocketKv(path: string, options: CallOptions = {}): Pro
     address: { path },
     caller: 'node',
     name: 'the catalog',
-    blockConnections: 0,
   });
   const inFlight = new InFlight();
   let closing: Promise<void> | undefined;

@@ -10,13 +10,14 @@ import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import { pick, seededRandom, systemRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
+import { takeArrivalChecksums } from '../../rpc/blocks/arrival-checksums.ts';
 import { encodeJson } from '../../rpc/rpc.ts';
 import { withVolumeFaults } from '../faults/faulty-volume.ts';
 import { createFileVolume, openFileVolume } from '../file/open-file-volume.ts';
 import { KnownDamage } from '../known-damage.ts';
 import { MemoryVolume } from '../memory/memory-volume.ts';
-import { readWholeBlock } from '../read-block.ts';
-import { sealBlock, toStoredForm } from '../stored-form.ts';
+import { readBlockChunks, readBlockRange, readWholeBlock } from '../read-block.ts';
+import { chunkBytes, sealBlock, toStoredForm } from '../stored-form.ts';
 import { volumeConformance } from '../volume.conformance.ts';
 import type { Volume } from '../volume.ts';
 import { nodeVolume } from './node-volume.ts';
@@ -123,6 +124,23 @@ describe('the volume of another node', () => {
     const volume = nodeVolume(id, rpc.connect({ address: proxy.address }));
     await expect(volume.put(blockOf(100_000))).rejects.toMatchObject({ code: 'request.digest_mismatch' });
     expect(owned.blocks).toBe(0);
+  });
+
+  test.each([1, 2, 3])('finds damage in chunk %i with the checksums that were computed on arrival', async (chunk) => {
+    const { memory } = observed();
+    const volume = nodeVolume(id, (await start([memory])).connection);
+    // The last chunk is short, but the bytes after it would make it whole.
+    const block = blockOf(4 * chunkBytes - 10);
+    const { address, payloadBytes } = block;
+    await volume.put(block);
+    expect(takeArrivalChecksums(await volume.read(address), 128)).toHaveLength(4);
+    const reads = [
+      () => readBlockChunks(volume, address),
+      () => readBlockRange(volume, address, { from: chunkBytes, to: payloadBytes }, { payloadBytes }),
+    ];
+    for (const read of reads) await read();
+    memory.corrupt(address, (stored) => stored.fill(0, chunk * chunkBytes + 200, chunk * chunkBytes + 300));
+    for (const read of reads) await expect(read()).rejects.toMatchObject({ code: 'block.damaged' });
   });
 
   test('lists more blocks than fit into one call', async () => {

@@ -14,7 +14,7 @@ import { type Log, silentLog } from '../../../base/observe/log.ts';
 import type { RpcCallOptions, RpcConnection } from '../../rpc/rpc.ts';
 import type { DeleteToken } from '../delete-gate.ts';
 import type { DirectReader } from '../direct-reader.ts';
-import { type SealedBlock, type StoredRange, toStoredForm } from '../stored-form.ts';
+import { type SealedBlock, type StoredRange, storedHeaderBytes, toStoredForm } from '../stored-form.ts';
 import type {
   BlockStat,
   DamageFinding,
@@ -111,7 +111,8 @@ class NodeVolume implements Volume {
       const direct = this.#direct?.isUsable() === true ? await this.#readDirectly(address, range, call) : undefined;
       if (direct !== undefined) return direct;
       const request = [encodeRead({ volume: this.id, address, range })];
-      return await this.#connection.call(readOperation, request, { ...call, isBlockTransfer: true });
+      const chunksFrom = Math.max(0, storedHeaderBytes - (range?.from ?? 0));
+      return await this.#connection.call(readOperation, request, { ...call, isBlockTransfer: true, chunksFrom });
     });
   }
 

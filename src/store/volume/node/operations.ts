@@ -8,13 +8,14 @@ import { ByteReader, ByteWriter } from '../../../base/byte-stream.ts';
 import { fromHex, hex } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { idBytes, type VolumeId } from '../../../base/ids.ts';
-import { blockHeaderBytes, jsonOperation } from '../../rpc/rpc.ts';
+import { blockChunkBytes, blockHeaderBytes, jsonOperation } from '../../rpc/rpc.ts';
 import type { DeleteToken } from '../delete-gate.ts';
 import type { EngineLocation } from '../direct-reader.ts';
-import { type StoredRange, storedHeaderBytes } from '../stored-form.ts';
+import { chunkBytes, type StoredRange, storedHeaderBytes } from '../stored-form.ts';
 import type { BlockStat, VolumeUsage } from '../volume.ts';
 
 assert(storedHeaderBytes === blockHeaderBytes, 'the data of a block arrives aligned for direct I/O');
+assert(chunkBytes === blockChunkBytes, 'the checksums that are computed on arrival are those of the stored form');
 
 /** The request of both is the stored form, whose header names the volume. The response is one byte: `putResults`. */
 export const putOperation = 'volume.put';

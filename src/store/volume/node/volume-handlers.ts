@@ -125,7 +125,7 @@ function lookUpHandlers(withVolume: WithVolume): RpcHandlers {
   };
 }
 
-/** The put is never aborted, because an aborted put would go on using the block after its memory was released. */
+/** The put is never aborted, because an aborted put would go on using the block after its reservation has ended. */
 function putHandler(withVolume: WithVolume, replace: boolean): RpcHandler {
   return async (stored) => {
     const header = decodeHeader(stored);

@@ -1,0 +1,153 @@
+/**
+ * One end of a block connection, as its session sees it. The socket is in block-sockets.ts, usually in another thread.
+ * Memory that this thread was given stays held until it reports that it is done, however early the connection closes.
+ *
+ *   waiting for its socket -> opening -> open -> closed -> (the thread's last report) -> all memory released
+ */
+import { assert } from '../../../base/assert.ts';
+import { hold } from '../../../base/block-memory.ts';
+import { totalBytes } from '../../../base/bytes.ts';
+import { CopysetError, fromWire, toCopysetError } from '../../../base/errors.ts';
+import { MiB } from '../../../base/units.ts';
+import { handshakeTimeoutMs, type SocketTiming } from '../framed-socket.ts';
+import { type BodySink, type Frame, maxInlineBytes, violation } from '../frames.ts';
+import { noteArrivalChecksums } from './arrival-checksums.ts';
+import type { BlockThreads } from './block-threads.ts';
+import type { Command, Opening, Report } from './messages.ts';
+
+/** The thread gets no further frame while it has this much. The other frames wait here, and can be withdrawn. */
+const maxHandedBytes = 4 * MiB;
+
+export type BlockHead = Extract<Report, { kind: 'head' }>['head'];
+
+type BlockConnectionOptions = SocketTiming & {
+  readonly threads: BlockThreads;
+  /** Returns shared memory for the body, or undefined to skip it. An error closes the connection. */
+  readonly onFrame: (head: BlockHead) => BodySink | undefined;
+  readonly onClose: (reason: CopysetError) => void;
+};
+
+type Outgoing = { readonly bytes: number; readonly done: () => void };
+
+export class BlockConnection {
+  readonly #options: BlockConnectionOptions;
+  readonly #stopTimer: () => void;
+  readonly #waiting = new Map<Frame, Outgoing>();
+  /** The frames that the thread has, oldest first. */
+  readonly #handed: Outgoing[] = [];
+  #handedBytes = 0;
+  #command: ((command: Command) => void) | undefined;
+  #sink: BodySink | undefined;
+  #hasOpened = false;
+  #isClosed = false;
+
+  constructor(options: BlockConnectionOptions) {
+    this.#options = options;
+    const timeoutMs = handshakeTimeoutMs(options);
+    this.#stopTimer = options.clock.timer(timeoutMs, () =>
+      this.close(new CopysetError('timeout', `no block connection within ${timeoutMs} ms`)),
+    );
+  }
+
+  get hasOpened(): boolean {
+    return this.#hasOpened;
+  }
+
+  open(origin: Opening['origin'], secret: Uint8Array | undefined): void {
+    if (this.#command !== undefined) throw violation('a block connection was opened twice');
+    const { threads, silenceMs } = this.#options;
+    this.#command = threads.open({ origin, secret, silenceMs }, (report) => this.#onReport(report));
+  }
+
+  /** Queues a frame, even before the connection is open. `onDone` is called when the body is no longer read. */
+  send(frame: Frame, onDone?: () => void): void {
+    const { body = [] } = frame;
+    const release = hold(body);
+    const done = () => {
+      release();
+      onDone?.();
+    };
+    this.#waiting.set(frame, { bytes: totalBytes(body), done });
+    if (this.#isClosed) this.withdraw(frame);
+    else this.#handOver();
+  }
+
+  /** Removes a frame from the queue and calls its `onDone`, unless the thread already has it. */
+  withdraw(frame: Frame): void {
+    const outgoing = this.#waiting.get(frame);
+    this.#waiting.delete(frame);
+    outgoing?.done();
+  }
+
+  /** No body is delivered afterwards, not even one that the thread has already received. */
+  close(reason: CopysetError): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#stopTimer();
+    this.#command?.({ kind: 'close' });
+    for (const frame of this.#waiting.keys()) this.withdraw(frame);
+    this.#options.onClose(reason);
+  }
+
+  #handOver(): void {
+    for (const [frame, outgoing] of this.#waiting) {
+      if (!this.#hasOpened || this.#handedBytes >= maxHandedBytes) return;
+      this.#waiting.delete(frame);
+      this.#handed.push(outgoing);
+      this.#handedBytes += outgoing.bytes;
+      this.#command?.({ kind: 'send', frame });
+    }
+  }
+
+  #onReport(report: Report): void {
+    if (this.#isClosed && report.kind !== 'closed') return;
+    switch (report.kind) {
+      case 'opened':
+        this.#hasOpened = true;
+        this.#stopTimer();
+        this.#handOver();
+        break;
+      case 'sent':
+        this.#release(1);
+        this.#handOver();
+        break;
+      case 'head':
+        this.#onHead(report.head);
+        break;
+      case 'received':
+        this.#onReceived(report.checksums);
+        break;
+      case 'closed':
+        this.close(fromWire(report.reason));
+        this.#release(this.#handed.length);
+        this.#sink?.abandon?.();
+        break;
+    }
+  }
+
+  #onHead(head: BlockHead): void {
+    try {
+      if (head.bodyBytes <= maxInlineBytes) throw violation('a block connection carries a small message');
+      const sink = this.#options.onFrame(head);
+      this.#sink = sink;
+      assert(sink === undefined || sink.into.buffer instanceof SharedArrayBuffer, 'a thread fills shared memory');
+      this.#command?.({ kind: 'receive', destination: sink && { into: sink.into, chunksFrom: sink.chunksFrom } });
+    } catch (error) {
+      this.close(toCopysetError(error));
+    }
+  }
+
+  #onReceived(checksums: readonly number[]): void {
+    const { into, chunksFrom, done } = this.#sink as BodySink;
+    this.#sink = undefined;
+    noteArrivalChecksums(into, { chunksFrom, checksums });
+    done();
+  }
+
+  #release(frames: number): void {
+    for (const { bytes, done } of this.#handed.splice(0, frames)) {
+      this.#handedBytes -= bytes;
+      done();
+    }
+  }
+}

@@ -1,0 +1,142 @@
+/**
+ * The sockets of block connections, in the thread that works on their bytes. This code encrypts, copies and computes
+ * checksums. It decides nothing: block-connection.ts tells it what to send, and where each body goes.
+ */
+import { connect, Socket } from 'node:net';
+import type { MessagePort } from 'node:worker_threads';
+import { type Clock, systemClock } from '../../../base/clock.ts';
+import { CopysetError, toWire } from '../../../base/errors.ts';
+import { crc32 } from '../../../base/hash.ts';
+import { FramedSocket, type SocketTiming } from '../framed-socket.ts';
+import { type BodySink, encodeFrame, frameKinds, violation } from '../frames.ts';
+import { tlsClient, tlsServer } from '../handshake.ts';
+import { blockChunkBytes } from '../rpc.ts';
+import type { Command, Destination, Numbered, Opening, Report } from './messages.ts';
+
+/** Makes this thread work for the `BlockThreads` at the other end of the port. */
+export function serveBlockSockets(port: MessagePort): void {
+  const obey = blockSockets(systemClock, (report) => port.postMessage(report));
+  port.on('message', obey);
+}
+
+/** Returns the function that carries out commands. */
+export function blockSockets(clock: Clock, post: (report: Numbered<Report>) => void) {
+  const sockets = new Map<number, BlockSocket>();
+  return ([number, command]: Numbered<Command>): void => {
+    if (command.kind !== 'open') {
+      sockets.get(number)?.obey(command);
+      return;
+    }
+    const report = (message: Report) => {
+      if (message.kind === 'closed') sockets.delete(number);
+      post([number, message]);
+    };
+    const socket = socketOf(command);
+    if (socket instanceof Error) report({ kind: 'closed', reason: toWire(closedBy(socket)) });
+    else sockets.set(number, new BlockSocket(socket, { ...command, clock }, report));
+  };
+}
+
+function socketOf({ origin }: Opening): Socket | Error {
+  try {
+    if ('address' in origin) return connect({ ...origin.address, noDelay: true });
+    return 'socket' in origin ? origin.socket : new Socket({ fd: origin.fd, readable: true, writable: true });
+  } catch (error) {
+    return error as Error;
+  }
+}
+
+function closedBy(cause?: Error): CopysetError {
+  return new CopysetError('closed', cause?.message ?? 'the connection was closed');
+}
+
+class BlockSocket {
+  readonly #socket: Socket;
+  readonly #timing: SocketTiming;
+  readonly #report: (report: Report) => void;
+  /** Undefined during the TLS handshake. */
+  #framed: FramedSocket | undefined;
+  #reason: CopysetError | undefined;
+
+  /**
+   * The callee is the client of TLS. So the caller is silent after its ticket, and the callee's main thread cannot read
+   * bytes that belong to the handshake.
+   */
+  constructor(socket: Socket, options: Opening & SocketTiming, report: (report: Report) => void) {
+    const { origin, secret } = options;
+    this.#socket = socket;
+    this.#timing = options;
+    this.#report = report;
+    socket.on('error', (cause) => this.#close(closedBy(cause)));
+    socket.once('close', () => {
+      this.#close(closedBy());
+      report({ kind: 'closed', reason: toWire(this.#reason) });
+    });
+    if ('ticket' in origin) this.#attach(origin.ticket, secret);
+    else if (secret === undefined) this.#welcome(this.#frame(socket));
+    else {
+      const onSecure = (hasSecret: boolean) =>
+        hasSecret ? this.#welcome(framed) : this.#close(violation('a block connection lacks its secret'));
+      const framed: FramedSocket = this.#frame(tlsClient(secret)(socket, onSecure));
+    }
+  }
+
+  obey(command: Exclude<Command, { kind: 'open' }>): void {
+    if (command.kind === 'send') this.#framed?.send(command.frame, () => this.#report({ kind: 'sent' }));
+    else if (command.kind === 'close') this.#close(closedBy());
+    else this.#framed?.continueWith(command.destination && this.#sinkFor(command.destination));
+  }
+
+  #attach(ticket: Uint8Array, secret: Uint8Array | undefined): void {
+    if (secret === undefined) this.#awaitWelcome(this.#frame(this.#socket));
+    this.#socket.write(Buffer.concat(encodeFrame({ kind: frameKinds.attach, fields: ticket })), (error) => {
+      if (error || secret === undefined || this.#socket.destroyed) return;
+      tlsServer(() => ({ secret }))(this.#socket, (secure) => this.#awaitWelcome(this.#frame(secure)));
+    });
+  }
+
+  #frame(socket: Socket): FramedSocket {
+    this.#framed = new FramedSocket(socket);
+    this.#framed.onClose = (reason) => this.#close(reason);
+    return this.#framed;
+  }
+
+  #welcome(framed: FramedSocket): void {
+    framed.send({ kind: frameKinds.welcome });
+    this.#begin(framed);
+  }
+
+  #awaitWelcome(framed: FramedSocket): void {
+    framed.onFrame = ({ kind }) => {
+      if (kind !== frameKinds.welcome) throw violation(`a frame of kind ${kind} instead of a welcome`);
+      this.#begin(framed);
+      return undefined;
+    };
+  }
+
+  #begin(framed: FramedSocket): void {
+    framed.onFrame = ({ kind, id, bodyBytes }) => {
+      this.#report({ kind: 'head', head: { kind, id, bodyBytes } });
+      return 'later';
+    };
+    framed.startHeartbeats(this.#timing);
+    this.#report({ kind: 'opened' });
+  }
+
+  /** Each chunk's checksum is computed as soon as the chunk is complete, while it is still in the CPU's cache. */
+  #sinkFor({ into, chunksFrom = into.byteLength }: Destination): BodySink {
+    const checksums: number[] = [];
+    let from = chunksFrom;
+    const onProgress = (filledBytes: number) => {
+      for (; from + blockChunkBytes <= filledBytes; from += blockChunkBytes)
+        checksums.push(crc32(into.subarray(from, from + blockChunkBytes)));
+    };
+    return { into, onProgress, done: () => this.#report({ kind: 'received', checksums }) };
+  }
+
+  #close(reason: CopysetError): void {
+    this.#reason ??= reason;
+    this.#framed?.close(reason);
+    this.#socket.destroy();
+  }
+}

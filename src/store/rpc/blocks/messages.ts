@@ -1,0 +1,42 @@
+/**
+ * The messages between the main thread and the thread that has the socket of a block connection. A frame costs two of
+ * them at its sender (`send`, `sent`) and three at its receiver (`head`, `receive`, `received`), whatever its size.
+ */
+import type { Socket } from 'node:net';
+import type { WireError } from '../../../base/errors.ts';
+import type { BodySink, Frame, FrameHead } from '../frames.ts';
+import type { RpcAddress } from '../rpc.ts';
+
+/** A caller connects and shows its ticket. A callee has accepted a socket, which other threads get as a descriptor. */
+type Origin =
+  | { readonly address: RpcAddress; readonly ticket: Uint8Array }
+  | { readonly socket: Socket }
+  | { readonly fd: number };
+
+export type Opening = {
+  readonly origin: Origin;
+  /** The secret for TLS, which belongs to this connection alone. Without it, the connection is plain. */
+  readonly secret: Uint8Array | undefined;
+  readonly silenceMs: number;
+};
+
+export type Destination = Pick<BodySink, 'into' | 'chunksFrom'>;
+
+export type Command =
+  | ({ readonly kind: 'open' } & Opening)
+  | { readonly kind: 'send'; readonly frame: Frame }
+  /** Answers `head`. Without a destination, the body is skipped. */
+  | { readonly kind: 'receive'; readonly destination: Destination | undefined }
+  | { readonly kind: 'close' };
+
+export type Report =
+  | { readonly kind: 'opened' }
+  /** The oldest frame is no longer read. */
+  | { readonly kind: 'sent' }
+  | { readonly kind: 'head'; readonly head: Omit<FrameHead, 'fields'> }
+  | { readonly kind: 'received'; readonly checksums: readonly number[] }
+  /** The last report of a connection. The thread has closed the socket, and touches none of its memory any more. */
+  | { readonly kind: 'closed'; readonly reason: WireError };
+
+/** A message, after the number of its connection. */
+export type Numbered<Message> = readonly [connection: number, message: Message];
