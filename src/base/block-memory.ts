@@ -261,6 +261,11 @@ function withBallast(pages: Allocation['pages']): Allocation {
   return { pages, ballast };
 }
 
+/** Call this for other memory that is about to be reused. It has an effect only in tests. */
+export function poison(bytes: Uint8Array): void {
+  if (poisonsByDefault()) bytes.fill(poisonByte);
+}
+
 /** Frees ordinary memory immediately. A SharedArrayBuffer cannot be detached, so it is ignored. */
 export function freeMemory(memory: ArrayBufferLike): void {
   if (memory instanceof ArrayBuffer) memory.transfer(0);

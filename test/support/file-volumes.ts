@@ -3,9 +3,11 @@ import { readSync } from 'node:fs';
 import type { BlockMemory } from '../../src/base/block-memory.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import type { StoreId, VolumeId } from '../../src/base/ids.ts';
+import type { FilePiece } from '../../src/base/piece.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { openOsDisk } from '../../src/store/disk/os/os-disk.ts';
-import type { FileRange } from '../../src/store/object/store.ts';
+import { buffersOf } from '../../src/store/object/send/read-pieces.ts';
+import type { ObjectBody } from '../../src/store/object/store.ts';
 import { createFileVolume, openFileVolume } from '../../src/store/volume/file/open-file-volume.ts';
 import { KnownDamage } from '../../src/store/volume/known-damage.ts';
 import type { Volume } from '../../src/store/volume/volume.ts';
@@ -26,8 +28,26 @@ export async function newFileVolume(path: string, volumeId: VolumeId, memory?: B
 }
 
 /** Reads the range like the kernel would. */
-export function readExtent({ span }: FileRange): Uint8Array {
+export function readExtent({ span }: Pick<FilePiece, 'span'>): Uint8Array {
   const bytes = new Uint8Array(span.bytes);
   readSync(span.fd, bytes, 0, span.bytes, span.position);
   return bytes;
+}
+
+/** Reads like a connection that has `sendfile`. In `kinds`, consecutive buffers count as one. */
+export async function sentParts(body: ObjectBody, check?: (bytes: Uint8Array) => void) {
+  const parts: Uint8Array[] = [];
+  const kinds: string[] = [];
+  const add = (kind: 'file' | 'buffer', bytes: Uint8Array) => {
+    check?.(bytes);
+    parts.push(bytes);
+    if (kind === 'file' || kinds.at(-1) !== kind) kinds.push(kind);
+    return bytes.byteLength;
+  };
+  const sendFile = (span: FilePiece['span']) => add('file', readExtent({ span }));
+  for await (const buffer of buffersOf(body.pieces({ sendsFiles: true }), { sendFile })) {
+    add('buffer', buffer.bytes.slice());
+    buffer.release();
+  }
+  return { bytes: Buffer.concat(parts), kinds };
 }

@@ -37,7 +37,7 @@ import type { ScrubContext } from '../../src/store/replica/scrub.ts';
 import { VolumeRegistry } from '../../src/store/replica/volume-registry.ts';
 import type { Storage } from '../../src/store/startup/storage.ts';
 import { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
-import { RecentChecksums, ResidentReader } from '../../src/store/volume/read-block.ts';
+import { RecentChecksums } from '../../src/store/volume/read-block.ts';
 import type { Volume } from '../../src/store/volume/volume.ts';
 import { addFirstVolumes } from './first-volumes.ts';
 import { storeAsAsked } from './thread-store.ts';
@@ -117,7 +117,6 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     random,
     hedge: { minMs: 20, maxMs: 1000 },
     verified: new VerifiedPlaces({ clock, lifetimeMs: options.verifiedMs ?? 60_000 }),
-    resident: new ResidentReader(blockMemory),
     checksums: new RecentChecksums(),
     coding: new CodingState(blockMemory),
     onBadCopy: (id, { name, classId }) => {

@@ -13,6 +13,7 @@
  * document. It leaves a cursor in the change log for the next increment.
  */
 
+import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded, mapBounded } from '../../base/async/promises.ts';
 import { giveAtEnd, moveOut } from '../../base/block-memory.ts';
@@ -21,6 +22,7 @@ import { successor } from '../../base/bytes.ts';
 import { afterTurn } from '../../base/clock.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { type FilePiece, readChunks } from '../../base/piece.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { keyPrefixes, rangeOf } from '../../store/catalog/codec/keys.ts';
@@ -416,7 +418,7 @@ class Run {
     if (!isCodedClass(block.classId) && bytes > 0 && bytes <= maxSyncReadBytes) {
       // Without this wait, a long run of synchronous reads would hold up clients and the reads that need the disk.
       await new Promise<void>(afterTurn);
-      const resident = this.#source.blocks.readNow(block, { from: 0, to: bytes, of: bytes });
+      const resident = readNow(this.#source.blocks.fileRange(block, { from: 0, to: bytes, of: bytes }));
       if (resident !== undefined) return resident;
     }
     try {
@@ -519,4 +521,13 @@ async function* pagesOf(kv: Kv, { from, to }: KeyRange, options: CallOptions): A
     if (!more || last === undefined) return;
     start = successor(last.key);
   }
+}
+
+/** Returns the verified bytes of a whole block, unless they are damaged or have left the page cache. */
+function readNow(block: FilePiece | undefined): Uint8Array | undefined {
+  if (block === undefined) return undefined;
+  const bytes = new Uint8Array(new ArrayBuffer(block.span.bytes));
+  const fault = readChunks(present(block.chunks, 'the checksums of a block'), 0, bytes);
+  block.release({ end: fault === undefined ? bytes.byteLength : 0, fault });
+  return fault === undefined ? bytes : undefined;
 }

@@ -17,19 +17,14 @@ import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
+import type { FilePiece } from '../../base/piece.ts';
 import type { Disk } from '../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
-import { placeMarker, type VerifiedPlaces } from '../../store/replica/cached-copies.ts';
+import type { FileRangeOptions } from '../../store/replica/block-store.ts';
+import { describeCopy, placeMarker, type VerifiedPlaces } from '../../store/replica/cached-copies.ts';
 import { OpenSegments } from '../../store/volume/file/open-segments.ts';
-import type { OpenFileRange } from '../../store/volume/page-cache.ts';
-import {
-  type BlockSource,
-  RecentChecksums,
-  ResidentReader,
-  readBlockRange,
-  readWholeBlock,
-} from '../../store/volume/read-block.ts';
-import { chunkRange, payloadSpan, sealNamed, storedBytesOf, toStoredForm } from '../../store/volume/stored-form.ts';
+import { type BlockSource, RecentChecksums, readBlockRange, readWholeBlock } from '../../store/volume/read-block.ts';
+import { sealNamed, storedBytesOf, toStoredForm } from '../../store/volume/stored-form.ts';
 import { EvictionOrder } from './eviction-order.ts';
 
 export type BlockCacheOptions = {
@@ -81,7 +76,6 @@ export class BlockCache {
   readonly #kept = new Map<BlockName, CachedBlock>();
   readonly #files: OpenSegments<string>;
   readonly #checksums = new RecentChecksums();
-  readonly #resident: ResidentReader;
   /** The removals that are running, by path. */
   readonly #removing = new Map<string, Promise<void>>();
   /** A block can arrive from the site and from another member at once, and must be written and counted once. */
@@ -94,7 +88,6 @@ export class BlockCache {
   private constructor(options: BlockCacheOptions) {
     this.#options = options;
     this.#files = new OpenSegments(options.disk, maxOpenFiles, (path) => path);
-    this.#resident = new ResidentReader(options.memory);
   }
 
   /** Evicts nothing, so that the caller can first say what is pinned. */
@@ -254,26 +247,13 @@ export class BlockCache {
   }
 
   /** See `BlockStore.fileRange`. */
-  fileRange(name: BlockName, range: ByteRange): OpenFileRange | undefined {
-    const address = addressOf(name);
-    const place = this.#source.pageCache?.placeOf(address);
-    if (place === undefined || !this.#options.verified.covers(volumeId + place, chunkRange(range))) return undefined;
-    return this.#source.pageCache?.fileRange(address, payloadSpan(range));
-  }
-
-  /** See `BlockStore.readNow`. */
-  readNow(name: BlockName, range: ByteRange): Uint8Array | undefined {
-    const address = addressOf(name);
-    const mark = placeMarker(this.#options.verified, this.#source, address);
-    try {
-      const bytes = this.#resident.read(this.#source, address, range);
-      if (bytes !== undefined) mark(range);
-      return bytes;
-    } catch (error) {
-      throwIfBug(error);
-      if (isCopysetError(error, 'block.damaged')) void this.#discard(name, error);
-      return undefined;
-    }
+  fileRange(name: BlockName, range: ByteRange, options: FileRangeOptions = {}): FilePiece | undefined {
+    const { clock, verified } = this.#options;
+    const block = this.#find(name);
+    const onBadCopy = (_id: VolumeId, _address: BlockAddress, error: CopysetError) => {
+      if (this.#find(name) === block) void this.#discard(name, error);
+    };
+    return describeCopy({ clock, verified, onBadCopy }, [this.#source], { address: addressOf(name), range }, options);
   }
 
   /** Stores the order of use, so that the next start evicts the same blocks first. */

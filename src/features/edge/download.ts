@@ -8,9 +8,10 @@
  */
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { Piece, PieceOptions } from '../../base/piece.ts';
 import { ContentReader } from '../../store/object/content-reader.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import type { ObjectPath, ObjectReader, PooledBuffer } from '../../store/object/store.ts';
+import type { ObjectBody, ObjectPath, ObjectReader, PooledBuffer } from '../../store/object/store.ts';
 import type { BlockStore } from '../../store/replica/block-store.ts';
 import { blocksPerPage, type DataBlock, type Fetcher, type Located, thrashing } from './fetcher.ts';
 import { ReadAhead } from './read-ahead.ts';
@@ -19,9 +20,6 @@ export type Read = CallOptions &
   Located &
   Pick<ObjectReader, 'info' | 'range'> &
   Pick<ObjectContext, 'memory'> & { readonly path: ObjectPath };
-
-/** This omits the reader's range, which is relative to its first block and so must not reach a client. */
-type Body = Pick<ObjectReader, 'buffers' | 'pieces' | 'whole'>;
 
 type Parts = {
   readonly context: ObjectContext;
@@ -45,8 +43,7 @@ export class Download {
     this.#read = read;
   }
 
-  /** `choose` selects the form in which cached blocks are sent. */
-  async *stream<T>(choose: (reader: Body) => AsyncIterable<T>): AsyncGenerator<T | PooledBuffer> {
+  async *pieces(options?: PieceOptions): AsyncGenerator<Piece> {
     const { fetcher, cold, aheadBytes, countCached } = this.#parts;
     const read = this.#read;
     const missing = await this.#findMissing();
@@ -61,14 +58,14 @@ export class Download {
         upcoming.push(...blocks);
         while (upcoming.length > (isLast ? 0 : blocksPerPage)) {
           if (upcoming.every(({ name }) => fetcher.cache.touch(name))) {
-            yield* choose(this.readerOf(upcoming.splice(0)));
+            yield* this.readerOf(upcoming.splice(0)).pieces(options);
             continue;
           }
           cold.add(this);
           ahead.advance(upcoming, aheadBytes());
           const block = upcoming.shift() as DataBlock;
           const unstored = await this.#load(block);
-          yield* unstored === undefined ? choose(this.readerOf([block])) : [unstored];
+          yield* unstored === undefined ? this.readerOf([block]).pieces(options) : [unstored];
         }
       }
     } finally {
@@ -77,7 +74,7 @@ export class Download {
   }
 
   /** Reads the part of the range that lies in these consecutive blocks. An evicted block is fetched again. */
-  readerOf(wanted: readonly DataBlock[]): Body {
+  readerOf(wanted: readonly DataBlock[]): ObjectBody {
     const { context, fetcher } = this.#parts;
     const { cache } = fetcher;
     const { memory, path, version, info, signal } = this.#read;
@@ -94,13 +91,12 @@ export class Download {
     };
     const blocks: Pick<
       BlockStore,
-      'storedRanges' | 'read' | 'readOrFileRange' | 'fileRange' | 'readNow' | 'waitReason' | 'volumeCount'
+      'storedRanges' | 'read' | 'readOrFileRange' | 'fileRange' | 'waitReason' | 'volumeCount'
     > = {
       storedRanges: (_, range) => [range],
       read: readBlock,
       readOrFileRange: (block, range, options) => readBlock(block, { ...options, range }),
-      fileRange: ({ name }, range) => cache.fileRange(name, range),
-      readNow: ({ name }, range) => cache.readNow(name, range),
+      fileRange: ({ name }, range, options) => cache.fileRange(name, range, options),
       waitReason: () => 'disks',
       volumeCount: () => 1,
     };

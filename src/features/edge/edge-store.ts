@@ -9,11 +9,12 @@ import { BoundedMap } from '../../base/bounded-map.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { Wrapper } from '../../base/wrapper.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import { decryptRange, readableOf, storedBytes, storedRange } from '../../store/object/encryption/read-plain.ts';
+import { readableOf, storedBytes, storedRange, withCipher } from '../../store/object/encryption/read-plain.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
 import { infoOf, resolveReadRange } from '../../store/object/info.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
 import { findObject, foundInfo } from '../../store/object/objects.ts';
+import { bodyFromPieces } from '../../store/object/send/read-pieces.ts';
 import type { GetOptions, ObjectPath, ObjectReader, ObjectStore } from '../../store/object/store.ts';
 import { Download, type Read } from './download.ts';
 import { shareOfCopies } from './eviction-order.ts';
@@ -112,9 +113,10 @@ export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrappe
         range: { from: storedBytesBefore + inParts.from, to: storedBytesBefore + inParts.to },
         ...chargedTo(options),
       });
-      if (readable.cipher === undefined) return stored;
-      const buffers = decryptRange(context, readable.cipher, { from, to }, stored.buffers);
-      return { info: stored.info, range: { from, to }, buffers, pieces: buffers, whole: () => undefined };
+      const { cipher } = readable;
+      if (cipher === undefined) return stored;
+      const pieces = () => withCipher(cipher, { from, to }, stored.pieces());
+      return { info: stored.info, range: { from, to }, ...bodyFromPieces(pieces, context.clock) };
     },
   };
 }
@@ -149,14 +151,11 @@ class Reads {
         get buffers() {
           return cached.buffers;
         },
-        get pieces() {
-          return cached.pieces;
-        },
+        pieces: (options) => cached.pieces(options),
         whole: () => cached.whole(),
       };
     }
-    const buffers = download.stream((reader) => reader.buffers);
-    return { info, range, buffers, pieces: download.stream((reader) => reader.pieces), whole: () => undefined };
+    return { info, range, ...bodyFromPieces((options) => download.pieces(options), this.#parts.context.clock) };
   }
 
   /** The first read of a prefetched block is left out, because its bytes are counted for the source that sent them. */

@@ -148,14 +148,9 @@ function takePlace({ ofTeams, ofStrangers }: Places, request: ForwardedRequest, 
 async function* bytesOf(body: AsyncIterable<PooledBuffer>, wanted?: Promise<void>): AsyncGenerator<Uint8Array> {
   await wanted;
   for await (const buffer of body) {
-    let isSent = false;
-    try {
-      yield buffer.bytes;
-      isSent = true;
-    } finally {
-      if (isSent || buffer.abandon === undefined) buffer.release();
-      else buffer.abandon();
-    }
+    yield buffer.bytes;
+    // After a failure the link may still read the buffer, so it is left to the garbage collector.
+    buffer.release();
   }
 }
 

@@ -79,9 +79,9 @@ export function volumeMeter(metrics: Metrics, clock: Clock): (volume: Volume) =>
 function meteredPageCache(cache: PageCache, fileRangeBytes: CounterSeries, readBytes: CounterSeries): PageCache {
   return {
     placeOf: (address) => cache.placeOf(address),
-    fileRange: (address, range) => {
+    fileRange: (address, range, use) => {
       const fileRange = cache.fileRange(address, range);
-      if (fileRange !== undefined) fileRangeBytes.add(fileRange.span.bytes);
+      if (fileRange !== undefined) (use?.isCopied ? readBytes : fileRangeBytes).add(fileRange.span.bytes);
       return fileRange;
     },
     readNow: (address, from, into) => {

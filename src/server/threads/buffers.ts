@@ -1,26 +1,16 @@
 /**
- * Sends the bytes of a body to another thread and receives them there. Flow control is credit-based: the receiver
+ * Copies the body of a forwarded request or of its reply to another thread. Flow control is credit-based: the receiver
  * grants more credit as it reads, so unread data is limited to about one window.
  */
 import { assert } from '../../base/assert.ts';
+import { freeMemory } from '../../base/block-memory.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import type { Piece } from '../../store/object/store.ts';
-import {
-  bytesOf,
-  costOf,
-  deserializeError,
-  type Sender,
-  type SerializedPiece,
-  type StreamMessage,
-  serializeError,
-  windowBytes,
-} from './messages.ts';
-import type { SharedPieces } from './pieces.ts';
+import type { PooledBuffer } from '../../store/object/store.ts';
+import { costOf, deserializeError, type Sender, type StreamMessage, serializeError, windowBytes } from './messages.ts';
 
 type SourceParts = {
   readonly id: number;
   readonly outbox: Sender<StreamMessage>;
-  readonly sharedPieces: SharedPieces;
   /** Called after the last buffer; its result is sent with `end`. */
   readonly finish?: () => Promise<unknown>;
   /** Called when nothing more will be sent. */
@@ -28,22 +18,21 @@ type SourceParts = {
 };
 
 export class BufferSender {
-  #pieces: AsyncIterable<Piece>;
+  readonly #pieces: AsyncIterable<PooledBuffer>;
   readonly #parts: SourceParts;
   #credit = 0;
   #hasStarted = false;
   #isStopped = false;
   #wake: (() => void) | undefined;
 
-  constructor(pieces: AsyncIterable<Piece>, parts: SourceParts) {
+  constructor(pieces: AsyncIterable<PooledBuffer>, parts: SourceParts) {
     this.#pieces = pieces;
     this.#parts = parts;
   }
 
-  /** Adds credit. The first call starts the transfer, and reads from `instead` if that is given. */
-  give(credit: number, instead?: () => AsyncIterable<Piece>): void {
+  /** Adds credit. The first call starts the transfer. */
+  give(credit: number): void {
     this.#credit += credit;
-    if (!this.#hasStarted && instead !== undefined) this.#pieces = instead();
     this.#wake?.();
     if (this.#hasStarted || this.#isStopped) return;
     this.#hasStarted = true;
@@ -65,7 +54,7 @@ export class BufferSender {
     const { id, outbox, onOver } = this.#parts;
     try {
       for await (const piece of this.#pieces) {
-        await this.#send(piece);
+        this.#send(piece);
         if (!(await this.#canContinue())) break;
       }
       if (!this.#isStopped) outbox.add({ kind: 'end', id, ...(await this.#last()) });
@@ -75,17 +64,12 @@ export class BufferSender {
     onOver?.();
   }
 
-  async #send(original: Piece): Promise<void> {
-    const { id, sharedPieces, outbox } = this.#parts;
-    if (this.#isStopped) {
-      original.release();
-      return;
-    }
-    for (const piece of sharedPieces.serialize(original)) {
-      outbox.add({ kind: 'piece', id, piece }, memoryOf(piece));
-      this.#credit -= costOf(bytesOf(piece));
-      if (!(await this.#canContinue())) return;
-    }
+  #send(buffer: PooledBuffer): void {
+    const { id, outbox } = this.#parts;
+    const bytes = new Uint8Array(buffer.bytes);
+    buffer.release();
+    this.#credit -= costOf(bytes.byteLength);
+    if (!this.#isStopped) outbox.add({ kind: 'piece', id, bytes }, [bytes.buffer]);
   }
 
   /** Waits for credit. Returns false if the transfer was stopped. */
@@ -107,51 +91,37 @@ export class BufferSender {
   }
 }
 
-/** Returns the memory to transfer with a message. Only copied pieces are transferred; the others are shared. */
-function memoryOf(piece: SerializedPiece): readonly ArrayBuffer[] {
-  return piece.kind === 'value' ? [piece.bytes.buffer as ArrayBuffer] : [];
-}
-
-type NextPiece<T> = IteratorResult<T, undefined>;
+type NextPiece = IteratorResult<PooledBuffer, undefined>;
 type End = Extract<StreamMessage, { kind: 'end' }>;
 
-const ended: NextPiece<never> = { done: true, value: undefined };
+const ended: NextPiece = { done: true, value: undefined };
 
-type ReceiverOptions<T extends Piece> = {
+type ReceiverOptions = {
   readonly id: number;
-  /** Converts a received piece for the reader. */
-  readonly receive: (serialized: SerializedPiece) => T;
   readonly outbox: Sender<StreamMessage>;
   /** Called when nothing more will arrive. */
   readonly onOver?: () => void;
 };
 
-export class BufferReceiver<T extends Piece> implements AsyncIterable<T>, AsyncIterator<T, undefined> {
-  readonly #parts: ReceiverOptions<T>;
-  readonly #pieces: T[] = [];
+export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterator<PooledBuffer, undefined> {
+  readonly #parts: ReceiverOptions;
+  readonly #pieces: PooledBuffer[] = [];
   /** The credit that has not been granted to the sender yet. */
   #newCredit = windowBytes;
   #end: End | undefined;
   #failure: CopysetError | undefined;
   #isOver = false;
-  #acceptsFileRanges = false;
-  #waiting: PromiseWithResolvers<NextPiece<T>> | undefined;
+  #waiting: PromiseWithResolvers<NextPiece> | undefined;
 
-  constructor(parts: ReceiverOptions<T>) {
+  constructor(parts: ReceiverOptions) {
     this.#parts = parts;
   }
 
-  [Symbol.asyncIterator](): AsyncIterator<T, undefined> {
+  [Symbol.asyncIterator](): AsyncIterator<PooledBuffer, undefined> {
     return this;
   }
 
-  /** Call this before the first read to receive file ranges as well as buffers. */
-  acceptFileRanges(): this {
-    this.#acceptsFileRanges = true;
-    return this;
-  }
-
-  async next(): Promise<NextPiece<T>> {
+  async next(): Promise<NextPiece> {
     const piece = this.#pieces.shift();
     if (piece !== undefined) return this.#deliver(piece);
     if (this.#failure !== undefined) throw this.#failure;
@@ -162,15 +132,15 @@ export class BufferReceiver<T extends Piece> implements AsyncIterable<T>, AsyncI
   }
 
   /** Releases unread data and stops the sender. */
-  async return(): Promise<NextPiece<T>> {
+  async return(): Promise<NextPiece> {
     if (!this.#isOver) this.#parts.outbox.add({ kind: 'stop', id: this.#parts.id });
     this.#discard();
     this.#finish();
     return ended;
   }
 
-  push(serialized: SerializedPiece): void {
-    const piece = this.#parts.receive(serialized);
+  push(bytes: Uint8Array): void {
+    const piece = { bytes, release: () => freeMemory(bytes.buffer) };
     if (this.#isOver) piece.release();
     else if (this.#waiting === undefined) this.#pieces.push(piece);
     else this.#settle(({ resolve }) => resolve(this.#deliver(piece)));
@@ -195,8 +165,8 @@ export class BufferReceiver<T extends Piece> implements AsyncIterable<T>, AsyncI
     return this.#end.last;
   }
 
-  #deliver(piece: T): NextPiece<T> {
-    this.#newCredit += costOf('span' in piece ? piece.span.bytes : piece.bytes.byteLength);
+  #deliver(piece: PooledBuffer): NextPiece {
+    this.#newCredit += costOf(piece.bytes.byteLength);
     this.#giveCredit();
     return { done: false, value: piece };
   }
@@ -205,7 +175,7 @@ export class BufferReceiver<T extends Piece> implements AsyncIterable<T>, AsyncI
   #giveCredit(): void {
     if (this.#newCredit < windowBytes / 2 || this.#isOver) return;
     const { id, outbox } = this.#parts;
-    outbox.add({ kind: 'draw', id, credit: this.#newCredit, fileRanges: this.#acceptsFileRanges });
+    outbox.add({ kind: 'draw', id, credit: this.#newCredit });
     this.#newCredit = 0;
   }
 
@@ -220,7 +190,7 @@ export class BufferReceiver<T extends Piece> implements AsyncIterable<T>, AsyncI
     this.#parts.onOver?.();
   }
 
-  #settle(act: (waiting: PromiseWithResolvers<NextPiece<T>>) => void): void {
+  #settle(act: (waiting: PromiseWithResolvers<NextPiece>) => void): void {
     const waiting = this.#waiting;
     this.#waiting = undefined;
     if (waiting !== undefined) act(waiting);

@@ -7,36 +7,21 @@
  *    answers `announce` in the same way. For `takeUploadTurn`, that message has a number, and the answer ends the turn.
  * 3. The main thread replies with `done` or `failed`.
  *
- * A request body, or the data of a large object, is a stream with the id of its call. The receiver grants credit with
- * `draw`, or gives up with `stop`. The sender sends `piece` messages, followed by `end` or `broken`. A piece in shared
- * memory or in a file has an id, `share`, and stays valid until the receiver sends `release` with that id. A forwarded
- * request has one stream in each direction.
+ * A forwarded request has a stream in each direction, with the id of its call. The receiver grants credit with `draw`,
+ * or gives up with `stop`. The sender sends `piece` messages, followed by `end` or `broken`.
  */
 import { afterTurn } from '../../base/clock.ts';
 import { CopysetError, type ErrorCode, type ErrorDetails, toCopysetError } from '../../base/errors.ts';
-import type { FileSpan } from '../../base/libc.ts';
+import type { Description, Outcome, PieceOptions } from '../../base/piece.ts';
 import type { Announcement } from '../../store/object/announcement.ts';
 import type { Body, ObjectInfo, ObjectReader, ObjectStore } from '../../store/object/store.ts';
 
 export type Verb = keyof ObjectStore;
 
-/** A piece of data in a message. */
-export type SerializedPiece =
-  /** A copy that belongs to the receiver. */
-  | { readonly kind: 'value'; readonly bytes: Uint8Array }
-  | {
-      readonly kind: 'shared';
-      readonly memory: SharedArrayBuffer;
-      readonly from: number;
-      readonly bytes: number;
-      readonly share: number;
-    }
-  | { readonly kind: 'span'; readonly span: FileSpan; readonly share: number };
-
 type BodyHead = Pick<Body, 'declaredBytes' | 'md5'>;
 
 /**
- * The result of `get`. The data of a small object is included. The data of a larger object follows as a stream with the
+ * The result of `get`. The data of a small object is included. That of a larger object is borrowed under the
  * id of the call.
  */
 export type ReaderHead = Pick<ObjectReader, 'info' | 'range'> & {
@@ -63,10 +48,9 @@ export type CallMessage = {
 };
 
 export type StreamMessage =
-  /** Grants credit. With `fileRanges`, the receiver also accepts file ranges, which it can pass to `sendfile`. */
-  | { readonly kind: 'draw'; readonly id: number; readonly credit: number; readonly fileRanges?: boolean | undefined }
+  | { readonly kind: 'draw'; readonly id: number; readonly credit: number }
   | { readonly kind: 'stop'; readonly id: number }
-  | { readonly kind: 'piece'; readonly id: number; readonly piece: SerializedPiece }
+  | { readonly kind: 'piece'; readonly id: number; readonly bytes: Uint8Array }
   /** Ends a stream. `last` is the result of the sender's `finish`, and `failure` is its error if it failed. */
   | {
       readonly kind: 'end';
@@ -74,15 +58,23 @@ export type StreamMessage =
       readonly last?: unknown;
       readonly failure?: SerializedError | undefined;
     }
-  | { readonly kind: 'broken'; readonly id: number; readonly error: SerializedError }
-  /** Releases a shared piece. With `isAbandoned`, its memory may still be in use and must not be reused. */
-  | { readonly kind: 'release'; readonly share: number; readonly isAbandoned?: boolean };
+  | { readonly kind: 'broken'; readonly id: number; readonly error: SerializedError };
+
+/** lent-pieces.ts describes these messages. */
+export type BorrowerMessage =
+  | { readonly kind: 'borrow'; readonly id: number; readonly options: PieceOptions }
+  | { readonly kind: 'return'; readonly id: number; readonly outcome: Outcome | undefined }
+  | { readonly kind: 'leave'; readonly id: number };
+
+export type LenderMessage =
+  | { readonly kind: 'lent'; readonly id: number; readonly description: Description }
+  | { readonly kind: 'recall'; readonly id: number }
+  | { readonly kind: 'exhausted'; readonly id: number; readonly error?: SerializedError };
 
 export type ClientMessage =
   | CallMessage
   | { readonly kind: 'cancel'; readonly id: number; readonly error: SerializedError }
-  /** Requests the rest of a shared file range as a stream with a new id. */
-  | { readonly kind: 'rest'; readonly id: number; readonly share: number; readonly sent: number; readonly team: string }
+  | BorrowerMessage
   | { readonly kind: 'answer'; readonly id: number; readonly refusal: SerializedError | undefined }
   | StreamMessage;
 
@@ -93,6 +85,7 @@ export type ServerMessage =
   /** The other site has found the team of a forwarded request. */
   | { readonly kind: 'team'; readonly id: number; readonly team: string }
   | { readonly kind: 'announce'; readonly id: number; readonly object: Announcement }
+  | LenderMessage
   | StreamMessage;
 
 /** Limit for data that was sent but not read yet. */
@@ -102,11 +95,6 @@ const pieceBytes = 1024;
 
 export function costOf(bytes: number): number {
   return bytes + pieceBytes;
-}
-
-export function bytesOf(piece: SerializedPiece): number {
-  if (piece.kind === 'value') return piece.bytes.byteLength;
-  return piece.kind === 'span' ? piece.span.bytes : piece.bytes;
 }
 
 /** Only the store's thread sets `toStandby`. The other options have their own messages. */

@@ -204,8 +204,7 @@ describe('a thread that fails', () => {
   test('during a download releases its file ranges', async () => {
     const started = await start(1);
     await storage.store.put('bucket', 'key', { body: bodyOf(large), headers: { metadata: {} } });
-    await readAll(await storage.store.get('bucket', 'key')); // opens the segment
-    for await (const piece of (await storage.store.get('bucket', 'key')).pieces) piece.release(); // verifies it
+    await readAll(await storage.store.get('bucket', 'key')); // opens the segment and verifies it
     const connection = await connect(started);
     connection.pause();
     sendHead(connection, 'GET');

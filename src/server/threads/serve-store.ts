@@ -7,7 +7,7 @@ import { throwIfAborted } from '../../base/async/abort.ts';
 import { runForTeam } from '../../base/async/current-team.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { threadTime } from '../../base/async/thread-time.ts';
-import { CopysetError } from '../../base/errors.ts';
+import type { CopysetError } from '../../base/errors.ts';
 import type { Announced } from '../../store/object/announcement.ts';
 import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
 import type {
@@ -15,11 +15,11 @@ import type {
   BodySeal,
   ObjectReader,
   ObjectStore,
-  Piece,
   PooledBuffer,
   ReadCondition,
 } from '../../store/object/store.ts';
 import { BufferReceiver, BufferSender } from './buffers.ts';
+import { PieceLender } from './lent-pieces.ts';
 import {
   type AnyVerb,
   type CallMessage,
@@ -32,12 +32,11 @@ import {
   type ServerMessage,
   serializeError,
 } from './messages.ts';
-import { ReceivedPieces, SharedPieces } from './pieces.ts';
 
 export type StoreServer = {
   /** Number of running calls and open readers. */
   readonly running: number;
-  /** Number of buffers and file ranges that the client has not released yet. */
+  /** Number of pieces that the client has not released yet. */
   readonly shares: number;
   /** Call this when the client has ended. Cancels its calls and resolves when all have stopped. */
   close(reason: CopysetError): Promise<void>;
@@ -53,21 +52,18 @@ const wholeBytes = 64 * 1024;
 type Running = {
   team: string;
   readonly cancel: AbortController;
-  body?: BufferReceiver<PooledBuffer>;
+  body?: BufferReceiver;
   reader?: BufferSender;
-  /** Opens the object as buffers and file ranges, for clients that can pass file ranges to `sendfile`. */
-  pieces?: () => AsyncIterable<Piece>;
+  lender?: PieceLender;
   asked?: PromiseWithResolvers<void>;
 };
 
 /** Messages about a single call or stream. */
-type PerCallMessage = Exclude<ClientMessage, { kind: 'release' | 'call' | 'rest' }>;
+type PerCallMessage = Exclude<ClientMessage, { kind: 'call' }>;
 
 class StoreListener implements StoreServer {
   readonly #store: ObjectStore;
   readonly #outbox: Outbox<ServerMessage>;
-  readonly #sharedPieces = new SharedPieces();
-  readonly #receivedPieces: ReceivedPieces;
   readonly #running = new Map<number, Running>();
   readonly #inFlight = new InFlight();
   #isClosed = false;
@@ -75,7 +71,6 @@ class StoreListener implements StoreServer {
   constructor(store: ObjectStore, port: Port) {
     this.#store = store;
     this.#outbox = new Outbox(port);
-    this.#receivedPieces = new ReceivedPieces(this.#outbox);
     receiveAll<ClientMessage>(port, (message) => this.#take(message));
   }
 
@@ -84,34 +79,31 @@ class StoreListener implements StoreServer {
   }
 
   get shares(): number {
-    return this.#sharedPieces.shares;
+    return [...this.#running.values()].filter(({ lender }) => lender?.isLending).length;
   }
 
   async close(reason: CopysetError): Promise<void> {
     this.#isClosed = true;
-    for (const [id, { cancel, body, reader, asked }] of [...this.#running]) {
+    for (const [id, { cancel, body, reader, lender, asked }] of [...this.#running]) {
       cancel.abort(reason);
       body?.fail(reason);
       reader?.stop();
       asked?.reject(reason);
+      if (lender !== undefined) void this.#inFlight.track(lender.close());
       if (reader !== undefined) this.#running.delete(id);
     }
-    this.#sharedPieces.releaseAll();
     await this.#inFlight.settled();
   }
 
   #take(message: ClientMessage): void {
     if (this.#isClosed) return;
-    if (message.kind === 'release') this.#sharedPieces.release(message.share, message.isAbandoned);
-    else if (message.kind === 'rest') this.#openRest(message);
-    else if (message.kind === 'call') void this.#inFlight.track(runForTeam(message.team, () => this.#run(message)));
+    if (message.kind === 'call') void this.#inFlight.track(runForTeam(message.team, () => this.#run(message)));
     else this.#route(message);
   }
 
   #route(message: PerCallMessage): void {
     const running = this.#running.get(message.id);
     if (running !== undefined) runForTeam(running.team, () => this.#handle(running, message));
-    else if (message.kind === 'piece') this.#receivedPieces.refuse(message.piece);
   }
 
   #handle(running: Running, message: PerCallMessage): void {
@@ -124,13 +116,18 @@ class StoreListener implements StoreServer {
         else running.asked?.reject(deserializeError(message.refusal));
         break;
       case 'draw':
-        running.reader?.give(message.credit, message.fileRanges === true ? running.pieces : undefined);
+        running.reader?.give(message.credit);
+        break;
+      case 'borrow':
+      case 'return':
+      case 'leave':
+        running.lender?.take(message);
         break;
       case 'stop':
         running.reader?.stop();
         break;
       case 'piece':
-        running.body?.push(message.piece);
+        running.body?.push(message.bytes);
         break;
       case 'end':
         running.body?.end(message);
@@ -158,7 +155,7 @@ class StoreListener implements StoreServer {
     } catch (error) {
       this.#outbox.add({ kind: 'failed', id, error: serializeError(error) });
     }
-    if (running.reader === undefined) this.#running.delete(id);
+    if (running.reader === undefined && running.lender === undefined) this.#running.delete(id);
   }
 
   async #answer(call: CallMessage, running: Running): Promise<unknown> {
@@ -193,35 +190,22 @@ class StoreListener implements StoreServer {
   }
 
   async #read({ id }: CallMessage, running: Running, reader: ObjectReader): Promise<ReaderHead> {
-    const { info, range, buffers } = reader;
-    if (range.to - range.from <= wholeBytes) return { info, range, ...(await readWhole(buffers)) };
-    running.pieces = () => reader.pieces;
-    running.reader = this.#source(id, buffers);
-    if (this.#isClosed) running.reader.stop();
+    const { info, range } = reader;
+    if (range.to - range.from <= wholeBytes) return { info, range, ...(await readWhole(reader)) };
+    const onOver = () => void this.#running.delete(id);
+    running.lender = new PieceLender((options) => reader.pieces(options), { id, outbox: this.#outbox, onOver });
+    if (this.#isClosed) await running.lender.close();
     return { info, range };
-  }
-
-  #openRest({ id, team, share, sent }: Extract<ClientMessage, { kind: 'rest' }>): void {
-    const rest = this.#sharedPieces.rest(share, sent);
-    if (rest !== undefined)
-      this.#running.set(id, { team, cancel: new AbortController(), reader: this.#source(id, rest) });
-    else
-      this.#outbox.add({
-        kind: 'broken',
-        id,
-        error: serializeError(new CopysetError('closed', 'the file range was already released')),
-      });
   }
 
   #source(id: number, buffers: AsyncIterable<PooledBuffer>): BufferSender {
     const onOver = () => void this.#running.delete(id);
-    return new BufferSender(buffers, { id, outbox: this.#outbox, sharedPieces: this.#sharedPieces, onOver });
+    return new BufferSender(buffers, { id, outbox: this.#outbox, onOver });
   }
 
   #bodyOf({ id, body }: CallMessage, running: Running): Body {
-    const buffers = new BufferReceiver<PooledBuffer>({
+    const buffers = new BufferReceiver({
       id,
-      receive: (serialized) => this.#receivedPieces.buffer(serialized),
       outbox: this.#outbox,
     });
     running.body = buffers;
@@ -247,10 +231,12 @@ class StoreListener implements StoreServer {
 }
 
 /** Copies the data and releases its buffers. */
-async function readWhole(buffers: ObjectReader['buffers']): Promise<Pick<ReaderHead, 'whole' | 'broken'>> {
+async function readWhole(reader: ObjectReader): Promise<Pick<ReaderHead, 'whole' | 'broken'>> {
   const whole: Uint8Array[] = [];
   try {
-    for await (const buffer of buffers) {
+    const only = await reader.whole();
+    if (only !== undefined && 'span' in only) only.release();
+    for await (const buffer of only !== undefined && 'bytes' in only ? [only] : reader.buffers) {
       whole.push(new Uint8Array(buffer.bytes));
       buffer.release();
     }

@@ -4,12 +4,12 @@ import { join } from 'node:path';
 import { MessageChannel } from 'node:worker_threads';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
-import { newFileVolume, readExtent } from '../../../test/support/file-volumes.ts';
+import { newFileVolume, sentParts } from '../../../test/support/file-volumes.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { libc } from '../../base/libc.ts';
 import { seededRandom } from '../../base/random.ts';
-import type { FileRange, Piece } from '../../store/object/store.ts';
+import { buffersOf } from '../../store/object/send/read-pieces.ts';
 import { type StoreServer, serveStore } from './serve-store.ts';
 import { connectStore, type ThreadStore } from './thread-store.ts';
 
@@ -37,7 +37,7 @@ describe.runIf(libc !== undefined)('shared file ranges', () => {
     await storage.store.createBucket('bucket');
     await storage.store.put('bucket', 'key', { body: bodyOf(content), headers: { metadata: {} } });
     await readAll(await storage.store.get('bucket', 'key')); // opens the segment
-    for await (const piece of (await storage.store.get('bucket', 'key')).pieces) piece.release(); // verifies it
+    await sentParts(await storage.store.get('bucket', 'key')); // verifies it
   });
   afterEach(async () => {
     hangUp();
@@ -45,24 +45,14 @@ describe.runIf(libc !== undefined)('shared file ranges', () => {
     await rm(root, { recursive: true });
   });
 
-  const pieces = async () => (await remote.store.get('bucket', 'key')).pieces;
+  const pieces = async () => (await remote.store.get('bucket', 'key')).pieces({ sendsFiles: true });
   const everythingIsBack = () =>
     expect.poll(() => [server.running, server.shares, storage.context.memory.inUse]).toEqual([0, 0, 0]);
 
-  async function firstOf(drawn: AsyncIterable<Piece>): Promise<FileRange> {
-    const { value } = await drawn[Symbol.asyncIterator]().next();
-    return value as FileRange;
-  }
-
   test('are sent to readers of pieces, have the right content, and are released', async () => {
-    const seen: Uint8Array[] = [];
-    for await (const piece of await pieces()) {
-      expect('span' in piece).toBe(true);
-      seen.push(readExtent(piece as FileRange));
-      expect(server.shares).toBeGreaterThan(0);
-      piece.release();
-    }
-    expect(Buffer.compare(Buffer.concat(seen), content)).toBe(0);
+    const reader = await remote.store.get('bucket', 'key');
+    const { bytes, kinds } = await sentParts(reader, () => expect(server.shares).toBe(1));
+    expect([Buffer.compare(bytes, content), ...kinds]).toEqual([0, 'file', 'file', 'file', 'file']);
     await everythingIsBack();
   });
 
@@ -72,42 +62,24 @@ describe.runIf(libc !== undefined)('shared file ranges', () => {
   });
 
   test('that were sent partly are continued with buffers', async () => {
-    const drawn = await pieces();
-    const first = await firstOf(drawn);
-    const rest: Uint8Array[] = [];
-    for await (const buffer of first.rest(70_000)) {
-      rest.push(Buffer.from(buffer.bytes));
-      buffer.release();
-    }
-    expect(Buffer.compare(Buffer.concat(rest), content.subarray(70_000, blockBytes))).toBe(0);
-    first.release();
-    await drawn[Symbol.asyncIterator]().return?.();
+    const { value } = await buffersOf(await pieces(), { sendFile: () => 70_000 }).next();
+    expect(Buffer.compare(value.bytes.subarray(0, 1000), content.subarray(70_000, 71_000))).toBe(0);
+    await server.close(new CopysetError('closed', 'the thread ended'));
     await everythingIsBack();
   });
 
-  test('release everything if the rest is not read', async () => {
-    const drawn = await pieces();
-    const first = await firstOf(drawn);
-    for await (const buffer of first.rest(0)) {
-      buffer.abandon?.();
-      break;
-    }
-    first.release();
-    await drawn[Symbol.asyncIterator]().return?.();
-    await everythingIsBack();
-  });
-
-  test('have no rest after their release', async () => {
-    const drawn = await pieces();
-    const first = await firstOf(drawn);
-    first.release();
-    await expect(Array.fromAsync(first.rest(0))).rejects.toMatchObject({ code: 'closed' });
-    await drawn[Symbol.asyncIterator]().return?.();
+  test('stay open until their release, even if the reader has stopped', async () => {
+    const drawn = (await pieces())[Symbol.asyncIterator]();
+    const { value } = await drawn.next();
+    await drawn.return?.();
+    await remote.store.listBuckets(); // Earlier messages have arrived now.
+    expect(server.shares).toBe(1);
+    value.release();
     await everythingIsBack();
   });
 
   test('are released when the client ends, so that the volume can close', async () => {
-    await firstOf(await pieces());
+    await (await pieces())[Symbol.asyncIterator]().next();
     await expect.poll(() => server.shares).toBeGreaterThan(0);
     await server.close(new CopysetError('closed', 'the thread ended'));
     expect([server.running, server.shares]).toEqual([0, 0]);

@@ -159,7 +159,7 @@ describe('data', () => {
     expect(server.running).toBe(1);
     await unread.buffers[Symbol.asyncIterator]().return?.();
     for await (const buffer of (await remote.store.get('models', 'key')).buffers) {
-      await expect.poll(() => server.shares).toBe(4); // more buffers have arrived and are still unread
+      await expect.poll(() => server.shares).toBe(1);
       buffer.release();
       break;
     }
@@ -173,7 +173,7 @@ describe('data', () => {
     const get: ObjectStore['get'] = async () => {
       const info = await storage.store.head('models', 'key');
       const buffers = { [Symbol.asyncIterator]: () => reader };
-      return { info, range: { from: 0, to: 2 ** 20 }, buffers, pieces: buffers, whole: () => undefined };
+      return { info, range: { from: 0, to: 2 ** 20 }, buffers, pieces: () => buffers, whole: () => undefined };
     };
     connect({ ...storage.store, get });
     const { buffers } = await remote.store.get('models', 'key');
@@ -190,7 +190,7 @@ describe('data', () => {
       const get: ObjectStore['get'] = async () => {
         const info = await storage.store.head('models', 'key');
         const buffers = damaged();
-        return { info, range: { from: 0, to }, buffers, pieces: buffers, whole: () => undefined };
+        return { info, range: { from: 0, to }, buffers, pieces: () => buffers, whole: () => undefined };
       };
       await put(bodyOf(Buffer.from('abcd')));
       connect({ ...storage.store, get });

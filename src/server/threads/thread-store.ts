@@ -8,16 +8,18 @@ import { currentParty } from '../../base/async/current-team.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { Announced } from '../../store/object/announcement.ts';
 import type { ForwardedReply, ForwardOptions } from '../../store/object/forwarded-request.ts';
+import { bodyFromPieces } from '../../store/object/send/read-pieces.ts';
 import type {
   Body,
   CopySource,
+  ObjectBody,
   ObjectReader,
   ObjectStore,
-  Piece,
   PooledBuffer,
   ReadCondition,
 } from '../../store/object/store.ts';
 import { BufferReceiver, BufferSender } from './buffers.ts';
+import { PieceBorrower } from './lent-pieces.ts';
 import {
   type AnyVerb,
   type CallMessage,
@@ -28,13 +30,11 @@ import {
   type Port,
   type ReaderHead,
   receiveAll,
-  type SerializedPiece,
   type ServerMessage,
   serializeError,
   type Verb,
   verbs,
 } from './messages.ts';
-import { ReceivedPieces, SharedPieces } from './pieces.ts';
 
 export type ThreadStore = {
   readonly store: ObjectStore;
@@ -56,26 +56,24 @@ type LocalParts = Announced & {
 };
 
 type Pending = LocalParts & {
-  /** Settled with the result of the call. Undefined for a stream that does not belong to a call. */
-  readonly reply?: PromiseWithResolvers<unknown>;
+  /** Settled with the result of the call. */
+  readonly reply: PromiseWithResolvers<unknown>;
   readonly stopListening: () => void;
   source?: BufferSender | undefined;
-  sink?: BufferReceiver<Piece> | BufferReceiver<PooledBuffer> | undefined;
+  sink?: BufferReceiver;
+  borrower?: PieceBorrower;
 };
 
 type Request = Pick<CallMessage, 'verb' | 'args' | 'options'>;
 
 class StoreClient {
   readonly #outbox: Outbox<ClientMessage>;
-  readonly #sharedPieces = new SharedPieces();
-  readonly #receivedPieces: ReceivedPieces;
   readonly #pending = new Map<number, Pending>();
   #lastId = 0;
   #closed: CopysetError | undefined;
 
   constructor(port: Port) {
     this.#outbox = new Outbox(port);
-    this.#receivedPieces = new ReceivedPieces(this.#outbox, (share, sent) => this.#rest(share, sent));
     receiveAll<ServerMessage>(port, (message) => this.#take(message));
   }
 
@@ -89,13 +87,13 @@ class StoreClient {
 
   close(reason: CopysetError): void {
     this.#closed ??= reason;
-    for (const [id, { reply, sink, source }] of [...this.#pending]) {
-      reply?.reject(reason);
+    for (const [id, { reply, sink, borrower, source }] of [...this.#pending]) {
+      reply.reject(reason);
       sink?.fail(reason);
+      borrower?.end(reason);
       source?.stop();
       this.#forget(id);
     }
-    this.#sharedPieces.releaseAll();
   }
 
   #verb(verb: Verb): AnyVerb {
@@ -118,10 +116,10 @@ class StoreClient {
       if (whole !== undefined) {
         const buffers = wholeBuffers(whole, broken && deserializeError(broken));
         const only = broken === undefined && whole.length === 1 ? whole[0] : undefined;
-        return { info, range, buffers, pieces: buffers, whole: () => only && bufferOf(only) };
+        return { info, range, buffers, pieces: () => buffers, whole: () => only && bufferOf(only) };
       }
       isRead = true;
-      return { info, range, ...this.#streams(id) };
+      return { info, range, ...this.#borrow(id) };
     } finally {
       if (!isRead) this.#forget(id);
     }
@@ -131,37 +129,20 @@ class StoreClient {
     const [id, answer] = this.#call(request, local);
     try {
       const head = (await answer) as Omit<ForwardedReply, 'body'>;
-      return { ...head, body: this.#streams(id).buffers };
+      const body = new BufferReceiver({ id, outbox: this.#outbox, onOver: () => this.#forget(id) });
+      (this.#pending.get(id) as Pending).sink = body;
+      return { ...head, body };
     } catch (error) {
       this.#forget(id);
       throw error;
     }
   }
 
-  /** Offers one stream both as `buffers` and as `pieces`. The caller may read only one of the two. */
-  #streams(id: number): Pick<ObjectReader, 'buffers' | 'pieces' | 'whole'> {
-    const pending = this.#pending.get(id) as Pending;
-    const receive = (serialized: SerializedPiece) => this.#receivedPieces.piece(serialized);
-    const sink = new BufferReceiver<Piece>({ id, receive, outbox: this.#outbox, onOver: () => this.#forget(id) });
-    pending.sink = sink;
-    // The cast is safe, because file ranges arrive only if the caller reads `pieces`.
-    const buffers = sink as unknown as BufferReceiver<PooledBuffer>;
-    return { buffers, pieces: { [Symbol.asyncIterator]: () => sink.acceptFileRanges() }, whole: () => undefined };
-  }
-
-  #rest(share: number, sent: number): AsyncIterable<PooledBuffer> {
+  #borrow(id: number): ObjectBody {
     if (this.#closed !== undefined) throw this.#closed;
-    const id = this.#newId();
-    const receive = (serialized: SerializedPiece) => this.#receivedPieces.buffer(serialized);
-    const sink = new BufferReceiver<PooledBuffer>({
-      id,
-      receive,
-      outbox: this.#outbox,
-      onOver: () => this.#forget(id),
-    });
-    this.#pending.set(id, { sink, stopListening: () => undefined });
-    this.#outbox.add({ kind: 'rest', id, share, sent, team: currentParty() });
-    return sink;
+    const borrower = new PieceBorrower({ id, outbox: this.#outbox, onOver: () => this.#forget(id) });
+    (this.#pending.get(id) as Pending).borrower = borrower;
+    return bodyFromPieces((options) => borrower.pieces(options));
   }
 
   #newId(): number {
@@ -186,7 +167,7 @@ class StoreClient {
 
   #sourceOf(id: number, body: Body): BufferSender {
     const finish = () => body.seal();
-    return new BufferSender(body.buffers, { id, outbox: this.#outbox, sharedPieces: this.#sharedPieces, finish });
+    return new BufferSender(body.buffers, { id, outbox: this.#outbox, finish });
   }
 
   #cancelWith(id: number, signal: AbortSignal | undefined): () => void {
@@ -203,24 +184,19 @@ class StoreClient {
   }
 
   #take(message: ServerMessage): void {
-    if (message.kind === 'release') {
-      this.#sharedPieces.release(message.share, message.isAbandoned);
-      return;
-    }
     const pending = this.#pending.get(message.id);
     if (pending !== undefined) this.#handle(pending, message);
-    else if (message.kind === 'piece') this.#receivedPieces.refuse(message.piece);
   }
 
-  #handle(pending: Pending, message: Exclude<ServerMessage, { kind: 'release' }>): void {
+  #handle(pending: Pending, message: ServerMessage): void {
     switch (message.kind) {
       case 'done':
         pending.source?.stop();
-        pending.reply?.resolve(message.value);
+        pending.reply.resolve(message.value);
         break;
       case 'failed':
         pending.source?.stop();
-        pending.reply?.reject(deserializeError(message.error));
+        pending.reply.reject(deserializeError(message.error));
         break;
       case 'ask':
         void this.#answer(message.id, () => pending.condition?.(message.source));
@@ -234,11 +210,16 @@ class StoreClient {
       case 'draw':
         pending.source?.give(message.credit);
         break;
+      case 'lent':
+      case 'recall':
+      case 'exhausted':
+        pending.borrower?.take(message);
+        break;
       case 'stop':
         pending.source?.stop();
         break;
       case 'piece':
-        pending.sink?.push(message.piece);
+        pending.sink?.push(message.bytes);
         break;
       case 'end':
         pending.sink?.end(message);

@@ -7,8 +7,8 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { BucketIds } from '../../base/ids.ts';
 import type { ReadPlan } from './read-plan.ts';
 
-/** A piece of a body. The receiver calls `release` once, or `abandon` if something may still read the memory. */
-type Piece = { readonly bytes: Uint8Array; release(): void; abandon?(): void };
+/** A piece of a body. The receiver calls `release` once, but only when nothing reads the memory any more. */
+type Piece = { readonly bytes: Uint8Array; release(): void };
 
 export type ForwardedRequest = {
   /** The site at the other end: the home if the request is sent, and the replica if it is received. */

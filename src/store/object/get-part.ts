@@ -7,12 +7,12 @@
 import { CopysetError } from '../../base/errors.ts';
 import { partCodec, partKey } from '../catalog/records/part.ts';
 import { readRecord } from '../catalog/stored.ts';
-import { paceDownload } from './content/pace-download.ts';
 import type { ObjectContext } from './context.ts';
 import { openContentKey } from './encryption/content-keys.ts';
 import { encryptionInfo } from './encryption/encryption.ts';
-import { readPlain } from './encryption/read-plain.ts';
+import { piecesOf } from './encryption/read-plain.ts';
 import { headersOf, resolveReadRange } from './info.ts';
+import { bodyFromPieces } from './send/read-pieces.ts';
 import type { GetOptions, ObjectInfo, ObjectReader } from './store.ts';
 import { findOpenUpload, type PartPath } from './uploads.ts';
 
@@ -40,8 +40,6 @@ export async function getPart(context: ObjectContext, path: PartPath, options: G
   const range = resolveReadRange(options.range, info);
   const key = await openContentKey(context, upload.record.encryption, { signal, customerKey });
   const readable = { content: part.record, cipher: key && { key, streams: [{ number: path.number, bytes }] } };
-  const buffers = paceDownload(context, range, (window) =>
-    readPlain(context, readable, { ...window, bucket: path.bucket, hasBegun: window.from > range.from }, { signal }),
-  );
-  return { info, range, buffers, pieces: buffers, whole: () => undefined };
+  const pieces = () => piecesOf(context, readable, { ...range, bucket: path.bucket }, { signal });
+  return { info, range, ...bodyFromPieces(pieces, context.clock) };
 }

@@ -39,7 +39,6 @@ import { WriteSession } from './content/write-session.ts';
 import { ContentReader } from './content-reader.ts';
 import type { ObjectContext } from './context.ts';
 import { chooseEncryption, openContentKey, wrapContentKey } from './encryption/content-keys.ts';
-import { decryptingReader } from './encryption/decrypting-reader.ts';
 import { type CustomerKey, hidesMd5 } from './encryption/encryption.ts';
 import { haveSameTags, headersOf, newObjectInfo, objectInfo, resolveReadRange } from './info.ts';
 import { withExpiration } from './lifecycle-info.ts';
@@ -244,9 +243,7 @@ export async function getObject(
   const isPlain = record.encryption === undefined && options.customerKey === undefined;
   const key = isPlain ? undefined : await openContentKey(context, record.encryption, options);
   const reader = { info, range: resolveReadRange(options.range, info), record, signal: options.signal };
-  return key === undefined
-    ? new ContentReader(context, path, { ...reader, recordKey: version.key })
-    : decryptingReader(context, path, { ...reader, recordKey: version.key, key });
+  return new ContentReader(context, path, { ...reader, recordKey: version.key, key });
 }
 
 export async function headObject(

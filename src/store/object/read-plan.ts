@@ -29,7 +29,7 @@ type Download = {
   readonly recordKey: Uint8Array;
   readonly range: Pick<ReadPlan, 'from' | 'to'>;
   /** The content key. */
-  readonly key?: Uint8Array;
+  readonly key?: Uint8Array | undefined;
 };
 
 /** The result has the version's whole record, from which the secrets must be removed before an edge gets it. */

@@ -41,9 +41,9 @@ import type { Awaitable } from '../../base/async/promises.ts';
 import type { CheckpointCalls, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
 import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../../base/checksum.ts';
 import type { BucketId, UploadId } from '../../base/ids.ts';
-import type { FileSpan } from '../../base/libc.ts';
 import type { Attributed, BucketChangeOptions, NotificationRule } from '../../base/notifications.ts';
 import type { ObjectLockSetting, VersionLock } from '../../base/object-lock.ts';
+import type { FilePiece, Piece, PieceOptions } from '../../base/piece.ts';
 import type { HubNamespaces, NamespacesChange } from '../../clients/hub/format/namespaces.ts';
 import type { BucketPage } from '../catalog/buckets.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
@@ -57,24 +57,8 @@ import type { ReadPlan } from './read-plan.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 import type { WithStandby } from './standby-transfer.ts';
 
-/**
- * A piece of a body in pooled memory. The receiver owns the buffer and must call `release` exactly once. If something
- * may still be reading the memory, call `abandon` instead, so that the memory is never reused.
- */
-export type PooledBuffer = { readonly bytes: Uint8Array; release(): void; abandon?(): void };
-
-/**
- * A verified piece of a body in the page cache, which the kernel can send directly from its file. The receiver owns it
- * and must call `release` exactly once; the file stays open and unchanged until then.
- */
-export type FileRange = {
-  readonly span: FileSpan;
-  /** Reads and verifies everything after the first `sent` bytes. Use it if the unsent data has left the page cache. */
-  rest(sent: number): AsyncIterable<PooledBuffer>;
-  release(): void;
-};
-
-export type Piece = PooledBuffer | FileRange;
+/** A part of a body. The receiver calls `release` once, but only when nothing reads the memory any more. */
+export type PooledBuffer = { readonly bytes: Uint8Array; release(): void };
 
 export type BodySource = AsyncIterable<PooledBuffer> & {
   /**
@@ -279,18 +263,23 @@ export type GetOptions = VersionOptions &
   Charged &
   CustomerKey & { readonly range?: ReadRange | undefined; readonly part?: { id: UploadId; number: number } };
 
-export type ObjectReader = {
+/** Three ways to read the same data. Use only one of them, and only once. */
+export type ObjectBody = {
+  /** `skippedBytes` continues a file range from `whole` that could not be sent completely. */
+  readonly pieces: (options?: PieceOptions & { readonly skippedBytes?: number | undefined }) => AsyncIterable<Piece>;
+  /** The verified plaintext of `pieces`. */
+  readonly buffers: AsyncIterable<PooledBuffer>;
+  /**
+   * Returns the whole range as a verified, direct file range, or as a buffer, which it always is below 64 KiB. If the
+   * result is undefined, read in another way. It is a promise only if the data must first be read from a volume.
+   */
+  readonly whole: () => Awaitable<PooledBuffer | FilePiece> | undefined;
+};
+
+export type ObjectReader = ObjectBody & {
   readonly info: ObjectInfo;
   /** The returned range [from, to) of the object. */
   readonly range: { readonly from: number; readonly to: number };
-  readonly buffers: AsyncIterable<PooledBuffer>;
-  /** The same data as `buffers`, for callers that can send file ranges. Read only one of the two, and only once. */
-  readonly pieces: AsyncIterable<Piece>;
-  /**
-   * Returns the whole range in one piece, which is always a buffer below 64 KiB. If the result is undefined, read
-   * `buffers` or `pieces` instead. The result is a promise only if the data must first be read from a volume.
-   */
-  readonly whole: () => Awaitable<Piece> | undefined;
   /** Describes the data, so that an edge can read it instead. It reads nothing, and only the main thread has it. */
   readonly plan?: () => ReadPlan | undefined;
 };

@@ -7,8 +7,8 @@
  *   Before the first write of a block, the caller takes the block out of the trash (catalog/trash.ts). A volume that
  *   already has the block keeps its copy, even a damaged one, unless the option `replace` is set.
  * - In a coded class, `write` follows the rules of core/write-set.ts instead. A quorum of k+m waits for all fragments.
- * - `read` resolves with verified bytes or rejects; `readNow` returns verified bytes or undefined. If a copy is
- *   damaged, both methods use another copy and add the block to the repair queue.
+ * - `read` resolves with verified bytes or rejects. If a copy is damaged, it uses another one and adds the block to
+ *   the repair queue. A file range is verified by its reader, and releasing it with `damaged` queues the repair.
  * - Errors: `write.not_durable`, `read_only`, `disk.full`, `block.unavailable`.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -16,11 +16,11 @@ import type { ClassId } from '../../base/block-address.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import type { FilePiece, PieceOptions } from '../../base/piece.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import type { PlacementGuard } from '../catalog/versions.ts';
 import type { Copyset } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-gate.ts';
-import type { OpenFileRange } from '../volume/page-cache.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
 import type { PutOptions } from '../volume/volume.ts';
 import type { Parity } from './coded/parity.ts';
@@ -59,6 +59,9 @@ export type BlockLocation = {
   readonly bytes?: number | undefined;
 };
 
+/** With `onlyVerified`, the result is a direct range that needs no verification, or undefined. */
+export type FileRangeOptions = PieceOptions & { readonly onlyVerified?: boolean };
+
 export type DeleteTokens = ReadonlyMap<VolumeId, DeleteToken>;
 
 /** A block, with the copies or fragments that a listing has found. */
@@ -94,26 +97,14 @@ export type BlockStore = {
     block: BlockLocation,
     options?: CallOptions & { readonly range?: ByteRange; readonly skipsTiers?: boolean; readonly mayBeGone?: boolean },
   ): Promise<Uint8Array>;
-  /**
-   * Works like `read`, for a caller that prefers a file range. A local copy is then verified in the page cache, which
-   * needs less CPU time and no buffer. Other copies are returned as bytes.
-   */
-  readOrFileRange(block: BlockLocation, range: ByteRange, options?: CallOptions): Promise<Uint8Array | OpenFileRange>;
-  /**
-   * Returns a file range that the kernel can send directly to a socket. Returns undefined unless the range was verified
-   * recently and is still in the page cache. With `verifies`, a range in the page cache is verified now if necessary,
-   * which blocks the thread for about 1 ms per 8 MiB.
-   */
-  fileRange(
+  /** Works like `read`, but only loads a local copy into the page cache, and returns its `fileRange`. */
+  readOrFileRange(
     block: BlockLocation,
     range: ByteRange,
-    options?: { readonly verifies?: boolean },
-  ): OpenFileRange | undefined;
-  /**
-   * Reads and verifies the range synchronously, or returns undefined if the range is not in the page cache. This method
-   * blocks the thread, so use it for at most a few hundred KiB.
-   */
-  readNow(block: BlockLocation, range: ByteRange): Uint8Array | undefined;
+    options?: CallOptions & PieceOptions,
+  ): Promise<Uint8Array | FilePiece>;
+  /** Describes the range if a copy of it appears to be in the page cache. This reads only its header and checksums. */
+  fileRange(block: BlockLocation, range: ByteRange, options?: FileRangeOptions): FilePiece | undefined;
   /**
    * Works like `write` for a block whose bytes the caller does not have. The block is copied from existing replicas
    * until W members of the current copyset have it.

@@ -1,20 +1,20 @@
 /**
- * Reads copies that are in the page cache, and loads copies into it. The kernel can send recently verified data
- * directly; other data is verified first. If no copy is in the page cache, the caller reads the block normally.
+ * Describes copies that are in the page cache. The kernel can send recently verified data directly; other data is
+ * verified by its reader. If no copy is in the page cache, the caller reads the block normally.
  */
 
-import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import type { FilePiece, Outcome } from '../../base/piece.ts';
 import type { Random } from '../../base/random.ts';
-import type { Copyset } from '../layout/layout.ts';
-import { isSameCopy, type OpenFileRange } from '../volume/page-cache.ts';
-import { type BlockSource, loadBlockRange, type RecentChecksums, type ResidentReader } from '../volume/read-block.ts';
-import { chunkRange, payloadSpan } from '../volume/stored-form.ts';
+import { isSameCopy } from '../volume/page-cache.ts';
+import { type BlockSource, damaged, type RecentChecksums, readTableNow } from '../volume/read-block.ts';
+import { chunkBytes, chunkRange, chunkSpan, payloadSpan } from '../volume/stored-form.ts';
+import type { FileRangeOptions } from './block-store.ts';
 import type { CodingState } from './coded/coding-state.ts';
 import type { VolumeRegistry } from './volume-registry.ts';
 
@@ -54,10 +54,10 @@ export class VerifiedPlaces {
     return this.#lifetimeMs > 0;
   }
 
-  mark(place: string, { first, end, of }: ChunkRange): void {
+  mark(place: string, { first, end, of }: ChunkRange, atMs = this.#clock.monotonicMs()): void {
     if (!this.isEnabled) return;
     const times = this.#places.get(place) ?? new Float64Array(of).fill(Number.NEGATIVE_INFINITY);
-    times.fill(this.#clock.monotonicMs(), first, end);
+    times.fill(atMs, first, end);
     this.forget(place);
     this.#places.set(place, times);
     this.#chunks += times.length;
@@ -102,85 +102,71 @@ export function placeMarker(
   };
 }
 
-/**
- * Returns a file range that the kernel can send directly, or undefined if no volume has a recently verified copy in the
- * page cache.
- */
-export function fileRangeOfCopy(
-  { registry, verified }: ReadContext,
-  address: BlockAddress,
-  { holders, range }: { readonly holders: Copyset; readonly range: ByteRange },
-): OpenFileRange | undefined {
-  if (!verified.isEnabled) return undefined;
-  const chunks = chunkRange(range);
-  for (const id of holders) {
-    const volume = registry.volume(id);
-    const place = volume?.pageCache?.placeOf(address);
-    if (place === undefined || !verified.covers(id + place, chunks)) continue;
-    const fileRange = volume?.pageCache?.fileRange(address, payloadSpan(range));
-    if (fileRange !== undefined) return fileRange;
+type DescribeContext = Pick<ReadContext, 'clock' | 'verified' | 'onBadCopy'>;
+type CopyRange = { readonly address: BlockAddress; readonly range: ByteRange };
+
+/** Describes a range on one of these volumes, preferably a verified one. See `BlockStore.fileRange`. */
+export function describeCopy(
+  context: DescribeContext,
+  volumes: readonly BlockSource[],
+  wanted: CopyRange,
+  { sendsFiles = false, onlyVerified = false }: FileRangeOptions,
+): FilePiece | undefined {
+  const isDirect = sendsFiles && context.verified.isEnabled;
+  for (const volume of isDirect ? volumes : []) {
+    const piece = verifiedRange(context, volume, wanted);
+    if (piece !== undefined) return piece;
+  }
+  for (const volume of onlyVerified ? [] : volumes) {
+    const piece = unverifiedRange(context, volume, { ...wanted, isDirect });
+    if (piece !== undefined) return piece;
   }
   return undefined;
 }
 
-/**
- * Loads a range of a copy into the page cache and verifies it there, so that `fileRangeOfCopy` finds it. Resolves with
- * false if that is not possible. Rejects with `block.damaged` or `format.unknown_version`.
- */
-export async function loadCopy(
-  { resident, verified }: ReadContext,
+function verifiedRange(
+  { verified }: DescribeContext,
+  { id, pageCache }: BlockSource,
+  { address, range }: CopyRange,
+): FilePiece | undefined {
+  const place = pageCache?.placeOf(address);
+  if (place === undefined || !verified.covers(id + place, chunkRange(range))) return undefined;
+  const open = pageCache?.fileRange(address, payloadSpan(range));
+  return open && { span: open.span, chunks: undefined, isDirect: true, release: () => open.release() };
+}
+
+function unverifiedRange(
+  context: DescribeContext,
   volume: BlockSource,
-  address: BlockAddress,
-  { range, signal }: CallOptions & { readonly range: ByteRange },
-): Promise<boolean> {
-  if (!verified.isEnabled || !(await loadBlockRange(volume, address, range, { signal }))) return false;
-  const mark = placeMarker(verified, volume, address);
-  if (!resident.verify(volume, address, range)) return false;
-  mark(range);
-  return true;
+  { address, range, isDirect }: CopyRange & { readonly isDirect: boolean },
+): FilePiece | undefined {
+  const table = tableOf(context, volume, { address, range });
+  const { data } = chunkSpan(range.of, range.from, range.to);
+  const open = table && volume.pageCache?.fileRange(address, data, { isCopied: !isDirect });
+  if (table === undefined || open === undefined) return undefined;
+  // The reader may take long. Its verification counts from now, and only for the present state of the file.
+  const [place, nowMs] = [volume.pageCache?.placeOf(address), context.clock.monotonicMs()];
+  const release = ({ end, fault }: Outcome = { end: 0 }) => {
+    open.release();
+    if (fault === 'damaged')
+      context.onBadCopy(volume.id, address, damaged(volume, address, 'a chunk does not match its checksum'));
+    else if (fault === undefined && end > 0 && place !== undefined)
+      context.verified.mark(volume.id + place, chunkRange({ ...range, to: range.from + end }), nowMs);
+  };
+  const span = { ...open.span, position: open.span.position + (range.from % chunkBytes), bytes: range.to - range.from };
+  return { span, chunks: { span: open.span, chunkBytes, table }, isDirect, release };
 }
 
-type SyncReadRequest = { readonly holders: Copyset; readonly range: ByteRange };
-
-/** Returns undefined if no volume has a valid copy in the page cache. */
-export function readCopyNow(
-  context: ReadContext,
-  address: BlockAddress,
-  request: SyncReadRequest,
-): Uint8Array | undefined {
-  return firstIntact(context, address, request, (volume) => context.resident.read(volume, address, request.range));
-}
-
-/** Verifies a copy in the page cache, so that `fileRangeOfCopy` finds it. Returns false if there is no valid one. */
-export function verifyCopyNow(context: ReadContext, address: BlockAddress, request: SyncReadRequest): boolean {
-  const verify = (volume: BlockSource) => context.resident.verify(volume, address, request.range) || undefined;
-  return context.verified.isEnabled && firstIntact(context, address, request, verify) === true;
-}
-
-/** Returns the first result of `verify` that is defined, and marks that copy as verified. Reports damaged copies. */
-function firstIntact<T>(
-  context: ReadContext,
-  address: BlockAddress,
-  { holders, range }: SyncReadRequest,
-  verify: (volume: BlockSource) => T | undefined,
-): T | undefined {
-  const { registry, verified } = context;
-  for (const id of holders) {
-    const volume = registry.volume(id);
-    if (volume === undefined) continue;
-    const mark = placeMarker(verified, volume, address);
-    try {
-      const result = verify(volume);
-      if (result === undefined) continue;
-      mark(range);
-      return result;
-    } catch (thrown) {
-      const error = toCopysetError(thrown);
-      if (error.code === 'block.damaged') context.onBadCopy(id, address, error);
-      else if (error.code !== 'format.unknown_version') throw error; // the normal read reports a newer format
-    }
+/** Returns undefined if the checksums are not in the page cache, or if the header is wrong. */
+function tableOf(context: DescribeContext, volume: BlockSource, { address, range }: CopyRange): Uint8Array | undefined {
+  try {
+    return readTableNow(volume, address, range);
+  } catch (thrown) {
+    const error = toCopysetError(thrown);
+    if (error.code === 'block.damaged') context.onBadCopy(volume.id, address, error);
+    else if (error.code !== 'format.unknown_version') throw error; // the normal read reports a newer format
+    return undefined;
   }
-  return undefined;
 }
 
 /** The dependencies of all functions that read copies, whether from the page cache or from a volume. */
@@ -190,7 +176,6 @@ export type ReadContext = {
   readonly random: Random;
   readonly hedge: { readonly minMs: number; readonly maxMs: number };
   readonly verified: VerifiedPlaces;
-  readonly resident: ResidentReader;
   readonly checksums: RecentChecksums;
   readonly coding: CodingState;
   /** Called for a copy that is damaged, or missing although the layout expects it. */

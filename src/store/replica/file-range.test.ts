@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
-import { newFileVolume, readExtent } from '../../../test/support/file-volumes.ts';
+import { newFileVolume, readExtent, sentParts } from '../../../test/support/file-volumes.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { listBlocks } from '../../../test/support/replicated-blocks.ts';
 import { present } from '../../base/assert.ts';
@@ -14,18 +14,14 @@ import { BlockMemory } from '../../base/block-memory.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { libc } from '../../base/libc.ts';
+import type { FilePiece } from '../../base/piece.ts';
 import { seededRandom } from '../../base/random.ts';
-import type { FileRange, Piece, PooledBuffer } from '../object/store.ts';
+import { buffersOf } from '../object/send/read-pieces.ts';
 import { readWholeBlock } from '../volume/read-block.ts';
 import { sealNamed } from '../volume/stored-form.ts';
 import type { Volume } from '../volume/volume.ts';
 
 const content = seededRandom(7).bytes(200_000);
-
-async function restOf(fileRange: FileRange, sent: number): Promise<PooledBuffer> {
-  const [buffer] = await Array.fromAsync(fileRange.rest(sent));
-  return buffer as PooledBuffer;
-}
 
 async function segmentPaths(volume: string): Promise<string[]> {
   const names = await readdir(join(volume, 'segments'));
@@ -78,19 +74,13 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
   const volume = () => storage.registry.all()[0]?.volume as Volume;
   const blockOf = async () => (await listBlocks(storage))[0] as BlockAddress;
 
-  async function piecesOf(range?: { first: number; last: number }): Promise<Piece[]> {
-    const asked = range === undefined ? {} : { range: { kind: 'from', ...range } as const };
-    const pieces: Piece[] = [];
-    for await (const piece of (await storage.store.get('bucket', 'key', asked)).pieces) pieces.push(piece);
-    return pieces;
-  }
+  const verifiedPiece = async () => (await storage.store.get('bucket', 'key')).whole() as FilePiece;
 
   /** The bytes of the one piece, if nothing was read for it. */
   async function fileRange(range?: { first: number; last: number }): Promise<Uint8Array | undefined> {
     const before = reads;
-    const [piece] = (await piecesOf(range)) as [Piece];
-    const bytes = 'span' in piece ? readExtent(piece) : Uint8Array.from(piece.bytes);
-    piece.release();
+    const reader = await storage.store.get('bucket', 'key', { range: range && { kind: 'from', ...range } });
+    const bytes = new Uint8Array((await sentParts(reader)).bytes);
     const { first = 0, last = content.byteLength - 1 } = range ?? {};
     expect(bytes).toEqual(content.subarray(first, last + 1));
     return reads === before ? bytes : undefined;
@@ -162,12 +152,12 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
     const at = all.indexOf(content.subarray(100_000, 100_100));
     await file.write(Buffer.of((all[at] as number) ^ 1), 0, 1, at);
     await file.close();
-    await expect(piecesOf()).rejects.toMatchObject({ code: 'block.unavailable' });
+    await expect(read()).rejects.toMatchObject({ code: 'block.unavailable' });
   });
 
   test('and stays readable if its block is deleted', async () => {
     await read();
-    const [piece] = (await piecesOf()) as [FileRange];
+    const piece = await verifiedPiece();
     const address = await blockOf();
     await deleteBlock(volume(), address);
     expect([volume().pageCache?.placeOf(address), volume().pageCache?.fileRange(address, { from: 0, to: 1 })]).toEqual([
@@ -180,7 +170,7 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
 
   test('and keeps its file open until it is released', async () => {
     await read();
-    const [piece] = (await piecesOf()) as [FileRange];
+    const piece = await verifiedPiece();
     const address = await blockOf();
     const events: string[] = [];
     const closing = volume()
@@ -195,36 +185,23 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
     expect(volume().pageCache?.fileRange(address, { from: 0, to: 1 })).toBeUndefined();
   });
 
-  test('and reads use released memory, not abandoned memory', async () => {
-    const { blockMemory } = storage.context;
-    const slabOf = async () => {
-      const [piece] = (await piecesOf()) as [FileRange];
-      piece.release();
-      return restOf(piece, 0);
-    };
-    await read();
-    const [first, second] = [await slabOf(), await slabOf()];
-    expect(first.bytes.buffer === second.bytes.buffer).toBe(false);
-    const free = blockMemory.freeBytes;
-    first.abandon?.();
-    expect(blockMemory.freeBytes).toBe(free);
-    second.release();
-    expect(blockMemory.freeBytes).toBeGreaterThan(free + content.byteLength);
-    const third = await slabOf();
-    expect(blockMemory.freeBytes).toBe(free);
-    expect([third.bytes, first.bytes]).toEqual([content, content]);
-    third.release();
-    expect(storage.context.memory.inUse).toBe(0);
+  test('not because it was only described, nor from the time at which a slow reader was done', async () => {
+    const range = { from: 0, to: content.byteLength, of: content.byteLength };
+    const address = await blockOf();
+    const describeIt = () => present(storage.context.blocks.fileRange(address, range), 'a file range');
+    describeIt().release();
+    expect(await verifiedPiece()).toBeUndefined();
+    const slow = describeIt();
+    nowMs += 60_001;
+    slow.release({ end: range.to });
+    expect(await verifiedPiece()).toBeUndefined();
   });
 
   test('and is read and verified if it left the page cache before it was sent', async () => {
     await read();
-    const [piece] = (await piecesOf()) as [FileRange];
-    const rest = await restOf(piece, 70_000);
-    expect(rest.bytes).toEqual(content.subarray(70_000));
-    expect(storage.context.memory.inUse).toBe(130_000);
-    rest.release();
-    piece.release();
+    const pieces = (await storage.store.get('bucket', 'key')).pieces({ sendsFiles: true });
+    const rest = await Array.fromAsync(buffersOf(pieces, { sendFile: () => 70_000 }), ({ bytes }) => bytes);
+    expect(Buffer.compare(Buffer.concat(rest), content.subarray(70_000))).toBe(0);
     expect(storage.context.memory.inUse).toBe(0);
   });
 });

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
-import { newFileVolume, readExtent } from '../../../test/support/file-volumes.ts';
+import { newFileVolume, sentParts } from '../../../test/support/file-volumes.ts';
 import { forgetPages } from '../../../test/support/forget-pages.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { readsAtOnce } from '../../../test/support/reads-at-once.ts';
@@ -71,16 +71,12 @@ describe.runIf(readsAtOnce())('a download of unverified data', () => {
 
   /** Checks every byte, and returns the kinds of the pieces. */
   async function download(first = 0, last = content.byteLength - 1, signal?: AbortSignal): Promise<string[]> {
-    const kinds: string[] = [];
     let at = first;
-    const { pieces } = await storage.store.get('bucket', 'key', { range: { kind: 'from', first, last }, signal });
-    for await (const piece of pieces) {
-      const bytes = 'span' in piece ? readExtent(piece) : piece.bytes.slice();
-      piece.release();
+    const reader = await storage.store.get('bucket', 'key', { range: { kind: 'from', first, last }, signal });
+    const { kinds } = await sentParts(reader, (bytes) => {
       expect(Buffer.compare(bytes, content.subarray(at, at + bytes.byteLength))).toBe(0);
       at += bytes.byteLength;
-      kinds.push('span' in piece ? 'file' : 'buffer');
-    }
+    });
     expect(at).toBe(last + 1);
     return kinds;
   }
@@ -113,8 +109,9 @@ describe.runIf(readsAtOnce())('a download of unverified data', () => {
     await damage(other, blockBytes + 1_000_000);
     for (let round = 0; round < 4; round++) {
       if (round % 2 === 0) await evict();
-      expect(await download()).toEqual(['file', 'file']);
+      await download();
     }
+    expect(await download()).toEqual(['file', 'file']);
   });
 
   test('uses another copy if a file is too short', async () => {

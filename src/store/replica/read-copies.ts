@@ -11,9 +11,9 @@ import { type Deadline, deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Copyset } from '../layout/layout.ts';
-import { readBlockChunks, readBlockRange, readStored, readWholeBlock } from '../volume/read-block.ts';
+import { loadBlockRange, readBlockChunks, readBlockRange, readStored, readWholeBlock } from '../volume/read-block.ts';
 import type { Volume } from '../volume/volume.ts';
-import { loadCopy, placeMarker, type ReadContext } from './cached-copies.ts';
+import { placeMarker, type ReadContext } from './cached-copies.ts';
 import { remoteHedgeMs } from './core/busy-links.ts';
 import {
   type Candidate,
@@ -247,7 +247,7 @@ async function readVerified(
   if (byName) return readWholeBlock(volume, address, { signal });
   if (asStored) return readStored(volume, address, { signal });
   if (range === undefined) return readBlockChunks(volume, address, { signal });
-  if (prefersPageCache && (await loadCopy(context, volume, address, { range, signal }))) return leftInPageCache;
+  if (prefersPageCache && (await loadBlockRange(volume, address, range, { signal }))) return leftInPageCache;
   const mark = placeMarker(verified, volume, address);
   const bytes = await (isWhole(range)
     ? readBlockChunks(volume, address, { signal })

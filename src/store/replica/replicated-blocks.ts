@@ -13,10 +13,10 @@ import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { NameHash } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import type { FilePiece, PieceOptions } from '../../base/piece.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-gate.ts';
-import type { OpenFileRange } from '../volume/page-cache.ts';
 import { chunkBytes, type SealedBlock, sealBlock, sealNamed } from '../volume/stored-form.ts';
 import type { PutOptions } from '../volume/volume.ts';
 import type {
@@ -26,12 +26,13 @@ import type {
   BlockToWrite,
   ConfirmOptions,
   DeleteTokens,
+  FileRangeOptions,
   FoundBlock,
   GuardOptions,
   WrittenBlock,
 } from './block-store.ts';
 import type { ReadContext } from './cached-copies.ts';
-import { fileRangeOfCopy, readCopyNow, verifyCopyNow } from './cached-copies.ts';
+import { describeCopy } from './cached-copies.ts';
 import { codeOf, cutAtFragments, parityBytes } from './coded/fragments.ts';
 import { needsNoDecoding, placeInFragment, readByName, readCoded } from './coded/read-coded.ts';
 import { slowSlots } from './coded/slot-health.ts';
@@ -123,12 +124,12 @@ export class ReplicatedBlocks implements BlockStore {
   async readOrFileRange(
     block: BlockLocation,
     range: ByteRange,
-    { signal }: CallOptions = {},
-  ): Promise<Uint8Array | OpenFileRange> {
+    { signal, sendsFiles }: CallOptions & PieceOptions = {},
+  ): Promise<Uint8Array | FilePiece> {
     const bytes = await this.#readAnyCopy(block, { signal, range, prefersPageCache: true });
     if (bytes !== leftInPageCache) return bytes;
-    // There is no file range if the file was written in the meantime, or if the layout does not list the volume.
-    return this.fileRange(block, range) ?? (await this.#readAnyCopy(block, { signal, range }));
+    // There is no file range if the pages were evicted at once, or if the layout does not list the volume.
+    return this.fileRange(block, range, { sendsFiles }) ?? (await this.#readAnyCopy(block, { signal, range }));
   }
 
   async #readAnyCopy(block: BlockLocation, options: ReadOptions): Promise<Uint8Array> {
@@ -175,22 +176,12 @@ export class ReplicatedBlocks implements BlockStore {
     return { ...this.#read, onBadCopy };
   }
 
-  fileRange(block: BlockLocation, range: ByteRange, { verifies = false } = {}): OpenFileRange | undefined {
+  fileRange(block: BlockLocation, range: ByteRange, options: FileRangeOptions = {}): FilePiece | undefined {
     const layout = this.#layouts.known(block.classId);
-    const request = layout && placeOf(layout, block, range);
-    if (request === undefined) return undefined;
-    const { address } = request;
-    const fileRange = () => fileRangeOfCopy(this.#read, address, request);
-    return fileRange() ?? (verifies && verifyCopyNow(this.#read, address, request) ? fileRange() : undefined);
-  }
-
-  readNow(block: BlockLocation, range: ByteRange): Uint8Array | undefined {
-    const layout = this.#layouts.known(block.classId);
-    if (layout === undefined) return undefined;
-    // A caller that went on to a missing fragment would read the earlier ones a second time, to decode it.
-    if (isCodedClass(block.classId) && !needsNoDecoding(this.#read, layout, block)) return undefined;
-    const request = placeOf(layout, block, range);
-    return request && readCopyNow(this.#read, request.address, request);
+    const place = layout && placeOf(layout, block, range);
+    if (place === undefined) return undefined;
+    const volumes = place.holders.flatMap((id) => this.#read.registry.volume(id) ?? []);
+    return describeCopy(this.#read, volumes, place, options);
   }
 
   async confirm(ref: BlockRef, options: ConfirmOptions): Promise<WrittenBlock> {

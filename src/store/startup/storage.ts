@@ -34,7 +34,7 @@ import type { ReplicaState } from '../replica/readability.ts';
 import { Room } from '../replica/room.ts';
 import type { ScrubContext } from '../replica/scrub.ts';
 import { VolumeRegistry } from '../replica/volume-registry.ts';
-import { RecentChecksums, ResidentReader } from '../volume/read-block.ts';
+import { RecentChecksums } from '../volume/read-block.ts';
 
 /** How long a commit with an unknown outcome may still take effect. */
 const unknownCommitMs = 60_000;
@@ -127,7 +127,6 @@ export function assembleStorage(options: StorageOptions): Storage {
   const layouts = new Layouts(kv);
   const room = new Room({ registry, layouts, clock });
   const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
-  const resident = new ResidentReader(options.blockMemory);
   const checksums = new RecentChecksums();
   const coding = new CodingState(options.blockMemory);
   const { onBadCopy } = options;
@@ -137,7 +136,6 @@ export function assembleStorage(options: StorageOptions): Storage {
     random,
     hedge,
     verified,
-    resident,
     checksums,
     coding,
     onFailure,

@@ -95,7 +95,7 @@ export class KnownDamage {
         const place = isTrusted(address) ? cache.placeOf(address) : undefined;
         return place && `${this.#reported}:${place}`;
       },
-      fileRange: (address, range) => (isTrusted(address) ? cache.fileRange(address, range) : undefined),
+      fileRange: (address, ...rest) => (isTrusted(address) ? cache.fileRange(address, ...rest) : undefined),
       readNow: (address, from, into) => this.#find(address)?.isWrong !== true && cache.readNow(address, from, into),
     };
   }

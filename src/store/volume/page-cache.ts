@@ -28,9 +28,10 @@ export type PageCache = {
   /** Returns the copy's current location, or undefined if the block is missing or the location is not known at once. */
   placeOf(address: BlockAddress): BlockPlace | undefined;
   /**
-   * Returns an unverified file range that the kernel can send, or undefined if it is probably not in the page cache.
+   * Returns an unverified file range, or undefined if it is probably not in the page cache. `isCopied` tells the
+   * metrics that it will not be sent with `sendfile`.
    */
-  fileRange(address: BlockAddress, range: StoredRange): OpenFileRange | undefined;
+  fileRange(address: BlockAddress, range: StoredRange, use?: { readonly isCopied: boolean }): OpenFileRange | undefined;
   /**
    * Fills `into` with unverified stored bytes, starting at offset `from`. Returns false unless all of them are cached.
    */

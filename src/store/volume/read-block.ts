@@ -4,7 +4,7 @@
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { addressKey, type BlockAddress } from '../../base/block-address.ts';
-import { type BlockMemory, give } from '../../base/block-memory.ts';
+import { give } from '../../base/block-memory.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { digestBytes } from '../../base/hash.ts';
@@ -32,7 +32,7 @@ import type { Volume } from './volume.ts';
 export type BlockSource = Pick<Volume, 'id' | 'read' | 'reportDamage' | 'pageCache'>;
 
 /** Reports the damage to the volume, and returns the error for the reader. */
-function damaged(volume: ExpectedRange['volume'], address: BlockAddress, why: string): CopysetError {
+export function damaged(volume: ExpectedRange['volume'], address: BlockAddress, why: string): CopysetError {
   volume.reportDamage?.(address, { isWrong: why === wrongBytes });
   return new CopysetError('block.damaged', `block ${address.name} on volume ${volume.id}: ${why}`);
 }
@@ -225,69 +225,17 @@ export async function loadBlockRange(
   return (await Promise.all(spans.map((span) => load(address, span, options)))).every(Boolean);
 }
 
-/** `verify` copies this many bytes at a time. They stay in the CPU's second-level cache until they are checked. */
-const stepBytes = 8 * chunkBytes;
-
-/** The maximum number of chunks in one synchronous read, which blocks the event loop. */
-const maxChunks = 64;
+/** This buffer lies outside the heap, because the kernel writes to it. */
+const headerNow = Buffer.allocUnsafeSlow(storedHeaderBytes);
 
 /**
- * Reads and verifies data from the page cache synchronously, without using the thread pool. The pieces are small enough
- * to stay in the CPU cache until they are sent.
+ * Checks the header of a copy, and returns the checksums of the chunks that cover the range. Returns undefined if these
+ * are not in the page cache. Throws `block.damaged` or `format.unknown_version`.
  */
-export class ResidentReader {
-  readonly #memory: BlockMemory;
-  /** These buffers are reused by every read. They are allocated outside the heap, because the kernel writes to them. */
-  readonly #head = Buffer.allocUnsafeSlow(storedHeaderBytes);
-  readonly #table = Buffer.allocUnsafeSlow(maxChunks * 4);
-  readonly #step = Buffer.allocUnsafeSlow(stepBytes);
-
-  constructor(memory: BlockMemory) {
-    this.#memory = memory;
-  }
-
-  /**
-   * Verifies a range without keeping its bytes, which blocks the thread for about 1 ms per 8 MiB. Returns false if the
-   * range is not in the page cache. Throws `block.damaged` or `format.unknown_version`.
-   */
-  verify(volume: BlockSource, address: BlockAddress, range: Range): boolean {
-    const { pageCache } = volume;
-    // The range's last byte is checked first, so that nothing is verified in vain while the range is still arriving.
-    if (!pageCache?.readNow(address, storedHeaderBytes + range.to - 1, this.#step.subarray(0, 1))) return false;
-    if (!pageCache.readNow(address, 0, this.#head)) return false;
-    verifyHeader(this.#head, { volume, address, payloadBytes: range.of });
-    const span = chunkSpan(range.of, range.from, range.to);
-    const table = Buffer.allocUnsafeSlow(span.table.to - span.table.from);
-    if (!pageCache.readNow(address, span.table.from, table)) return false;
-    for (let from = span.data.from; from < span.data.to; from += stepBytes) {
-      const data = this.#step.subarray(0, span.data.to - from);
-      if (!pageCache.readNow(address, from, data)) return false;
-      const first = (from - span.data.from) / chunkBytes;
-      if (!chunksMatch(data, table.subarray(4 * first, 4 * (first + stepBytes / chunkBytes))))
-        throw damaged(volume, address, `chunks from ${span.firstChunk + first} do not match their checksums`);
-    }
-    return true;
-  }
-
-  /**
-   * Returns verified bytes in a pooled buffer; undefined if they are not in the page cache. Throws `block.damaged` or
-   * `format.unknown_version`.
-   */
-  read(volume: BlockSource, address: BlockAddress, range: Range): Uint8Array | undefined {
-    const span = chunkSpan(range.of, range.from, range.to);
-    const tableBytes = span.table.to - span.table.from;
-    if (tableBytes > this.#table.byteLength || !volume.pageCache?.readNow(address, 0, this.#head)) return undefined;
-    const table = this.#table.subarray(0, tableBytes);
-    if (!volume.pageCache.readNow(address, span.table.from, table)) return undefined;
-    const data = this.#memory.take(span.data.to - span.data.from);
-    let verified: Uint8Array | undefined;
-    try {
-      const expected = { volume, address, range, payloadBytes: range.of, span };
-      if (volume.pageCache.readNow(address, span.data.from, data))
-        verified = verifiedRange({ head: this.#head, data, table }, expected);
-    } finally {
-      if (verified === undefined) this.#memory.give(data);
-    }
-    return verified;
-  }
+export function readTableNow(volume: BlockSource, address: BlockAddress, range: Range): Uint8Array | undefined {
+  if (!volume.pageCache?.readNow(address, 0, headerNow)) return undefined;
+  verifyHeader(headerNow, { volume, address, payloadBytes: range.of });
+  const { from, to } = chunkSpan(range.of, range.from, range.to).table;
+  const table = new Uint8Array(new ArrayBuffer(to - from));
+  return volume.pageCache.readNow(address, from, table) ? table : undefined;
 }

@@ -121,7 +121,7 @@ class ForwardedTransport implements Transport {
   send(bytes: Uint8Array): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.sentBytes += bytes.byteLength;
-    this.replyBody.write({ bytes, release: resolve, abandon: () => this.cut() } satisfies PooledBuffer);
+    this.replyBody.write({ bytes, release: resolve } satisfies PooledBuffer);
     return this.clientWait.during(raceAbort(promise, this.signal));
   }
 

@@ -1,42 +1,47 @@
 import { expect, test } from 'vitest';
-import { MiB } from '../../../base/units.ts';
+import { BlockMemory, give } from '../../../base/block-memory.ts';
+import { KiB, MiB } from '../../../base/units.ts';
+import { bodyFromPieces } from '../../../store/object/send/read-pieces.ts';
 import type { PooledBuffer } from '../../../store/object/store.ts';
-import { sendInTurns } from './send-body.ts';
+import { sendBuffers } from './send-body.ts';
+import type { BodySink } from './transport.ts';
 
-/** The number of parts that were sent before other code could run. */
-async function sentInOneTurn(send: (buffer: PooledBuffer) => Promise<void> | undefined): Promise<number> {
-  const buffers = Array.from({ length: 10 }, () => ({ bytes: new Uint8Array(MiB), release: () => undefined }));
-  const { promise, resolve } = Promise.withResolvers<number>();
-  let sent = 0;
-  const sending = sendInTurns(
-    (async function* () {
-      yield* buffers;
-    })(),
-    (buffer) => {
-      sent += 1;
-      return send(buffer);
-    },
-  );
-  setImmediate(() => resolve(sent));
-  await sending;
-  expect(sent).toBe(buffers.length);
-  return promise;
+const memory = new BlockMemory({ budgetBytes: 8 * MiB, poisons: true });
+
+function blockOf(length: number, byte: number): PooledBuffer {
+  const bytes = memory.take(length, { isShared: true }).fill(byte);
+  return { bytes, release: () => give(bytes) };
 }
 
-test('other code can run between parts that are sent without waiting', async () => {
-  expect(await sentInOneTurn(() => undefined)).toBe(2);
-});
-
-test('it does not yield in addition if sending had to wait', async () => {
-  expect(await sentInOneTurn(() => Promise.resolve())).toBe(10);
-});
-
-test('it stops after a part failed', async () => {
-  let calls = 0;
-  const failing = sentInOneTurn(() => {
-    calls += 1;
-    throw new TypeError('gone');
+async function sendBlock(block: PooledBuffer, send: BodySink['send']): Promise<void> {
+  const body = bodyFromPieces(async function* () {
+    yield block;
   });
-  await expect(failing).rejects.toThrow('gone');
-  expect(calls).toBe(1);
+  const reader = { ...body, whole: () => block };
+  await sendBuffers({ hasBegun: true, send }, { bytes: block.bytes.byteLength, reader }, () => undefined);
+}
+
+test('other code can run between slices that are sent without waiting', async () => {
+  let hasRun = false;
+  setImmediate(() => {
+    hasRun = true;
+  });
+  const reader = bodyFromPieces(async function* () {
+    for (let count = 0; count < 2000 && !hasRun; count++) yield blockOf(MiB, 0);
+    throw new Error(hasRun ? 'it ran' : 'it did not run');
+  });
+  const sending = sendBuffers({ hasBegun: true, send: () => undefined }, { bytes: 2 ** 40, reader }, () => undefined);
+  await expect(sending).rejects.toThrow('it ran');
+});
+
+test.each([10 * KiB, MiB])('a failed write of %d bytes frees its block, but keeps its bytes', async (length) => {
+  const written: Uint8Array[] = [];
+  const timeOut = (bytes: Uint8Array) => {
+    written.push(bytes);
+    return Promise.reject(new Error('too slow'));
+  };
+  await expect(sendBlock(blockOf(length, 1), timeOut)).rejects.toThrow('too slow');
+  expect(memory.usedBytes).toBe(0);
+  await sendBlock(blockOf(length, 2), () => undefined);
+  expect(written.map((bytes) => bytes.every((byte) => byte === 1))).toEqual([true]);
 });

@@ -4,12 +4,14 @@
  * reached.
  */
 
-import { setImmediate as nextTurn } from 'node:timers/promises';
-import { assert } from '../../../base/assert.ts';
+import { assert, present } from '../../../base/assert.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import { utf8 } from '../../../base/bytes.ts';
+import type { FileSpan } from '../../../base/libc.ts';
+import { type FilePiece, lengthOf } from '../../../base/piece.ts';
 import { minFileRangeBytes } from '../../../store/object/content/block-sizes.ts';
-import type { FileRange, Piece, PooledBuffer } from '../../../store/object/store.ts';
+import { buffersOf, scratchCopy } from '../../../store/object/send/read-pieces.ts';
+import type { PooledBuffer } from '../../../store/object/store.ts';
 import type { BuffersBody, Reply, ReplyBody } from '../operation.ts';
 import { declaration } from '../xml.ts';
 import type { BodySink } from './transport.ts';
@@ -22,25 +24,63 @@ export function sendBuffers(transport: BodySink, body: BuffersBody, begin: () =>
   const canSendWhole = transport.sendFile !== undefined || body.bytes < minFileRangeBytes;
   const whole = canSendWhole ? body.reader.whole() : undefined;
   if (whole === undefined) return sendAll(transport, body, begin);
-  const send = (piece: Piece) =>
-    sendPiece(transport, piece, () => {
-      begin();
-      assert(bytesOf(piece) === body.bytes, 'a body has its declared length');
-    });
-  return whole instanceof Promise ? whole.then(send) : send(whole);
+  if (whole instanceof Promise) return whole.then((piece) => sendWhole(transport, body, piece, begin));
+  return sendWhole(transport, body, whole, begin);
 }
 
-async function sendAll(transport: BodySink, { bytes, reader }: BuffersBody, begin: () => void): Promise<void> {
-  let left = bytes;
-  await sendInTurns<Piece>(transport.sendFile === undefined ? reader.buffers : reader.pieces, (piece) => {
-    left -= bytesOf(piece);
-    return sendPiece(transport, piece, () => {
-      if (!transport.hasBegun) begin();
-      assert(left >= 0, 'a body is not longer than declared');
-    });
+function sendWhole(transport: BodySink, body: BuffersBody, whole: PooledBuffer | FilePiece, begin: () => void) {
+  // Only `sendfile` can stop early, and so only it reports a number.
+  let sent: Awaitable<unknown>;
+  try {
+    begin();
+    assert(lengthOf(whole) === body.bytes, 'a body has its declared length');
+    sent = 'span' in whole ? present(transport.sendFile, 'sendfile')(whole.span) : sendSmall(transport, whole.bytes);
+  } catch (error) {
+    whole.release();
+    throw error;
+  }
+  const finish = (sentBytes: unknown) => {
+    whole.release();
+    if (typeof sentBytes !== 'number' || sentBytes === body.bytes) return undefined;
+    return sendAll(transport, { ...body, skippedBytes: sentBytes }, begin);
+  };
+  if (!(sent instanceof Promise)) return finish(sent);
+  return sent.then(finish, (error: unknown) => {
+    whole.release();
+    throw error;
   });
+}
+
+/** Shared memory is reused after its release, so a socket, whose write can outlast the request, gets a copy. */
+function sendSmall(transport: BodySink, bytes: Uint8Array): Promise<void> | undefined {
+  const isShared = bytes.buffer instanceof SharedArrayBuffer;
+  return isShared ? sendBuffer(transport, scratchCopy(bytes)) : transport.send(bytes);
+}
+
+async function sendAll(
+  transport: BodySink,
+  { bytes, reader, skippedBytes }: BuffersBody & { readonly skippedBytes?: number },
+  begin: () => void,
+): Promise<void> {
+  let left = bytes - (skippedBytes ?? 0);
+  const prepare = (nextBytes: number) => {
+    if (!transport.hasBegun) begin();
+    assert(nextBytes <= left, 'a body is not longer than declared');
+  };
+  const sendFile = async (span: FileSpan) => {
+    prepare(span.bytes);
+    const sent = await present(transport.sendFile, 'sendfile')(span);
+    left -= sent;
+    return sent;
+  };
+  const pieces = reader.pieces({ sendsFiles: transport.sendFile !== undefined, skippedBytes });
+  for await (const buffer of buffersOf(pieces, { sendFile, isComplete: () => left === 0 })) {
+    prepare(buffer.bytes.byteLength);
+    left -= buffer.bytes.byteLength;
+    await sendBuffer(transport, buffer);
+  }
   assert(left === 0, 'a body is not shorter than declared');
-  if (!transport.hasBegun) begin();
+  prepare(0);
 }
 
 /** Sends the head and then all buffers. The stream is closed even if the head cannot be sent. */
@@ -51,84 +91,15 @@ export async function sendStream(transport: BodySink, buffers: AsyncIterable<Poo
     await buffers[Symbol.asyncIterator]().return?.();
     throw error;
   }
-  await sendInTurns(buffers, (buffer) => sendBuffer(transport, buffer));
+  for await (const buffer of buffersOf(buffers)) await sendBuffer(transport, buffer);
 }
 
-function sendPiece(transport: BodySink, piece: Piece, before: () => void): Promise<void> | undefined {
-  try {
-    before();
-  } catch (error) {
-    piece.release();
-    throw error;
-  }
-  return 'span' in piece ? sendFileRange(transport, piece) : sendBuffer(transport, piece);
-}
-
-/**
- * Sends a buffer and releases it. If sending fails, the socket may use the memory until it closes, so the buffer is
- * abandoned instead of reused.
- */
+/** Sends a scratch buffer. After a failure the socket may still use it, so it is released only after a success. */
 function sendBuffer(transport: BodySink, buffer: PooledBuffer): Promise<void> | undefined {
-  const giveUp = (error: unknown) => {
-    if (buffer.abandon === undefined) buffer.release();
-    else buffer.abandon();
-    throw error;
-  };
-  try {
-    const pending = transport.send(buffer.bytes);
-    if (pending !== undefined) return pending.then(() => buffer.release(), giveUp);
-  } catch (error) {
-    giveUp(error);
-  }
+  const pending = transport.send(buffer.bytes);
+  if (pending !== undefined) return pending.then(buffer.release);
   buffer.release();
   return undefined;
-}
-
-function sendFileRange(transport: BodySink, fileRange: FileRange): Promise<void> | undefined {
-  assert(transport.sendFile !== undefined, 'file ranges are only requested for a transport that sends files');
-  let sent: Awaitable<number> = 0;
-  try {
-    sent = transport.sendFile(fileRange.span);
-  } catch (error) {
-    fileRange.release();
-    throw error;
-  }
-  if (sent !== fileRange.span.bytes) return sendRest(transport, fileRange, sent);
-  fileRange.release();
-  return undefined;
-}
-
-async function sendRest(transport: BodySink, fileRange: FileRange, sending: Awaitable<number>): Promise<void> {
-  try {
-    const sent = await sending;
-    if (sent === fileRange.span.bytes) return;
-    await sendInTurns(fileRange.rest(sent), (buffer) => sendBuffer(transport, buffer));
-  } finally {
-    fileRange.release();
-  }
-}
-
-/** After sending this many bytes without waiting, the sender yields to the event loop so that other requests run. */
-const turnBytes = 2 * 2 ** 20;
-
-/** Sends the parts one after the other, and regularly yields to the event loop. */
-export async function sendInTurns<T extends Piece>(
-  pieces: AsyncIterable<T>,
-  send: (piece: T) => Promise<void> | undefined,
-): Promise<void> {
-  let atOnceBytes = 0;
-  for await (const piece of pieces) {
-    const pending = send(piece);
-    await pending;
-    atOnceBytes = pending === undefined ? atOnceBytes + bytesOf(piece) : 0;
-    if (atOnceBytes < turnBytes) continue;
-    await nextTurn();
-    atOnceBytes = 0;
-  }
-}
-
-function bytesOf(piece: Piece): number {
-  return 'span' in piece ? piece.span.bytes : piece.bytes.byteLength;
 }
 
 export function bodyBytes(body: Exclude<ReplyBody, { kind: 'late' | 'stream' }>): number {

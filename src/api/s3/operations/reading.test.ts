@@ -17,9 +17,13 @@ test('a reader is closed if its bytes are not sent', async () => {
   const { store } = s3Api.storage;
   const buffers = { [Symbol.asyncIterator]: () => ({ next: close, return: close }) };
   const info = await store.head('bucket', 'digits');
-  using _ = vi
-    .spyOn(store, 'get')
-    .mockResolvedValue({ info, range: { from: 0, to: info.bytes }, buffers, pieces: buffers, whole: () => undefined });
+  using _ = vi.spyOn(store, 'get').mockResolvedValue({
+    info,
+    range: { from: 0, to: info.bytes },
+    buffers,
+    pieces: () => buffers,
+    whole: () => undefined,
+  });
   const etag = (await s3Api.head('/bucket/digits')).headers.get('etag') ?? '';
   expect((await s3Api.get('/bucket/digits', [['if-none-match', etag]])).status).toBe(304);
   expect(close).toHaveBeenCalledTimes(1);

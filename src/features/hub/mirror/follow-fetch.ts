@@ -30,7 +30,7 @@ export async function followFetch(call: HubCall, target: MirroredFile, range: Ra
     }
   }
   const buffers = read();
-  return { buffers, pieces: buffers, whole: () => undefined };
+  return { buffers, pieces: () => buffers, whole: () => undefined };
 }
 
 class Follower {

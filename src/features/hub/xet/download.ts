@@ -95,7 +95,7 @@ async function sendXorb(call: HubCall): Promise<Reply> {
   const [first, end] = [xorbAt + plainBytes(range.from), xorbAt + plainBytes(range.to)];
   const source = await readFile(call, found, { kind: 'from', first, last: end - 1 });
   const buffers = frameChunks(source.buffers, end - first);
-  const reader = { buffers, pieces: buffers, whole: () => undefined };
+  const reader = { buffers, pieces: () => buffers, whole: () => undefined };
   const headers = {
     'content-type': 'application/octet-stream',
     ...(asked !== undefined && { 'content-range': contentRange(range, size) }),

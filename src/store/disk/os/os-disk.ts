@@ -225,7 +225,7 @@ class OsFile implements DiskFile {
 
   read(into: Uint8Array, position: number, options?: CallOptions): Promise<number> {
     this.#noteRead(position, into.byteLength);
-    if (into.byteLength < minLoadedBytes || this.cachedRange(position, into.byteLength) !== undefined)
+    if (into.byteLength < minLoadedBytes || this.#endsInCache(position, into.byteLength))
       return this.#call('read', () => this.#readFully(into, position), options, [into]);
     const loadAndRead = async () => {
       await this.#load(position, into.byteLength);
@@ -251,10 +251,16 @@ class OsFile implements DiskFile {
   }
 
   cachedRange(position: number, bytes: number): FileSpan | undefined {
-    const span = { fd: this.#handle.fd, position, bytes };
+    if (!this.#endsInCache(position, bytes)) return undefined;
+    // The caller may verify the range through the descriptor.
+    this.#reloads.afterRead(position, bytes);
+    return { fd: this.#handle.fd, position, bytes };
+  }
+
+  #endsInCache(position: number, bytes: number): boolean {
     const endBytes = Math.min(bytes, probeBytes);
-    const end = { ...span, position: position + bytes - endBytes, bytes: endBytes };
-    return this.#closing === undefined && libc?.isResident(end) ? span : undefined;
+    const end = { fd: this.#handle.fd, position: position + bytes - endBytes, bytes: endBytes };
+    return this.#closing === undefined && libc?.isResident(end) === true;
   }
 
   load(position: number, bytes: number, options?: CallOptions): Promise<boolean> {

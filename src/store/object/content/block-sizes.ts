@@ -5,3 +5,7 @@ import { KiB, MiB } from '../../../base/units.ts';
 export const maxCachedBytes = MiB;
 /** Blocks of at least this size are sent directly from the page cache if possible. */
 export const minFileRangeBytes = 64 * KiB;
+/** A download is sent in slices of this size, which stay in the CPU's cache from reading to sending. */
+export const maxSliceBytes = 256 * KiB;
+/** The size of slices while memory is short. Nothing smaller can be verified. */
+export const minSliceBytes = 64 * KiB;

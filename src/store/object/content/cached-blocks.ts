@@ -89,12 +89,6 @@ export class CachedBlocks extends ReplicatedBlocks {
     return fileRange;
   }
 
-  override readNow(block: BlockLocation, range: ByteRange): Uint8Array | undefined {
-    const bytes = super.readNow(block, range);
-    if (bytes !== undefined) this.#countRead('volumes', bytes.byteLength, block.bucket);
-    return bytes;
-  }
-
   /**
    * Also removes the block from the cache tiers. An object in another placement class may use a block with the same
    * name; the next read of that object caches the block again.

@@ -3,19 +3,15 @@
  * before it has compared the field with the bytes. See docs/decisions/hub.md.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { Steps } from '../../../base/async/steps.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { startHash } from '../../../base/hash.ts';
-import { MiB } from '../../../base/units.ts';
 import { hashMetadata } from '../../../clients/hub/format/layout.ts';
 import type { ObjectContext } from '../context.ts';
-import { type Readable, readPlain } from '../encryption/read-plain.ts';
+import { type Readable, readInSteps } from '../encryption/read-plain.ts';
 import type { ObjectHeaders } from '../store.ts';
 
 /** Stored content, with the size of its plaintext. */
 type Piece = Readable & { readonly bytes: number };
-
-const sliceBytes = MiB / 4;
 
 export function declaredHash({ metadata }: Pick<ObjectHeaders, 'metadata'>): string | undefined {
   return metadata[hashMetadata];
@@ -35,16 +31,8 @@ export async function verifyDeclaredHash(
   using _slot = await context.acquireHashSlot?.(options);
   const size = pieces.reduce((sum, { bytes }) => sum + bytes, 0);
   const hash = declared.length === 40 ? startHash('sha1').update(`blob ${size}\0`) : startHash('sha256');
-  const steps = new Steps(context.clock);
-  for (const piece of pieces) {
-    for await (const buffer of readPlain(context, piece, { from: 0, to: piece.bytes }, options)) {
-      using _ = { [Symbol.dispose]: () => buffer.release() };
-      for (let at = 0; at < buffer.bytes.byteLength; at += sliceBytes) {
-        if (steps.isPauseDue()) await steps.pause(options);
-        hash.update(buffer.bytes.subarray(at, at + sliceBytes));
-      }
-    }
-  }
+  for (const piece of pieces)
+    for await (const slice of readInSteps(context, piece, { from: 0, to: piece.bytes }, options)) hash.update(slice);
   if (hash.digest('hex') !== declared) throw wrongHash();
 }
 

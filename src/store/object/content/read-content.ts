@@ -1,36 +1,24 @@
 /**
- * Reads content in order, as verified blocks. The following blocks are fetched while the current block is being sent.
- * Each block counts against the memory budget until the reader releases it.
- *
- * | reader        | applies to                                                    | returns                   |
- * |---------------|---------------------------------------------------------------|---------------------------|
- * | `readWhole`   | a GET within one block, if the range is small or needs no I/O | one buffer or file range  |
- * | `readPieces`  | any other GET, if the connection can use `sendfile`           | file ranges and buffers   |
- * | `readContent` | the remaining GETs, copies and checksums                      | buffers of up to a block  |
- * | `readSlabs`   | every read that decrypts, instead of the three above          | small buffers if possible |
+ * Fetches content in order, as pieces: ranges of files in the page cache if possible, and otherwise verified bytes in
+ * memory, which count against the budget until they are released. The next pieces are fetched while one is being sent.
  */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
-import { acquireMemory, noTurn, type Turn } from '../../../base/async/turns.ts';
+import type { Permit } from '../../../base/async/semaphore.ts';
+import { acquireMemory, type BodyPermit } from '../../../base/async/turns.ts';
+import { give, hold, moveOut } from '../../../base/block-memory.ts';
 import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
+import { copyOf } from '../../../base/bytes.ts';
 import { isCodedClass } from '../../../base/erasure-code.ts';
+import type { FilePiece, Outcome, Piece, PieceOptions } from '../../../base/piece.ts';
 import type { Content } from '../../catalog/records/version.ts';
-import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
+import type { BlockLocation } from '../../replica/block-store.ts';
 import type { ObjectContext } from '../context.ts';
 import type { BlockPart } from '../read-ahead/pieces.ts';
-import type { FileRange, Piece, PooledBuffer } from '../store.ts';
+import type { PooledBuffer } from '../store.ts';
 import { maxCachedBytes, minFileRangeBytes } from './block-sizes.ts';
 import { onlyReference, type PlacedRef, type WalkOptions, walkContent } from './manifest.ts';
-import { inWindow, type Releasable, type WindowPart } from './read-window.ts';
-import {
-  ownedBuffer,
-  type ResidentPart,
-  type RestPart,
-  residentBufferBytes,
-  residentBuffers,
-  residentPart,
-  residentWhole,
-} from './resident-buffers.ts';
+import { inWindow, type WindowPart } from './read-window.ts';
 
 export type Window = {
   readonly from: number;
@@ -39,75 +27,43 @@ export type Window = {
   readonly bucket?: string;
   /** Whether the response has already begun, so that the read must wait for memory instead of being rejected. */
   readonly hasBegun?: boolean;
+  /** Whether the first part could not be read from the page cache, and must therefore be read into memory. */
+  readonly followsFault?: boolean;
 };
 
-/** Verifying a part in the page cache blocks the thread. A larger part is sent in small buffers instead. */
-const maxVerifiedNowBytes = 16 * 2 ** 20;
+/** A piece that holds memory can be released except for a part of its reservation. */
+type Reserved = { readonly releaseExcept?: (keptBytes: number, outcome?: Outcome) => Permit };
+export type FetchedPiece = Piece & Reserved;
 
-/** Yields bytes [from, to) of the content in pooled buffers. Stops all work when the consumer stops. */
+/** A smaller part that is not in the page cache is read into memory, which takes fewer calls than loading it. */
+const maxUnloadedBytes = 512 * 1024;
+
+/** Yields bytes [from, to) of the content, for `lendPieces`. Stops all work when the consumer stops. */
 export function readContent(
   context: ObjectContext,
   content: Content,
   window: Window,
-  options: CallOptions = {},
-): AsyncGenerator<PooledBuffer> {
-  const fetchRead = (part: RequestedPart) => fetchBuffer(context, part, { ...options, maxCachedBytes });
-  const fetch = (part: RequestedPart) => withReadAhead(context, part, { ...options, fetch: fetchRead });
-  return inOrder(context, content, { ...options, window, fetch, maxCachedBytes });
-}
-
-/** Like `readContent`, but yields file ranges for verified data in the page cache that can be sent directly. */
-export async function* readPieces(
-  context: ObjectContext,
-  content: Content,
-  window: Window,
-  options: CallOptions = {},
-): AsyncGenerator<Piece> {
-  const fetchRead = (part: RequestedPart) =>
-    fetchBuffer(context, part, { ...options, maxCachedBytes: minFileRangeBytes });
-  const fetchPiece = async (part: RequestedPart): Promise<Piece | ResidentPart> => {
-    if (isSmall(part)) return fetchRead(part);
-    const bytes = part.range.to - part.range.from;
-    const isLarge = bytes > residentBufferBytes && !context.readAhead?.held(part);
-    const fileRange = context.blocks.fileRange(part.block, part.range, {
-      verifies: isLarge && bytes <= maxVerifiedNowBytes,
-    });
-    if (fileRange !== undefined) return fileRangeOf(context, part, { fileRange, fetchRest: fetchRead });
-    const resident = residentPart(context, part, fetchLater(fetchRead));
-    if (resident !== undefined) return resident;
-    if (isLarge) return fetchLargePiece(context, part, { ...options, fetchRest: fetchRead });
-    return preferFileRange(context, part, { buffer: await fetchRead(part), fetchRest: fetchRead });
-  };
-  const fetch = (part: RequestedPart) => withReadAhead(context, part, { ...options, fetch: fetchPiece });
-  for await (const piece of inOrder(context, content, {
-    ...options,
-    window,
-    fetch,
-    maxCachedBytes: minFileRangeBytes,
-  })) {
-    if ('buffers' in piece) yield* piece.buffers;
-    else yield piece;
+  { signal, sendsFiles }: CallOptions & PieceOptions,
+): AsyncGenerator<FetchedPiece> {
+  const options = { signal, sendsFiles, maxCachedBytes: sendsFiles ? minFileRangeBytes : maxCachedBytes };
+  const fetch = (part: RequestedPart) => fetchPiece(context, part, options);
+  async function* parts(): AsyncGenerator<WindowPart<FetchedPiece>> {
+    let [isFirst, followsFault] = [window.hasBegun !== true, window.followsFault === true];
+    for await (const placed of walkWithCachedNodes(context, content, { signal, ...window })) {
+      const { block, range: whole } = partOf(content, window, { placed, isFirst });
+      // A block for the memory cache is always read as a whole.
+      for (const range of whole.of <= options.maxCachedBytes ? [whole] : context.blocks.storedRanges(block, whole)) {
+        const part = { block, range, isFirst, followsFault };
+        [isFirst, followsFault] = [false, false];
+        yield {
+          bytes: range.to - range.from,
+          continuesBlock: range.from > whole.from,
+          fetch: (isExtra) => withReadAhead(context, { ...part, isExtra }, { signal, fetch }),
+        };
+      }
+    }
   }
-}
-
-/**
- * Like `readContent`, for a caller that processes every byte. Data in the page cache comes in small buffers, which are
- * still in the CPU cache when the caller gets them.
- */
-export async function* readSlabs(
-  context: ObjectContext,
-  content: Content,
-  window: Window,
-  options: CallOptions = {},
-): AsyncGenerator<PooledBuffer> {
-  const fetchRead = (part: RequestedPart) => fetchBuffer(context, part, { ...options, maxCachedBytes });
-  const fetchPiece = async (part: RequestedPart) =>
-    (isSmall(part) ? undefined : residentPart(context, part, fetchLater(fetchRead))) ?? (await fetchRead(part));
-  const fetch = (part: RequestedPart) => withReadAhead(context, part, { ...options, fetch: fetchPiece });
-  for await (const piece of inOrder(context, content, { ...options, window, fetch, maxCachedBytes })) {
-    if ('buffers' in piece) yield* piece.buffers;
-    else yield piece;
-  }
+  return inWindow(context, content.classId, parts());
 }
 
 /** Works like `walkContent`, with the cache of manifest nodes. */
@@ -131,15 +87,13 @@ export function readWhole(
   content: Content,
   window: Window,
   options: CallOptions = {},
-): Awaitable<Piece> | undefined {
+): Awaitable<PooledBuffer | FilePiece> | undefined {
   const placed = onlyReference(content, window, (name) => context.nodes?.getNow(name));
   if (placed === undefined) return undefined;
   const part = partOf(content, window, { placed, isFirst: true });
   const fetch = (rest: RequestedPart) => fetchBuffer(context, rest, { ...options, maxCachedBytes: minFileRangeBytes });
   const small = isSmall(part);
-  const piece = small
-    ? cachedBuffer(context, part)
-    : (cachedFileRange(context, part, fetch) ?? cachedBuffer(context, part) ?? residentWhole(context, part));
+  const piece = small ? cachedBuffer(context, part) : (verifiedRange(context, part) ?? cachedBuffer(context, part));
   if (piece === undefined) return small ? withReadAhead(context, part, { ...options, fetch }) : undefined;
   context.readAhead?.used(part);
   return piece;
@@ -149,12 +103,8 @@ export function readWhole(
  * A part of a block that a read needs. While the first part is being fetched, the response has not begun, so the
  * request can still be rejected with `busy`. An extra part is fetched only because the download's window has grown.
  */
-type RequestedPart = RestPart & { readonly isFirst: boolean; readonly isExtra?: boolean };
-
-/** Wraps `fetch` for a response that has already begun, and that therefore must not be rejected with `busy`. */
-function fetchLater<T>(fetch: Fetch<T>): (part: RestPart) => Promise<T> {
-  return (part) => fetch({ ...part, isFirst: false });
-}
+type RequestedPart = BlockPart &
+  Pick<Window, 'followsFault'> & { readonly isFirst: boolean; readonly isExtra?: boolean };
 
 /** Whether copying the part is cheaper than sending it directly from the page cache. */
 function isSmall({ range }: BlockPart): boolean {
@@ -171,32 +121,6 @@ function partOf({ classId }: Content, window: Window, { placed: { ref, at }, isF
   return { block: { name: ref.name, classId, bucket: window.bucket }, range: { from, to, of: ref.bytes }, isFirst };
 }
 
-function inOrder<T extends Releasable>(
-  context: ObjectContext,
-  content: Content,
-  {
-    window,
-    fetch,
-    signal,
-    maxCachedBytes: cached,
-  }: FetchOptions & { readonly window: Window; readonly fetch: Fetch<T> },
-): AsyncGenerator<T> {
-  async function* parts(): AsyncGenerator<WindowPart<T>> {
-    let isFirst = window.hasBegun !== true;
-    for await (const placed of walkWithCachedNodes(context, content, { signal, ...window })) {
-      const { block, range: whole } = partOf(content, window, { placed, isFirst });
-      // A block for the memory cache is always read as a whole.
-      for (const range of whole.of <= cached ? [whole] : context.blocks.storedRanges(block, whole)) {
-        const part = { block, range, isFirst };
-        isFirst = false;
-        const continuesBlock = range.from > whole.from;
-        yield { bytes: range.to - range.from, continuesBlock, fetch: (isExtra) => fetch({ ...part, isExtra }) };
-      }
-    }
-  }
-  return inWindow(context, content.classId, parts());
-}
-
 /** Fetches a part after any running prefetch of it has finished, and then tells read-ahead that the part was used. */
 async function withReadAhead<T>(
   { readAhead }: ObjectContext,
@@ -210,56 +134,64 @@ async function withReadAhead<T>(
   return piece;
 }
 
-function cachedFileRange(
-  context: ObjectContext,
-  part: RequestedPart,
-  fetchRest: Fetch<PooledBuffer>,
-): FileRange | undefined {
-  const fileRange = context.blocks.fileRange(part.block, part.range);
-  return fileRange && fileRangeOf(context, part, { fileRange, fetchRest });
+function verifiedRange({ blocks }: ObjectContext, { block, range }: BlockPart): FilePiece | undefined {
+  return blocks.fileRange(block, range, { sendsFiles: true, onlyVerified: true });
 }
 
-type WithRest = { readonly fetchRest: Fetch<PooledBuffer> };
-
-/** Exchanges a buffer that was just read for its range in the page cache, if it is there. */
-function preferFileRange(
+async function fetchPiece(
   context: ObjectContext,
   part: RequestedPart,
-  { buffer, fetchRest }: WithRest & { readonly buffer: PooledBuffer },
-): Piece {
-  const fileRange = cachedFileRange(context, part, fetchRest);
-  if (fileRange !== undefined) buffer.release();
-  return fileRange ?? buffer;
+  options: FetchOptions & PieceOptions,
+): Promise<FetchedPiece> {
+  const { block, range } = part;
+  throwIfAborted(options.signal);
+  const isForCache = !options.sendsFiles && range.of <= options.maxCachedBytes;
+  if (isSmall(part) || isForCache || part.followsFault || context.skipsCaches)
+    return fetchBuffer(context, part, options);
+  const resident = context.blocks.fileRange(block, range, options);
+  if (resident !== undefined) return resident;
+  const isLarge = range.to - range.from > maxUnloadedBytes && !context.readAhead?.held(part);
+  const piece = await (isLarge ? loadPiece : fetchBuffer)(context, part, options);
+  // Reading into memory has verified the pages too, and `sendfile` holds no memory.
+  const verified = options.sendsFiles && 'bytes' in piece ? verifiedRange(context, part) : undefined;
+  if (verified !== undefined) piece.release();
+  return verified ?? piece;
 }
 
 /** Reads a part from a volume. Memory is reserved first, because only a local copy can stay in the page cache. */
-async function fetchLargePiece(
+async function loadPiece(
   context: ObjectContext,
   part: RequestedPart,
-  { fetchRest, signal }: CallOptions & WithRest,
-): Promise<Piece> {
-  const permit = await reserveFor(context, part, { signal });
-  const read = await context.blocks.readOrFileRange(part.block, part.range, { signal }).catch((error: unknown) => {
+  options: CallOptions & PieceOptions,
+): Promise<FetchedPiece> {
+  const permit = await reserveFor(context, part, options);
+  const read = await context.blocks.readOrFileRange(part.block, part.range, options).catch((error: unknown) => {
     permit.release();
     throw error;
   });
-  if (read instanceof Uint8Array) {
-    permit.waitFor('client');
-    const buffer = ownedBuffer(read, { permit, blockMemory: context.blockMemory });
-    return preferFileRange(context, part, { buffer, fetchRest });
-  }
+  if (read instanceof Uint8Array) return ownedBuffer(read, permit);
   permit.release();
-  return fileRangeOf(context, part, { fileRange: read, fetchRest });
+  return read;
 }
 
-function fileRangeOf(
-  context: ObjectContext,
-  { block, range }: BlockPart,
-  { fileRange, fetchRest }: WithRest & { readonly fileRange: NonNullable<ReturnType<BlockStore['fileRange']>> },
-): FileRange {
-  const rest = (sent: number) =>
-    residentBuffers(context, { block, range: { ...range, from: range.from + sent } }, fetchLater(fetchRest));
-  return { span: fileRange.span, rest, release: () => fileRange.release() };
+/** Wraps bytes from a volume, which nobody else uses. */
+function ownedBuffer(bytes: Uint8Array, permit: BodyPermit): PooledBuffer & Reserved {
+  permit.waitFor('client');
+  return { bytes, ...releasing(permit, () => give(bytes)) };
+}
+
+function releasing(permit: BodyPermit, free?: (outcome?: Outcome) => void): Pick<Piece, 'release'> & Reserved {
+  return {
+    release(outcome) {
+      free?.(outcome);
+      permit.release();
+    },
+    releaseExcept(keptBytes, outcome) {
+      free?.(outcome);
+      permit.shrinkTo(keptBytes);
+      return permit;
+    },
+  };
 }
 
 /** Returns a cached block if memory for it is available immediately. */
@@ -279,11 +211,10 @@ type FetchOptions = CallOptions & { readonly maxCachedBytes: number };
 
 function reserveFor(
   context: ObjectContext,
-  { block, range, isFirst, isExtra = false, isUnreserved = false }: RequestedPart,
+  { block, range, isFirst, isExtra = false }: RequestedPart,
   { signal }: CallOptions,
-): Promise<Turn> {
+): Promise<BodyPermit> {
   throwIfAborted(signal);
-  if (isUnreserved) return Promise.resolve(noTurn);
   const bytes = range.to - range.from;
   // Extra parts need a turn however small they are. Otherwise many windows together could overflow a disk's queue.
   const needsTurn = isExtra || context.turns.isNeededFor(bytes);
@@ -296,7 +227,7 @@ async function fetchBuffer(
   context: ObjectContext,
   part: RequestedPart,
   { signal, maxCachedBytes: cached }: FetchOptions,
-): Promise<PooledBuffer> {
+): Promise<PooledBuffer & Reserved> {
   const { block, range } = part;
   const { from, to, of } = range;
   const permit = await reserveFor(context, part, { signal });
@@ -304,16 +235,15 @@ async function fetchBuffer(
   try {
     if (of <= cached && !skipsCaches) {
       const bytes = (await readCached(context, { block, of }, { signal })).subarray(from, to);
-      return { bytes, release: () => permit.release() };
+      return { bytes, ...releasing(permit) };
     }
     const ahead = skipsCaches ? undefined : context.readAhead?.held({ block, range });
     if (ahead !== undefined) {
       context.countRead?.('memory', to - from, block.bucket);
-      return { bytes: ahead, release: () => permit.release() };
+      return { bytes: ahead, ...releasing(permit, hold([ahead])) };
     }
     const bytes = await context.blocks.read(block, { signal, range, skipsTiers: skipsCaches });
-    permit.waitFor('client');
-    return ownedBuffer(bytes, { permit, blockMemory: context.blockMemory });
+    return ownedBuffer(bytes, permit);
   } catch (error) {
     permit.release();
     throw error;
@@ -333,7 +263,8 @@ async function readCached(
   const ahead = context.readAhead?.held({ block, range: { from: 0, to: of, of } });
   // Read-ahead reads ranges, so it does not notice a wrong fragment.
   const isWrong = ahead && isCodedClass(block.classId) && nameBlock([ahead], knownNameHash(block.name)) !== block.name;
-  const bytes = ahead && !isWrong ? ahead : await context.blocks.read({ ...block, bytes: of }, options);
+  const bytes =
+    ahead && !isWrong ? copyOf(ahead) : moveOut(await context.blocks.read({ ...block, bytes: of }, options));
   context.cache.put(block.name, bytes);
   return bytes;
 }

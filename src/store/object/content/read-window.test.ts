@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, expect, test } from 'vitest';
-import { bodyOf } from '../../../../test/support/bodies.ts';
+import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import {
   type MemoryStorage,
   type MemoryStorageOptions,
@@ -87,7 +87,8 @@ test('the window shrinks when the client becomes slower than the volumes', async
     if (number < 3) return;
     await nextTurn();
     await nextTurn();
-    held.push(storage.context.memory.inUse / blockBytes);
+    // The block that is being sent counts three times: itself, as a slice, and as ciphertext.
+    held.push(storage.context.memory.inUse / blockBytes - 3);
   });
   expect(Math.max(...held)).toBeGreaterThan(4);
   expect(held[70]).toBe(1);
@@ -99,23 +100,20 @@ test('a window leaves half of the memory to others', async () => {
   expect(reads.maxRunning).toBe(8);
 });
 
-test('a window leaves memory for a block that is only partly in the page cache', async () => {
+test('a window gives up its memory for a block that is only partly in the page cache', async () => {
   const bucketDefaults = { copies: 1, writeQuorum: 1, blockBytes: 2 * MiB };
   await start({ memoryBytes: 24 * MiB, smallBytes: MiB, reservedForSmallBytes: 3 * MiB, bucketDefaults });
   const large = Buffer.alloc(32 * MiB);
   await storage.store.put('models', 'large', { body: bodyOf(large), headers: { metadata: {} } });
-  // The page cache has the last byte and the first 512 KiB of the eighth block.
+  // The eighth block appears to be in the page cache, but cannot be read there.
   let probes = 0;
-  storage.context.blocks.readNow = (_, { from, to }) => {
-    if (to - from === 1) probes += 1;
-    return probes === 8 && from !== 512 * KiB ? new Uint8Array(to - from) : undefined;
+  storage.context.blocks.fileRange = (_, { from, to }) => {
+    const span = { fd: -1, position: 0, bytes: to - from };
+    const chunks = { span, chunkBytes: 64 * KiB, table: new Uint8Array() };
+    return ++probes === 8 ? { span, chunks, isDirect: false, release: () => undefined } : undefined;
   };
-  let received = 0;
   const requester = { key: 'key', team: 'team', address: 'address' };
-  for await (const piece of (await storage.store.get('models', 'large', { requester })).pieces) {
-    if ('bytes' in piece) received += piece.bytes.byteLength;
-    piece.release();
-  }
+  const received = (await readAll(await storage.store.get('models', 'large', { requester }))).byteLength;
   expect(received).toBe(large.byteLength);
 });
 

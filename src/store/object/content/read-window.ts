@@ -27,7 +27,7 @@ const maxWaitMs = 500;
 /** For each part that was ready in time, the window shrinks by this fraction of the part. */
 const shrinkFraction = 1 / 4;
 
-export type Releasable = { release(): void };
+type Releasable = { release(): void };
 
 export type WindowPart<T> = {
   readonly bytes: number;
@@ -80,8 +80,7 @@ class ReadWindow<T extends Releasable> {
     if (this.#parts.length >= maxParts || (!continuesBlock && this.#heldBytes + bytes > this.#limitBytes)) return false;
     const { memory } = this.#context;
     if (memory.waiting > 0 || memory.inUse + bytes > memory.capacity * memoryFraction) return false;
-    // The client's share must have room for one more part. An earlier part needs memory after all if it is not entirely
-    // in the page cache, and would otherwise wait forever for the parts behind it.
+    // The client's share must keep room for the slices in which the earlier parts are sent.
     return fitsNow(memory, [bytes, bytes]);
   }
 

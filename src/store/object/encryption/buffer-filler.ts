@@ -34,6 +34,6 @@ export class BufferFiller {
     const bytes = this.#open?.subarray(0, this.#filled);
     this.#open = undefined;
     this.#filled = 0;
-    if (bytes !== undefined) yield { bytes, release: () => this.#pool.give(bytes), abandon: () => undefined };
+    if (bytes !== undefined) yield { bytes, release: () => this.#pool.give(bytes) };
   }
 }

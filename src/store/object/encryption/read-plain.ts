@@ -6,19 +6,13 @@
 
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
-import { Steps } from '../../../base/async/steps.ts';
-import {
-  chunkBytes,
-  decryptChunk,
-  encryptedBytes,
-  freeChunk,
-  storedChunkBytes,
-} from '../../../base/encryption/chunks.ts';
+import { chunkBytes, encryptedBytes, storedChunkBytes } from '../../../base/encryption/chunks.ts';
+import { type CipherSection, lengthOf, type Outcome, type Piece, type PieceOptions } from '../../../base/piece.ts';
 import type { Content, VersionRecord } from '../../catalog/records/version.ts';
-import { readContent, readSlabs, type Window } from '../content/read-content.ts';
+import { readContent, type Window } from '../content/read-content.ts';
 import type { ObjectContext } from '../context.ts';
-import type { PooledBuffer } from '../store.ts';
-import { BufferFiller } from './buffer-filler.ts';
+import { type LendOptions, lendPieces } from '../send/lend-pieces.ts';
+import { buffersOf } from '../send/read-pieces.ts';
 
 type Range = { readonly from: number; readonly to: number };
 
@@ -63,24 +57,27 @@ export function storedRange({ cipher }: Readable, range: Range): Range {
   return whole ?? { from: 0, to: 0 };
 }
 
-/** Works like `readContent`, but decrypts. It yields only bytes whose chunk is authentic. */
-export function readPlain(
+/** Lends the pieces that hold a range of the plaintext. `readable.content` may change after `recover`. */
+export function piecesOf(
   context: ObjectContext,
   readable: Readable,
   window: Window,
-  options: CallOptions,
-): AsyncGenerator<PooledBuffer> {
-  const { content, cipher } = readable;
-  if (cipher === undefined) return readContent(context, content, window, options);
-  const stored = readSlabs(context, content, { ...window, ...storedRange(readable, window) }, options);
-  return decryptRange(context, cipher, window, stored);
+  options: LendOptions & PieceOptions,
+): AsyncIterable<Piece> {
+  const { cipher } = readable;
+  const isEncrypted = cipher !== undefined;
+  const fetching = { signal: options.signal, sendsFiles: options.sendsFiles && !isEncrypted };
+  const read = (part: Window) => readContent(context, readable.content, part, fetching);
+  const stored = lendPieces(context, { ...window, ...storedRange(readable, window) }, read, {
+    ...options,
+    isEncrypted,
+  });
+  return isEncrypted ? withCipher(cipher, window, stored) : stored;
 }
 
-const sliceBytes = 256 * 1024;
-
 /**
- * Works like `readPlain`, for a caller that processes the bytes itself, so that no socket makes it wait. It divides the
- * caller's loop into steps. A slice is valid until the next one is requested.
+ * Yields the plaintext for a caller that processes it itself, so that no socket makes it wait. It divides the caller's
+ * loop into steps. A slice is valid until the next one is requested.
  */
 export async function* readInSteps(
   context: ObjectContext,
@@ -88,26 +85,36 @@ export async function* readInSteps(
   window: Window,
   { signal }: CallOptions,
 ): AsyncGenerator<Uint8Array> {
-  const steps = new Steps(context.clock);
-  for await (const buffer of readPlain(context, readable, window, { signal })) {
+  for await (const buffer of buffersOf(piecesOf(context, readable, window, { signal, isInternal: true }), context)) {
     using _ = { [Symbol.dispose]: () => buffer.release() };
-    for (let at = 0; at < buffer.bytes.byteLength; at += sliceBytes) {
-      if (steps.isPauseDue()) await steps.pause({ signal });
-      throwIfAborted(signal);
-      yield buffer.bytes.subarray(at, at + sliceBytes);
-    }
+    throwIfAborted(signal);
+    yield buffer.bytes;
   }
 }
 
-/** Yields a range of the plaintext. `stored` must yield exactly the bytes that `storedRange` names for it. */
-export function decryptRange(
-  { blockMemory }: Pick<ObjectContext, 'blockMemory'>,
-  { key, streams }: NonNullable<Readable['cipher']>,
+/** Tells the reader how to decrypt. `stored` must have exactly the bytes that `storedRange` names, and none direct. */
+export async function* withCipher(
+  cipher: NonNullable<Readable['cipher']>,
   range: Range,
-  stored: AsyncIterable<PooledBuffer>,
-): AsyncGenerator<PooledBuffer> {
-  const filler = new BufferFiller(blockMemory, range.to - range.from);
-  return decrypted(stored, key, chunksOf(sectionsOf(streams, range)), filler);
+  stored: AsyncIterable<Piece>,
+): AsyncGenerator<Piece> {
+  // A message to another thread would include all the memory behind a view.
+  const key = Uint8Array.from(cipher.key);
+  const all = sectionsOf(cipher.streams, range);
+  let next = all.next().value;
+  let position = next?.stored.from ?? 0;
+  for await (const piece of stored) {
+    const start = position - (piece.from ?? 0);
+    const sections: CipherSection[] = [];
+    for (; next !== undefined && next.stored.from < start + lengthOf(piece); next = all.next().value)
+      sections.push({ key, ...next.stream, ...next.plain });
+    const release = (outcome?: Outcome) => {
+      position = start + (outcome?.end ?? 0);
+      piece.release(outcome);
+    };
+    yield { ...piece, sections, release };
+  }
+  assert(next === undefined, 'the blocks of an object contain all its streams');
 }
 
 /**
@@ -116,7 +123,7 @@ export function decryptRange(
  */
 type Section = { readonly stream: Stream; readonly plain: Range; readonly stored: Range };
 
-function* sectionsOf(streams: Streams, range: Range): Generator<Section> {
+function* sectionsOf(streams: Streams, range: Range): Generator<Section, undefined> {
   let [plainAt, storedAt] = [0, 0];
   for (const stream of streams) {
     if (plainAt >= range.to) return;
@@ -129,60 +136,4 @@ function* sectionsOf(streams: Streams, range: Range): Generator<Section> {
     plainAt += stream.bytes;
     storedAt += encryptedBytes(stream.bytes);
   }
-}
-
-/** `from` and `to` select the wanted plaintext of the chunk. */
-type Chunk = Range & { readonly number: number; readonly index: number; readonly storedBytes: number };
-
-function* chunksOf(sections: Iterable<Section>): Generator<Chunk, undefined> {
-  for (const { stream, plain } of sections) {
-    for (let index = Math.floor(plain.from / chunkBytes); index * chunkBytes < plain.to; index++) {
-      const start = index * chunkBytes;
-      const bytes = encryptedBytes(Math.min(chunkBytes, stream.bytes - start));
-      yield {
-        number: stream.number,
-        index,
-        storedBytes: bytes,
-        from: Math.max(0, plain.from - start),
-        to: plain.to - start,
-      };
-    }
-  }
-}
-
-const nothing: Uint8Array = new Uint8Array();
-
-/** Only one small buffer of plaintext is filled at a time, so it needs no memory reservation of its own. */
-async function* decrypted(
-  buffers: AsyncIterable<PooledBuffer>,
-  key: Uint8Array,
-  chunks: Iterator<Chunk, undefined>,
-  filler: BufferFiller,
-): AsyncGenerator<PooledBuffer> {
-  let chunk = chunks.next().value;
-  // The beginning of a chunk that continues in the next buffer.
-  let begun = nothing;
-  for await (const buffer of buffers) {
-    try {
-      for (let at = 0; chunk !== undefined && at < buffer.bytes.byteLength; ) {
-        const piece = buffer.bytes.subarray(at, at + chunk.storedBytes - begun.byteLength);
-        at += piece.byteLength;
-        if (begun.byteLength + piece.byteLength < chunk.storedBytes) {
-          begun = Buffer.concat([begun, piece]);
-          break;
-        }
-        const stored = begun.byteLength === 0 ? piece : Buffer.concat([begun, piece]);
-        const plain = decryptChunk({ key, number: chunk.number }, chunk.index, stored);
-        if (stored !== piece) for (const joined of [begun, stored]) freeChunk(joined);
-        begun = nothing;
-        for (const full of filler.add(plain.subarray(chunk.from, chunk.to))) yield full;
-        freeChunk(plain);
-        chunk = chunks.next().value;
-      }
-    } finally {
-      buffer.release();
-    }
-  }
-  assert(chunk === undefined, 'the blocks of an object contain all its chunks');
-  yield* filler.flush();
 }

@@ -3,14 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
-import { newFileVolume } from '../../../../test/support/file-volumes.ts';
+import { newFileVolume, sentParts } from '../../../../test/support/file-volumes.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { BlockMemory } from '../../../base/block-memory.ts';
 import { libc } from '../../../base/libc.ts';
 import { MetricRegistry } from '../../../base/observe/metrics/registry.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
-import type { Piece } from '../store.ts';
 
 test.runIf(libc !== undefined)(
   'prefetched data of large blocks is sent from the page cache and not kept in memory',
@@ -31,14 +30,11 @@ test.runIf(libc !== undefined)(
     const kinds: string[] = [];
     for (let first = 0; first < content.byteLength; first += MiB / 2) {
       const range = { kind: 'from', first, last: first + MiB / 2 - 1 } as const;
-      const pieces: Piece[] = [];
-      for await (const piece of (await storage.store.get('bucket', 'key', { range })).pieces) pieces.push(piece);
-      kinds.push(pieces.map((piece) => ('span' in piece ? 'shared' : 'read')).join());
-      for (const piece of pieces) piece.release();
+      kinds.push((await sentParts(await storage.store.get('bucket', 'key', { range }))).kinds.join());
       await storage.context.readAhead?.settled();
     }
     // A block that was just read is shared as well, by the same rule: what tells is who read it.
-    expect(kinds.slice(2)).toEqual(kinds.slice(2).map(() => 'shared'));
+    expect(kinds.slice(2)).toEqual(kinds.slice(2).map(() => 'file'));
     const used = Number(/^copyset_read_ahead_used_bytes_total (.*)$/m.exec(metrics.print())?.[1]);
     expect(used).toBe(content.byteLength - MiB);
     await storage.context.readAhead?.stop();

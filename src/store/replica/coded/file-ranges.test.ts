@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import { startCodedStorage } from '../../../../test/support/coded-blocks.ts';
-import { newFileVolume, readExtent } from '../../../../test/support/file-volumes.ts';
+import { newFileVolume, sentParts } from '../../../../test/support/file-volumes.ts';
 import { noHeaders } from '../../../../test/support/replicated-blocks.ts';
 import { BlockMemory } from '../../../base/block-memory.ts';
 import { equalBytes } from '../../../base/bytes.ts';
@@ -30,15 +30,9 @@ test.runIf(libc !== undefined)('a healthy download is one file range for each da
   await store.createBucket('bucket', { classId });
   await store.put('bucket', 'key', { body: bodyOf(content), headers: noHeaders });
   const download = async () => {
-    const parts: Uint8Array[] = [];
-    let fileRanges = 0;
-    for await (const piece of (await store.get('bucket', 'key')).pieces) {
-      parts.push('span' in piece ? readExtent(piece) : Buffer.from(piece.bytes));
-      if ('span' in piece) fileRanges++;
-      piece.release();
-    }
-    expect(Buffer.concat(parts).equals(content)).toBe(true);
-    return fileRanges;
+    const { bytes, kinds } = await sentParts(await store.get('bucket', 'key'));
+    expect(bytes.equals(content)).toBe(true);
+    return kinds.filter((kind) => kind === 'file').length;
   };
   // The first download opens the segments, and the second one verifies the fragments in them. That must be repeated if
   // the kernel evicts them.

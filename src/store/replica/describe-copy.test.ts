@@ -2,23 +2,18 @@ import { mkdtemp, open, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { newFileVolume } from '../../../test/support/file-volumes.ts';
+import { newFileVolume, readExtent } from '../../../test/support/file-volumes.ts';
 import { forgetPages } from '../../../test/support/forget-pages.ts';
 import { readsAtOnce } from '../../../test/support/reads-at-once.ts';
-import { BlockMemory } from '../../base/block-memory.ts';
+import { systemClock } from '../../base/clock.ts';
 import { crc32c } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { readChunks } from '../../base/piece.ts';
 import { seededRandom } from '../../base/random.ts';
-import { ResidentReader, readBlockChunks } from './read-block.ts';
-import {
-  chunkBytes,
-  encodeHeader,
-  type SealedBlock,
-  sealBlock,
-  storedBytesOf,
-  storedHeaderBytes,
-} from './stored-form.ts';
-import type { Volume } from './volume.ts';
+import { readBlockChunks } from '../volume/read-block.ts';
+import { chunkBytes, encodeHeader, type SealedBlock, sealBlock, storedHeaderBytes } from '../volume/stored-form.ts';
+import type { Volume } from '../volume/volume.ts';
+import { describeCopy, VerifiedPlaces } from './cached-copies.ts';
 
 const id = '0123456789abcdef' as VolumeId;
 const payload = seededRandom(1).bytes(4 * chunkBytes + 100);
@@ -29,33 +24,33 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
   let root: string;
   let volume: Volume;
   let block: SealedBlock;
-  let memory: BlockMemory;
-  let reader: ResidentReader;
 
   beforeEach(async () => {
     root = await mkdtemp(join(tmpdir(), 'copyset-resident-'));
     volume = await newFileVolume(join(root, id), id);
     block = sealBlock([payload], 3, 'blake3');
     await volume.put(block);
-    await untilResident(block, of);
-    memory = new BlockMemory({ budgetBytes: 2 ** 20 });
-    reader = new ResidentReader(memory);
+    // The kernel does not promise that a page can be read without waiting as soon as it has been read once.
+    await expect.poll(() => volume.read(block.address).then(() => read(0, of))).toBeDefined();
   });
   afterEach(async () => {
     await volume.close();
     await rm(root, { recursive: true });
   });
 
-  const read = (from: number, to: number) => reader.read(volume, block.address, { from, to, of });
-
-  /** The kernel does not promise that a page can be read without waiting as soon as it has been read once. */
-  async function untilResident({ address, payloadBytes }: SealedBlock, to: number): Promise<void> {
-    const probe = new ResidentReader(new BlockMemory({ budgetBytes: 0 }));
-    const isResident = async () => {
-      await volume.read(address, { from: 0, to: storedBytesOf(payloadBytes) });
-      return probe.read(volume, address, { from: 0, to, of: payloadBytes }) !== undefined;
+  /** Throws the damage that is reported. */
+  function read(from: number, to: number): Uint8Array | undefined {
+    const onBadCopy = (_id: VolumeId, _address: unknown, error: Error) => {
+      throw error;
     };
-    await expect.poll(isResident).toBe(true);
+    const verified = new VerifiedPlaces({ clock: systemClock, lifetimeMs: 0 });
+    const wanted = { address: block.address, range: { from, to, of } };
+    const piece = describeCopy({ clock: systemClock, verified, onBadCopy }, [volume], wanted, {});
+    if (piece?.chunks === undefined) return undefined;
+    const fault = readChunks(piece.chunks, 0, new Uint8Array(piece.chunks.span.bytes));
+    const bytes = fault === undefined ? readExtent(piece) : undefined;
+    piece.release({ end: 0, fault });
+    return bytes;
   }
 
   async function segmentPath(): Promise<string> {
@@ -82,24 +77,15 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
     expect(read(from, to)).toEqual(payload.subarray(from, to));
   });
 
-  test('is read into reused memory', () => {
-    const first = read(0, of) as Uint8Array;
-    memory.give(first);
-    expect(memory.freeBytes).toBeGreaterThan(of);
-    read(0, of);
-    expect(memory.freeBytes).toBe(0);
-  });
-
   test.each([
     ['a chunk', storedHeaderBytes + 2 * chunkBytes],
     ['a checksum', storedHeaderBytes + of + 2 * 4],
     ['the header', 20],
-  ])('is not read where %s is damaged, and holds no memory', async (_, at) => {
+  ])('is not read where %s is damaged', async (_, at) => {
     await overwrite(Buffer.of(0xff, 0x00, 0xff, 0x00), at);
-    expect(() => read(0, of)).toThrow(damaged);
-    expect(memory.freeBytes).toBeGreaterThanOrEqual(of);
     if (at === 20) expect(() => read(0, 10)).toThrow(damaged);
     else expect(read(0, 10)).toEqual(payload.subarray(0, 10));
+    expect(() => read(0, of)).toThrow(damaged);
   });
 
   test.each([
@@ -117,7 +103,7 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
     header.writeUInt16LE(99, 4);
     header.writeUInt32LE(crc32c(header.subarray(0, -4)), storedHeaderBytes - 4);
     await overwrite(header, 0);
-    expect(() => read(0, of)).toThrow(expect.objectContaining({ code: 'format.unknown_version' }));
+    expect(read(0, of)).toBeUndefined();
   });
 
   test('is not read if one page is missing, and the next read finds it', async () => {
@@ -125,14 +111,5 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
     expect(read(0, of)).toBeUndefined();
     expect(await readBlockChunks(volume, block.address)).toEqual(payload);
     await expect.poll(() => read(0, of)).toEqual(payload);
-  });
-
-  test('is not read if it is large enough to block the thread', async () => {
-    const large = sealBlock([new Uint8Array(65 * chunkBytes)], 3, 'blake3');
-    await volume.put(large);
-    await untilResident(large, 64 * chunkBytes);
-    const part = (to: number) => reader.read(volume, large.address, { from: 0, to, of: large.payloadBytes });
-    expect(part(64 * chunkBytes)).toHaveLength(64 * chunkBytes);
-    expect(part(64 * chunkBytes + 1)).toBeUndefined();
   });
 });

@@ -1,0 +1,160 @@
+import { mkdtemp, open, readdir, readFile, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { bodyOf } from '../../../../test/support/bodies.ts';
+import { newFileVolume, sentParts } from '../../../../test/support/file-volumes.ts';
+import { forgetPages } from '../../../../test/support/forget-pages.ts';
+import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
+import { readsAtOnce } from '../../../../test/support/reads-at-once.ts';
+import { BlockMemory } from '../../../base/block-memory.ts';
+import type { VolumeId } from '../../../base/ids.ts';
+import { seededRandom } from '../../../base/random.ts';
+import { scanRepairQueue } from '../../catalog/repair-queue.ts';
+import { maxSliceBytes, minSliceBytes } from '../content/block-sizes.ts';
+import type { PooledBuffer } from '../store.ts';
+
+const blockBytes = 8 * maxSliceBytes;
+const buffers = 16;
+/** A block, and most of another. */
+const content = seededRandom(5).bytes(2 * blockBytes - 12_345);
+
+describe.runIf(readsAtOnce())('if every read is verified, data in the page cache', () => {
+  let root: string;
+  let storage: MemoryStorage;
+
+  async function start(copies: number): Promise<void> {
+    const blockMemory = new BlockMemory({ budgetBytes: 2 ** 22 });
+    storage = await startMemoryStorage({
+      volumes: copies,
+      blockMemory,
+      verifiedMs: 0,
+      openVolume: (id) => newFileVolume(join(root, id), id, blockMemory),
+      bucketDefaults: { copies, writeQuorum: copies, blockBytes },
+    });
+    await storage.store.createBucket('bucket');
+    await storage.store.put('bucket', 'key', { body: bodyOf(content), headers: { metadata: {} } });
+    await readEachCopy();
+  }
+
+  beforeEach(async () => {
+    root = await mkdtemp(join(tmpdir(), 'copyset-resident-'));
+  });
+  afterEach(async () => {
+    for (const { volume } of storage.registry.all()) await volume?.close();
+    await rm(root, { recursive: true });
+  });
+
+  /** Now all of them are in memory, in segments that are open. */
+  async function readEachCopy(): Promise<void> {
+    for (const { volume } of storage.registry.all())
+      for (const { address } of (await volume?.list({ limit: 10 })) ?? []) await volume?.read(address);
+  }
+
+  const get = (first = 0, last = content.byteLength - 1) =>
+    storage.store.get('bucket', 'key', { range: { kind: 'from', first, last } });
+
+  /** Their sizes, each given back before the next is drawn. */
+  async function slabsOf(pieces: AsyncIterable<PooledBuffer>, first = 0): Promise<number[]> {
+    const sizes: number[] = [];
+    let at = first;
+    for await (const piece of pieces) {
+      const { bytes } = piece;
+      expect(Buffer.compare(bytes, content.subarray(at, at + bytes.byteLength))).toBe(0);
+      at += bytes.byteLength;
+      sizes.push(bytes.byteLength);
+      piece.release();
+    }
+    expect(storage.context.memory.inUse).toBe(0);
+    return sizes;
+  }
+
+  async function segmentPaths(id: VolumeId): Promise<string[]> {
+    const names = await readdir(join(root, id, 'segments'));
+    return names.filter((name) => name.endsWith('.seg')).map((name) => join(root, id, 'segments', name));
+  }
+
+  /** Where a byte of the content lies on the disk of a volume. */
+  async function placeOf(id: VolumeId, at: number): Promise<{ path: string; position: number }> {
+    const [path] = (await segmentPaths(id)) as [string];
+    return { path, position: (await readFile(path)).indexOf(content.subarray(at, at + 100)) };
+  }
+
+  async function damage(id: VolumeId, at: number): Promise<void> {
+    const { path, position } = await placeOf(id, at);
+    const file = await open(path, 'r+');
+    await file.write(Buffer.of((content[at] as number) ^ 1), 0, 1, position);
+    await file.close();
+  }
+
+  test('is returned in small verified buffers', async () => {
+    await start(1);
+    const full = new Array<number>(buffers - 1).fill(maxSliceBytes);
+    expect(await slabsOf((await get()).buffers)).toEqual([...full, maxSliceBytes - 12_345]);
+    const ranged = [maxSliceBytes - 100, maxSliceBytes, 100];
+    expect(await slabsOf((await get(100, 2 * maxSliceBytes + 99)).buffers, 100)).toEqual(ranged);
+  });
+
+  test('is followed by data that must be read from disk', async () => {
+    await start(1);
+    const pieces = (await get()).buffers[Symbol.asyncIterator]();
+    ((await pieces.next()).value as PooledBuffer).release();
+    for (const { entry } of storage.registry.all()) (await segmentPaths(entry.id)).forEach(forgetPages);
+    expect(await slabsOf({ [Symbol.asyncIterator]: () => pieces }, maxSliceBytes)).toHaveLength(buffers - 1);
+  });
+
+  test('is never sent directly from its file', async () => {
+    await start(1);
+    for (const _ of [1, 2]) expect((await sentParts(await get())).kinds).toEqual(['buffer']);
+  });
+
+  test('costs a stalled reader the memory for one slice and its ciphertext', async () => {
+    await start(1);
+    for await (const _ of (await get()).buffers) {
+      expect(storage.context.memory.inUse).toBe(2 * maxSliceBytes);
+      break;
+    }
+  });
+
+  test('waits for memory like other reads, and then comes in smaller slices', async () => {
+    await start(1);
+    const { memory } = storage.context;
+    const all = memory.tryAcquire(memory.maxBytes);
+    const sizes = slabsOf((await get()).buffers);
+    await expect.poll(() => memory.waiting).toBe(1);
+    all?.release();
+    expect((await sizes)[0]).toBe(minSliceBytes);
+  });
+
+  test('is never returned damaged: another copy is read and the bad one is queued for repair', async () => {
+    await start(2);
+    const [one, other] = storage.registry.all().map(({ entry }) => entry.id) as [VolumeId, VolumeId];
+    await damage(one, maxSliceBytes + 300_000);
+    await damage(other, 100_000);
+    await readEachCopy();
+    await slabsOf((await get()).buffers);
+    await storage.settle();
+    const queued = await Array.fromAsync(scanRepairQueue(storage.kv), ({ record }) => record.volumes);
+    // The rest of the block may be asked of both copies, which finds the damage in both.
+    expect([[one], [other], [one, other].sort()]).toContainEqual(queued.flat().sort());
+  });
+
+  test('is not returned if every copy is damaged in the same chunk', async () => {
+    await start(2);
+    for (const { entry } of storage.registry.all()) await damage(entry.id, maxSliceBytes + 300_000);
+    await readEachCopy();
+    await expect(slabsOf((await get()).buffers)).rejects.toMatchObject({ code: 'block.unavailable' });
+    expect(storage.context.memory.inUse).toBe(0);
+  });
+
+  test('releases its memory when the reader stops', async () => {
+    await start(1);
+    for (const drawn of [0, 1, 2, 5]) {
+      const pieces = (await get()).buffers[Symbol.asyncIterator]();
+      for (let index = 0; index < drawn; index++) ((await pieces.next()).value as PooledBuffer).release();
+      await pieces.return?.();
+      await new Promise(setImmediate);
+      expect(storage.context.memory.inUse).toBe(0);
+    }
+  });
+});
