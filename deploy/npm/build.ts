@@ -18,7 +18,6 @@ const execute = promisify(execFile);
 /** The files that the compiler does not write. */
 const copied = [
   'bin/{copyset,runtime}.mjs',
-  'src/base/digests/digest-worker.js',
   'src/store/kv/etcd/generated',
   'console/dist/*',
   '{README.md,CHANGELOG.md,LICENSE,docs}',

@@ -7,7 +7,7 @@ import { createXXHash3, createXXHash64, createXXHash128, type IHasher } from 'ha
 import { unreachable } from './assert.ts';
 import { startCrc64 } from './crc64.ts';
 import { CopysetError } from './errors.ts';
-import { type Crc, crc32, crc32c, startHash } from './hash.ts';
+import { type Crc, crc32, crc32c, startHash, startOnInstance } from './hash.ts';
 import { memoize } from './memoize.ts';
 
 /** Digest size of each kind in bytes. */
@@ -58,11 +58,11 @@ export async function startChecksum(kind: ChecksumKind): Promise<ChecksumHasher>
     case 'crc64nvme':
       return startCrc64();
     case 'xxhash64':
-      return wasmHasher(await createXXHash64());
+      return startOnInstance(await instanceOf(createXXHash64));
     case 'xxhash3':
-      return wasmHasher(await createXXHash3());
+      return startOnInstance(await instanceOf(createXXHash3));
     case 'xxhash128':
-      return wasmHasher(await createXXHash128());
+      return startOnInstance(await instanceOf(createXXHash128));
     case 'sha1':
     case 'sha256':
     case 'sha512':
@@ -81,10 +81,7 @@ function startCrc32(next: Crc): ChecksumHasher {
   return { update, digest: () => new Uint8Array([crc >>> 24, crc >>> 16, crc >>> 8, crc]) };
 }
 
-function wasmHasher(hasher: IHasher): ChecksumHasher {
-  hasher.init();
-  return { update: (bytes) => void hasher.update(bytes), digest: () => hasher.digest('binary') };
-}
+const instanceOf = memoize((create: () => Promise<IHasher>) => create());
 
 /** The checksum over the digests of the parts. */
 export async function compositeChecksum(kind: ChecksumKind, digests: readonly Uint8Array[]): Promise<Uint8Array> {

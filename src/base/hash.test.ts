@@ -110,6 +110,9 @@ describe.each(blake3Forms)('BLAKE3, %s', (_, digest) => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array()), (pieces) => {
         expect(hex(digest(pieces))).toBe(hex(slowBlake3([concatBytes(...pieces)])));
+        const interleaved = [digest.start(), digest.start()];
+        for (const piece of pieces) for (const hasher of interleaved) hasher.update(piece);
+        for (const hasher of interleaved) expect(hex(hasher.digest())).toBe(hex(digest(pieces)));
       }),
     );
   });

@@ -50,8 +50,10 @@ function concatenateShort(pieces: readonly Uint8Array[]): Uint8Array | undefined
   return totalBytes(pieces) <= maxConcatenatedBytes ? Buffer.concat(pieces) : undefined;
 }
 
-/** A BLAKE3 digest of 32 bytes, as `b3sum` prints it. */
-export type Blake3 = (pieces: readonly Uint8Array[]) => Uint8Array;
+export type NameHasher = { update(bytes: Uint8Array): void; digest(): Uint8Array };
+
+/** A BLAKE3 digest of 32 bytes, as `b3sum` prints it. `start` is for content that arrives over time. */
+export type Blake3 = { (pieces: readonly Uint8Array[]): Uint8Array; start(): NameHasher };
 
 /** Loads the native BLAKE3. Returns undefined if there is no prebuilt binary for this machine. */
 export function nativeBlake3(): Blake3 | undefined {
@@ -61,11 +63,17 @@ export function nativeBlake3(): Blake3 | undefined {
       Blake3Hasher: new () => Hasher;
     };
     const hasher = new Blake3Hasher();
-    return (pieces) => {
+    const digestOf = (used: Hasher) => writeHex(used.digest('hex'), new Uint8Array(digestBytes));
+    const atOnce = (pieces: readonly Uint8Array[]) => {
       hasher.reset();
       for (const piece of pieces) hasher.update(piece);
-      return writeHex(hasher.digest('hex'), new Uint8Array(digestBytes));
+      return digestOf(hasher);
     };
+    const start = (): NameHasher => {
+      const own = new Blake3Hasher();
+      return { update: (bytes) => own.update(bytes), digest: () => digestOf(own) };
+    };
+    return Object.assign(atOnce, { start });
   } catch {
     return undefined; // an optional dependency; WASM replaces it
   }
@@ -73,11 +81,21 @@ export function nativeBlake3(): Blake3 | undefined {
 
 export async function wasmBlake3(): Promise<Blake3> {
   const hasher = await createBLAKE3();
-  return (pieces) => {
+  const atOnce = (pieces: readonly Uint8Array[]) => {
     hasher.init();
     for (const piece of pieces) hasher.update(piece);
     return hasher.digest('binary');
   };
+  return Object.assign(atOnce, { start: () => startOnInstance(hasher) });
+}
+
+/** Starts a hash that keeps only its state. Thousands of uploads could not each have a WebAssembly instance. */
+export function startOnInstance(shared: IHasher): NameHasher {
+  let state = shared.init().save();
+  const update = (bytes: Uint8Array) => {
+    state = shared.load(state).update(bytes).save();
+  };
+  return { update, digest: () => shared.load(state).digest('binary') };
 }
 
 const blake3Native = nativeBlake3();
@@ -87,6 +105,11 @@ export const blake3Engine: 'native' | 'WASM' = blake3Native === undefined ? 'WAS
 /** Hashes the content in `pieces` for use in a block name. */
 export function nameDigest(by: NameHash, pieces: readonly Uint8Array[]): Uint8Array {
   return by === 'blake3' ? blake3(pieces) : sha256(...pieces);
+}
+
+/** Works like `nameDigest`, for content that arrives over time. */
+export function startNameHash(by: NameHash): NameHasher {
+  return by === 'blake3' ? blake3.start() : createHash('sha256');
 }
 
 /** The algorithm with this multihash code; undefined if unknown. */

@@ -7,7 +7,6 @@ import type { BlockMemory } from '../base/block-memory.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
 import { placesOf } from '../base/config/initial-volumes.ts';
 import { isUrl } from '../base/config/volume-location.ts';
-import { DigestThreads } from '../base/digests/digest-threads.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { blake3Engine } from '../base/hash.ts';
 import { type JobControl, Jobs } from '../base/jobs/jobs.ts';
@@ -47,7 +46,6 @@ import { openManagedStore } from '../store/managed-etcd/open-store.ts';
 import { defaultQuorum } from '../store/object/buckets.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../store/startup/cache-tiers.ts';
-import { cutReporter } from '../store/startup/cut-reports.ts';
 import { identifyHolder } from '../store/startup/directory/holder.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
 import { pathsOf, refuseOtherFormat } from '../store/startup/directory/open-directory.ts';
@@ -57,6 +55,7 @@ import { openLocalStore } from '../store/startup/local-store.ts';
 import { Notices } from '../store/startup/notices.ts';
 import { loadRegistry, nameHashOfStore, type OpenStore } from '../store/startup/prepare-store.ts';
 import { assembleStorage, type Storage } from '../store/startup/storage.ts';
+import { cutReporter, fillCounter } from '../store/startup/upload-reports.ts';
 import { VolumeClaims } from '../store/startup/volumes/volume-claims.ts';
 import { openAccount, rootKeySaver } from './account.ts';
 import { connectAdmission, reportSiteKey } from './connect-admission.ts';
@@ -403,8 +402,6 @@ async function startStorage(
   const { catalog, directory, jobs, notices, shares, store, monitoring, cluster } = opened;
   const { log, metrics } = monitoring;
   const tiers = await startTiers(stack, opened, options);
-  const digestThreads = new DigestThreads();
-  stack.defer(() => digestThreads.close());
   await opened.history.start(catalog, options);
   stack.defer(() => opened.history.stop());
   opened.claims.start(catalog);
@@ -423,10 +420,10 @@ async function startStorage(
     cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics }),
     tiers,
     countRead: readCounter(metrics),
+    countFilled: fillCounter(metrics),
     onCut: cutReporter(metrics, log),
     memoryBytes: shares.bodyBytes,
     blockMemory: opened.memory,
-    digestThreads,
     keys: await connectKeys(opened, options),
     webhooks: options.webhooks?.map(({ name }) => name),
     checkpointCalls,

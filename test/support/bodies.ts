@@ -1,8 +1,11 @@
 /** Request bodies for tests, and reading responses completely. */
-import type { Body, ObjectReader } from '../../src/store/object/store.ts';
+import type { Body, ObjectReader, PooledBuffer } from '../../src/store/object/store.ts';
 
 /** A body in pieces of an odd size, so that cutting blocks is tested. */
-export function bodyOf(bytes: Uint8Array, slabBytes = 10_007): Body {
+export function bodyOf(
+  bytes: Uint8Array,
+  slabBytes = 10_007,
+): Body & { readonly buffers: AsyncIterable<PooledBuffer> } {
   return {
     buffers: slabsOf(bytes, slabBytes),
     declaredBytes: bytes.byteLength,

@@ -1,6 +1,7 @@
 /** The complete S3 API, with a store that discards every body. */
 
 import { startS3 } from '../../../src/api/s3/server.ts';
+import { byteSourceOf } from '../../../src/base/byte-source.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { systemRandom } from '../../../src/base/random.ts';
 import { rootCredentials } from '../../../src/store/access/credentials.ts';
@@ -31,17 +32,17 @@ function droppingStore(): ObjectStore {
       acl: 'private' as const,
       versionId: undefined,
     };
-    return { key, bytes: await drop(body), modifiedAtMs: systemClock.wallMs(), headers, ...about };
+    return { key, bytes: await drop(body as Body), modifiedAtMs: systemClock.wallMs(), headers, ...about };
   };
   return { put } as ObjectStore;
 }
 
 async function drop(body: Body): Promise<number> {
   let bytes = 0;
-  for await (const buffer of body.buffers) {
-    bytes += buffer.bytes.byteLength;
-    buffer.release();
-  }
+  const write = ({ byteLength }: Uint8Array) => {
+    bytes += byteLength;
+  };
+  await byteSourceOf(body.buffers).receive({ wantedBytes: Number.MAX_SAFE_INTEGER, write });
   await body.seal();
   return bytes;
 }

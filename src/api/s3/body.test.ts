@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { afterEach, describe, expect, test } from 'vitest';
 import { sha256Hex, sign, signedChunks, unsignedChunks } from '../../../test/support/s3-signer.ts';
 import { byteSourceOf } from '../../base/byte-source.ts';
+import { copiesOf } from '../../base/byte-stages.ts';
 import { concatBytes, hex, utf8 } from '../../base/bytes.ts';
 import { type ChecksumKind, startChecksum } from '../../base/checksum.ts';
 import type { PooledBuffer } from '../../store/object/store.ts';
@@ -67,13 +68,7 @@ let outstanding = 0;
 afterEach(() => expect(outstanding).toBe(0));
 
 async function take(payload: Payload): Promise<string> {
-  const pieces: Uint8Array[] = [];
-  for await (const buffer of payload.buffers) {
-    pieces.push(new Uint8Array(buffer.bytes));
-    buffer.release();
-  }
-  await payload.seal();
-  return Buffer.from(concatBytes(...pieces)).toString();
+  return Buffer.from(concatBytes(...(await readDocument(payload)))).toString();
 }
 
 async function refusal(sent: Sent, maxBytes?: number): Promise<string> {
@@ -107,9 +102,9 @@ describe.each(checksums)('the checksum %s', (kind, expected) => {
   test('is verified as a header, with an upper-case algorithm name, and returned', async () => {
     const headers = { [name]: value, 'x-amz-sdk-checksum-algorithm': kind.toUpperCase() };
     const payload = open({ payload: 'UNSIGNED-PAYLOAD', bytes: digits, headers });
-    for await (const buffer of payload.buffers) buffer.release();
+    await Array.fromAsync(copiesOf(payload));
     const digest = new Uint8Array(Buffer.from(expected, 'hex'));
-    expect(await payload.seal()).toEqual({ checksum: { kind, type: 'whole', digest } });
+    expect(await payload.seal(digest)).toEqual({ checksum: { kind, type: 'whole', digest } });
     expect(await refusal({ payload: 'UNSIGNED-PAYLOAD', bytes: hello, headers })).toBe('BadDigest');
   });
 
@@ -146,7 +141,7 @@ describe('payload modes', () => {
   test('a hashed body must match its hash', async () => {
     expect(await take(open({ payload: sha256Hex(hello), bytes: hello }))).toBe('hello');
     const unchecked = open({ payload: sha256Hex(hello), bytes: hello });
-    for await (const buffer of unchecked.buffers) buffer.release();
+    await Array.fromAsync(copiesOf(unchecked));
     expect(await unchecked.seal()).toEqual({ checksum: undefined });
     expect(await refusal({ payload: sha256Hex('other'), bytes: hello })).toBe('XAmzContentSHA256Mismatch');
   });

@@ -10,7 +10,7 @@ import { computeInSteps, Steps } from '../../base/async/steps.ts';
 import type { ByteSink, ByteSource } from '../../base/byte-source.ts';
 import { copiesOf } from '../../base/byte-stages.ts';
 import { asBuffer, concatBytes, equalBytes, fromUtf8, totalBytes } from '../../base/bytes.ts';
-import { type ChecksumHasher, type ChecksumKind, type ObjectChecksum, startChecksum } from '../../base/checksum.ts';
+import { type ChecksumKind, type ObjectChecksum, startChecksum } from '../../base/checksum.ts';
 import type { Computation } from '../../base/computation.ts';
 import { BodyHasher, startHash } from '../../base/hash.ts';
 import type { ChunkSeed } from '../../clients/s3/sigv4/signing-key.ts';
@@ -47,7 +47,6 @@ export class Payload implements Body, ByteSource, ByteSink {
   #decoded: ByteSource | undefined;
   #sink: ByteSink | undefined;
   #sha256: BodyHasher | undefined;
-  #checksum: ChecksumHasher | undefined;
   #bytes = 0;
   #ended = false;
 
@@ -63,10 +62,6 @@ export class Payload implements Body, ByteSource, ByteSink {
     return this;
   }
 
-  [Symbol.asyncIterator]() {
-    return copiesOf(this);
-  }
-
   /** The kind of checksum that the client sends, if any. */
   get checksumKind(): ChecksumKind | undefined {
     return this.#options.expected.checksum?.kind;
@@ -79,12 +74,12 @@ export class Payload implements Body, ByteSource, ByteSink {
     return isPlain && expected.decodedBytes === 0 && expected.md5 === undefined && expected.checksum === undefined;
   }
 
-  async seal(): Promise<BodySeal> {
+  async seal(digest?: Uint8Array): Promise<BodySeal> {
     assert(this.#ended, 'a body is sealed after its last buffer');
     const { expected, mode } = this.#options;
     if (expected.decodedBytes !== undefined && this.#bytes !== expected.decodedBytes) throw s3Error('IncompleteBody');
     if (mode.kind === 'hashed') this.#verifySha256(mode.sha256);
-    return { checksum: this.#verifyChecksum(this.#decoder?.finish()) };
+    return { checksum: this.#verifyChecksum(digest, this.#decoder?.finish()) };
   }
 
   get waitsForServer(): boolean | undefined {
@@ -92,7 +87,6 @@ export class Payload implements Body, ByteSource, ByteSink {
   }
 
   async receive(sink: ByteSink, options?: CallOptions): Promise<'full' | 'ended'> {
-    if (this.checksumKind !== undefined) this.#checksum ??= await startChecksum(this.checksumKind);
     this.#decoded ??= this.#open();
     this.#sink = sink;
     const result = await this.#decoded.receive(this, options);
@@ -108,7 +102,6 @@ export class Payload implements Body, ByteSource, ByteSink {
     this.#bytes += bytes.byteLength;
     if (this.#bytes > this.#options.maxBytes) throw tooLarge(this.#options);
     this.#sha256?.update(bytes);
-    this.#checksum?.update(bytes);
     this.#sink?.write(bytes);
   }
 
@@ -129,13 +122,17 @@ export class Payload implements Body, ByteSource, ByteSink {
     if (digest !== expected) throw s3Error('XAmzContentSHA256Mismatch');
   }
 
-  #verifyChecksum(trailers: ReadonlyMap<string, string> | undefined): ObjectChecksum | undefined {
+  #verifyChecksum(
+    computed: Uint8Array | undefined,
+    trailers: ReadonlyMap<string, string> | undefined,
+  ): ObjectChecksum | undefined {
     const { checksum } = this.#options.expected;
-    if (checksum === undefined || this.#checksum === undefined) return undefined;
+    if (checksum === undefined) return undefined;
+    assert(computed !== undefined, 'the reader of a body computes its checksum');
     const { kind } = checksum;
     const name = checksumHeader(kind);
     const digest = checksum.digest ?? parseChecksum(kind, trailers?.get(name) ?? '');
-    if (!equalBytes(this.#checksum.digest(), digest)) throw s3Error('BadDigest', `The ${name} does not match the body`);
+    if (!equalBytes(computed, digest)) throw s3Error('BadDigest', `The ${name} does not match the body`);
     return { kind, type: 'whole', digest };
   }
 }
@@ -258,13 +255,15 @@ function checkNamedAlgorithm(named: string | undefined, kind: ChecksumKind | und
 /** Reads a small body into memory and verifies it. */
 export async function readDocument(payload: Payload): Promise<readonly Uint8Array[]> {
   const pieces: Uint8Array[] = [];
+  const checksum = payload.checksumKind && (await startChecksum(payload.checksumKind));
   const steps = new Steps();
   for await (const { bytes } of copiesOf(payload)) {
     pieces.push(bytes);
+    checksum?.update(bytes);
     // Reading the next buffer hashes it.
     if (steps.isPauseDue()) await steps.pause();
   }
-  await payload.seal();
+  await payload.seal(checksum?.digest());
   if (payload.md5 !== undefined) await computeInSteps(verifyingMd5(pieces, payload.md5));
   return pieces;
 }

@@ -44,18 +44,22 @@ export class ChunkEncryptor {
     this.#salt = random.bytes(saltBytes);
   }
 
-  /** Yields the stored bytes that follow from the next plaintext. Each piece is valid only until the next one. */
+  /**
+   * Yields the stored bytes that follow from the next plaintext. Each piece is valid only until the next one. Plaintext
+   * that lies within one chunk is read before the first piece, so the pieces may overwrite it.
+   */
   *update(plain: Uint8Array): Generator<Uint8Array> {
     for (let at = 0; at < plain.byteLength; ) {
+      const beginsChunk = this.#cipher === undefined;
       if (this.#cipher === undefined) {
         const nonce = nonceOf(this.#salt, this.#bytes / chunkBytes);
         this.#cipher = createCipheriv(algorithm, keyObjectOf(this.#stream.key), nonce).setAAD(labelOf(this.#stream));
-        yield this.#salt;
       }
       const piece = plain.subarray(at, at + chunkBytes - (this.#bytes % chunkBytes));
       at += piece.byteLength;
       this.#bytes += piece.byteLength;
       const encrypted = this.#cipher.update(piece);
+      if (beginsChunk) yield this.#salt;
       yield encrypted;
       freeChunk(encrypted);
       if (this.#bytes % chunkBytes === 0) yield* this.finish();

@@ -18,7 +18,7 @@ import {
   type RepositoryDocument,
 } from '../../clients/hub/format/documents.ts';
 import { commitKey, type RepositoryPlace, repositoryKey } from '../../clients/hub/format/layout.ts';
-import type { Body, ObjectInfo, ObjectStore, WriteCondition } from '../../store/object/store.ts';
+import type { Body, ObjectInfo, ObjectStore, PooledBuffer, WriteCondition } from '../../store/object/store.ts';
 import { type DocumentCache, parsedOrDamaged } from './document-cache.ts';
 import { hubError } from './errors.ts';
 
@@ -157,7 +157,7 @@ export function unlessDamaged(error: unknown): undefined {
   return undefined;
 }
 
-export function bodyOf(bytes: Uint8Array): Body {
+export function bodyOf(bytes: Uint8Array): Body & { readonly buffers: AsyncIterable<PooledBuffer> } {
   async function* buffers() {
     yield { bytes, release: () => undefined };
   }
@@ -166,11 +166,11 @@ export function bodyOf(bytes: Uint8Array): Body {
 }
 
 /** Collects a body in memory. `what` names the body in the error for one that is too large. */
-export async function readBytes(source: Body['buffers'], maxBytes: number, what: string): Promise<Buffer> {
+export async function readBytes(source: AsyncIterable<PooledBuffer>, maxBytes: number, what: string): Promise<Buffer> {
   return Buffer.concat(await readPieces(source, maxBytes, what));
 }
 
-async function readPieces(source: Body['buffers'], maxBytes: number, what: string): Promise<Buffer[]> {
+async function readPieces(source: AsyncIterable<PooledBuffer>, maxBytes: number, what: string): Promise<Buffer[]> {
   const steps = new Steps();
   const pieces: Buffer[] = [];
   let bytes = 0;

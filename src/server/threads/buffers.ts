@@ -2,17 +2,14 @@
  * Copies the body of a forwarded request or of its reply to another thread. Flow control is credit-based: the receiver
  * grants more credit as it reads, so unread data is limited to about one window.
  */
-import { assert } from '../../base/assert.ts';
 import { freeMemory } from '../../base/block-memory.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { PooledBuffer } from '../../store/object/store.ts';
-import { costOf, deserializeError, type Sender, type StreamMessage, serializeError, windowBytes } from './messages.ts';
+import { costOf, type Sender, type StreamMessage, serializeError, windowBytes } from './messages.ts';
 
 type SourceParts = {
   readonly id: number;
   readonly outbox: Sender<StreamMessage>;
-  /** Called after the last buffer; its result is sent with `end`. */
-  readonly finish?: () => Promise<unknown>;
   /** Called when nothing more will be sent. */
   readonly onOver?: () => void;
 };
@@ -57,7 +54,7 @@ export class BufferSender {
         this.#send(piece);
         if (!(await this.#canContinue())) break;
       }
-      if (!this.#isStopped) outbox.add({ kind: 'end', id, ...(await this.#last()) });
+      if (!this.#isStopped) outbox.add({ kind: 'end', id });
     } catch (error) {
       if (!this.#isStopped) outbox.add({ kind: 'broken', id, error: serializeError(error) });
     }
@@ -81,18 +78,9 @@ export class BufferSender {
     }
     return !this.#isStopped;
   }
-
-  async #last(): Promise<Pick<Extract<StreamMessage, { kind: 'end' }>, 'last' | 'failure'>> {
-    try {
-      return { last: await this.#parts.finish?.() };
-    } catch (error) {
-      return { failure: serializeError(error) };
-    }
-  }
 }
 
 type NextPiece = IteratorResult<PooledBuffer, undefined>;
-type End = Extract<StreamMessage, { kind: 'end' }>;
 
 const ended: NextPiece = { done: true, value: undefined };
 
@@ -108,7 +96,6 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
   readonly #pieces: PooledBuffer[] = [];
   /** The credit that has not been granted to the sender yet. */
   #newCredit = windowBytes;
-  #end: End | undefined;
   #failure: CopysetError | undefined;
   #isOver = false;
   #waiting: PromiseWithResolvers<NextPiece> | undefined;
@@ -146,8 +133,7 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
     else this.#settle(({ resolve }) => resolve(this.#deliver(piece)));
   }
 
-  end(end: End): void {
-    this.#end = end;
+  end(): void {
     this.#finish();
   }
 
@@ -156,13 +142,6 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
     this.#failure = error;
     this.#settle(({ reject }) => reject(error));
     this.#finish();
-  }
-
-  /** Returns the result of the sender's `finish`, or rejects if `finish` failed. */
-  async last(): Promise<unknown> {
-    assert(this.#end !== undefined, 'the result is available after the last buffer');
-    if (this.#end.failure !== undefined) throw deserializeError(this.#end.failure);
-    return this.#end.last;
   }
 
   #deliver(piece: PooledBuffer): NextPiece {

@@ -14,11 +14,11 @@ import { afterTurn } from '../../base/clock.ts';
 import { CopysetError, type ErrorCode, type ErrorDetails, toCopysetError } from '../../base/errors.ts';
 import type { Description, Outcome, PieceOptions } from '../../base/piece.ts';
 import type { Announcement } from '../../store/object/announcement.ts';
-import type { Body, ObjectInfo, ObjectReader, ObjectStore } from '../../store/object/store.ts';
+import type { BlockSpace } from '../../store/object/fill/block-space.ts';
+import type { Filled, FillRule } from '../../store/object/fill/contract.ts';
+import type { ObjectInfo, ObjectReader, ObjectStore } from '../../store/object/store.ts';
 
 export type Verb = keyof ObjectStore;
-
-type BodyHead = Pick<Body, 'declaredBytes' | 'md5'>;
 
 /**
  * The result of `get`. The data of a small object is included. That of a larger object is borrowed under the
@@ -40,7 +40,8 @@ export type CallMessage = {
   readonly args: readonly unknown[];
   /** The options of the call, without the abort signal. */
   readonly options: object;
-  readonly body?: BodyHead | undefined;
+  /** The size of the body of an object or part, if it is known. */
+  readonly declaredBytes?: number | undefined;
   /** Whether the client checks a condition on the source of a copy. */
   readonly asks?: boolean | undefined;
   /** Whether the options have `announce`. */
@@ -51,13 +52,7 @@ export type StreamMessage =
   | { readonly kind: 'draw'; readonly id: number; readonly credit: number }
   | { readonly kind: 'stop'; readonly id: number }
   | { readonly kind: 'piece'; readonly id: number; readonly bytes: Uint8Array }
-  /** Ends a stream. `last` is the result of the sender's `finish`, and `failure` is its error if it failed. */
-  | {
-      readonly kind: 'end';
-      readonly id: number;
-      readonly last?: unknown;
-      readonly failure?: SerializedError | undefined;
-    }
+  | { readonly kind: 'end'; readonly id: number }
   | { readonly kind: 'broken'; readonly id: number; readonly error: SerializedError };
 
 /** lent-pieces.ts describes these messages. */
@@ -71,7 +66,19 @@ export type LenderMessage =
   | { readonly kind: 'recall'; readonly id: number }
   | { readonly kind: 'exhausted'; readonly id: number; readonly error?: SerializedError };
 
+/** fills.ts describes these messages. Only the first `fill` of a body has the rule. */
+export type FillOrder =
+  | { readonly kind: 'fill'; readonly id: number; readonly space: BlockSpace; readonly rule: FillRule | undefined }
+  | { readonly kind: 'shorten'; readonly id: number };
+
+export type FillReport =
+  | { readonly kind: 'slow'; readonly id: number }
+  | { readonly kind: 'shortened'; readonly id: number; readonly bytes: number }
+  | { readonly kind: 'filled'; readonly id: number; readonly filled: Filled }
+  | { readonly kind: 'unfilled'; readonly id: number; readonly error: SerializedError };
+
 export type ClientMessage =
+  | FillReport
   | CallMessage
   | { readonly kind: 'cancel'; readonly id: number; readonly error: SerializedError }
   | BorrowerMessage
@@ -79,6 +86,7 @@ export type ClientMessage =
   | StreamMessage;
 
 export type ServerMessage =
+  | FillOrder
   | { readonly kind: 'done'; readonly id: number; readonly value: unknown }
   | { readonly kind: 'failed'; readonly id: number; readonly error: SerializedError }
   | { readonly kind: 'ask'; readonly id: number; readonly source: ObjectInfo }

@@ -10,15 +10,9 @@ import { threadTime } from '../../base/async/thread-time.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { Announced } from '../../store/object/announcement.ts';
 import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
-import type {
-  Body,
-  BodySeal,
-  ObjectReader,
-  ObjectStore,
-  PooledBuffer,
-  ReadCondition,
-} from '../../store/object/store.ts';
+import type { ObjectReader, ObjectStore, PooledBuffer, ReadCondition } from '../../store/object/store.ts';
 import { BufferReceiver, BufferSender } from './buffers.ts';
+import { RemoteFiller } from './fills.ts';
 import { PieceLender } from './lent-pieces.ts';
 import {
   type AnyVerb,
@@ -52,6 +46,8 @@ const wholeBytes = 64 * 1024;
 type Running = {
   team: string;
   readonly cancel: AbortController;
+  filler?: RemoteFiller;
+  /** The body of a forwarded request. */
   body?: BufferReceiver;
   reader?: BufferSender;
   lender?: PieceLender;
@@ -84,8 +80,9 @@ class StoreListener implements StoreServer {
 
   async close(reason: CopysetError): Promise<void> {
     this.#isClosed = true;
-    for (const [id, { cancel, body, reader, lender, asked }] of [...this.#running]) {
+    for (const [id, { cancel, filler, body, reader, lender, asked }] of [...this.#running]) {
       cancel.abort(reason);
+      filler?.fail(reason);
       body?.fail(reason);
       reader?.stop();
       asked?.reject(reason);
@@ -115,6 +112,12 @@ class StoreListener implements StoreServer {
         if (message.refusal === undefined) running.asked?.resolve();
         else running.asked?.reject(deserializeError(message.refusal));
         break;
+      case 'slow':
+      case 'shortened':
+      case 'filled':
+      case 'unfilled':
+        running.filler?.take(message);
+        break;
       case 'draw':
         running.reader?.give(message.credit);
         break;
@@ -130,7 +133,7 @@ class StoreListener implements StoreServer {
         running.body?.push(message.bytes);
         break;
       case 'end':
-        running.body?.end(message);
+        running.body?.end();
         break;
       case 'broken':
         running.body?.fail(deserializeError(message.error));
@@ -170,7 +173,7 @@ class StoreListener implements StoreServer {
         running.team = team;
         this.#outbox.add({ kind: 'team', id: call.id, team });
       };
-      const { body, ...head } = (await run(...args, this.#bodyOf(call, running).buffers, {
+      const { body, ...head } = (await run(...args, this.#forwardedBody(call, running), {
         ...options,
         onTeam,
       })) as ForwardedReply;
@@ -203,14 +206,14 @@ class StoreListener implements StoreServer {
     return new BufferSender(buffers, { id, outbox: this.#outbox, onOver });
   }
 
-  #bodyOf({ id, body }: CallMessage, running: Running): Body {
-    const buffers = new BufferReceiver({
-      id,
-      outbox: this.#outbox,
-    });
-    running.body = buffers;
-    const seal = async () => (await buffers.last()) as BodySeal;
-    return { declaredBytes: body?.declaredBytes, md5: body?.md5, buffers, seal };
+  #bodyOf({ id, declaredBytes }: CallMessage, running: Running): RemoteFiller {
+    running.filler = new RemoteFiller(id, declaredBytes, this.#outbox);
+    return running.filler;
+  }
+
+  #forwardedBody({ id }: CallMessage, running: Running): AsyncIterable<PooledBuffer> {
+    running.body = new BufferReceiver({ id, outbox: this.#outbox });
+    return running.body;
   }
 
   #conditionOf({ id, asks }: CallMessage, running: Running): { readonly condition?: ReadCondition } {

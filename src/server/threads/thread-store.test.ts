@@ -5,7 +5,6 @@ import { type MemoryStorage, startMemoryStorage } from '../../../test/support/me
 import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import type { Body, ObjectStore, PooledBuffer } from '../../store/object/store.ts';
-import { windowBytes } from './messages.ts';
 import { type StoreServer, serveStore } from './serve-store.ts';
 import { connectStore, type ThreadStore } from './thread-store.ts';
 
@@ -111,7 +110,7 @@ describe('errors', () => {
 });
 
 describe('data', () => {
-  test('in shared memory is not copied, and each buffer is released once', async () => {
+  test('of a body is stored, and each buffer is released once', async () => {
     const { body, counts } = sharedBody(20, 100 * kibibyte);
     await put(body);
     await expect.poll(() => counts).toEqual({ drawn: 20, released: 20 });
@@ -121,26 +120,16 @@ describe('data', () => {
   });
 
   test('is not read faster than the store accepts it', async () => {
-    const held = Promise.withResolvers<void>();
-    let taken = 0;
-    const slow: ObjectStore['put'] = async (bucket, key, object) => {
-      for await (const buffer of object.body.buffers) {
-        taken += 1;
-        buffer.release();
-        await held.promise;
-      }
-      await object.body.seal();
-      return storage.store.put(bucket, key, { ...object, body: bodyOf(Buffer.from('x')) });
-    };
-    connect({ ...storage.store, put: slow });
-    const { body, counts } = sharedBody(100, 64 * kibibyte);
+    const { memory } = storage.context;
+    const held = await memory.acquire(memory.maxBytes);
+    const { body, counts } = sharedBody(40, 64 * kibibyte);
     const written = put(body);
-    await expect.poll(() => taken).toBe(1);
+    await expect.poll(() => memory.waiting).toBe(1);
     await remote.store.listBuckets(); // whatever was on its way before it has come
-    expect(counts.drawn).toBeLessThanOrEqual(windowBytes / (64 * kibibyte) + 1);
-    held.resolve();
+    expect(counts.drawn).toBe(0);
+    held.release();
     await written;
-    expect([taken, counts.drawn]).toEqual([100, 100]);
+    expect(counts.drawn).toBe(40);
   });
 
   test.each([0, 1, 64 * kibibyte, 64 * kibibyte + 1, 3 * 2 ** 20 + 7])(

@@ -5,6 +5,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { currentParty } from '../../base/async/current-team.ts';
+import { type Clock, systemClock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { Announced } from '../../store/object/announcement.ts';
 import type { ForwardedReply, ForwardOptions } from '../../store/object/forwarded-request.ts';
@@ -19,6 +20,7 @@ import type {
   ReadCondition,
 } from '../../store/object/store.ts';
 import { BufferReceiver, BufferSender } from './buffers.ts';
+import { ServedFiller } from './fills.ts';
 import { PieceBorrower } from './lent-pieces.ts';
 import {
   type AnyVerb,
@@ -42,14 +44,15 @@ export type ThreadStore = {
   close(reason: CopysetError): void;
 };
 
-export function connectStore(port: Port): ThreadStore {
-  const client = new StoreClient(port);
+export function connectStore(port: Port, clock: Clock = systemClock): ThreadStore {
+  const client = new StoreClient(port, clock);
   return { store: client.verbs(), close: (reason) => client.close(reason) };
 }
 
 /** The parts of a call that cannot be sent and stay in this thread. */
 type LocalParts = Announced & {
   readonly body?: Body | undefined;
+  readonly forwardedBody?: AsyncIterable<PooledBuffer> | undefined;
   readonly condition?: ReadCondition | undefined;
   readonly onTeam?: ForwardOptions['onTeam'];
   readonly signal?: AbortSignal | undefined;
@@ -59,6 +62,7 @@ type Pending = LocalParts & {
   /** Settled with the result of the call. */
   readonly reply: PromiseWithResolvers<unknown>;
   readonly stopListening: () => void;
+  filler?: ServedFiller | undefined;
   source?: BufferSender | undefined;
   sink?: BufferReceiver;
   borrower?: PieceBorrower;
@@ -69,10 +73,12 @@ type Request = Pick<CallMessage, 'verb' | 'args' | 'options'>;
 class StoreClient {
   readonly #outbox: Outbox<ClientMessage>;
   readonly #pending = new Map<number, Pending>();
+  readonly #clock: Clock;
   #lastId = 0;
   #closed: CopysetError | undefined;
 
-  constructor(port: Port) {
+  constructor(port: Port, clock: Clock) {
+    this.#clock = clock;
     this.#outbox = new Outbox(port);
     receiveAll<ServerMessage>(port, (message) => this.#take(message));
   }
@@ -103,7 +109,9 @@ class StoreClient {
       try {
         return await answer;
       } finally {
+        const closing = this.#pending.get(id)?.filler?.close();
         this.#forget(id);
+        if (closing !== undefined) await closing;
       }
     };
   }
@@ -157,17 +165,14 @@ class StoreClient {
     const reply = Promise.withResolvers<unknown>();
     const pending: Pending = { ...local, reply, stopListening: this.#cancelWith(id, local.signal) };
     this.#pending.set(id, pending);
-    const { body, condition, announce } = local;
-    if (body !== undefined) pending.source = this.#sourceOf(id, body);
-    const head = body && { declaredBytes: body.declaredBytes, md5: body.md5 };
+    const { body, forwardedBody, signal, condition, announce } = local;
+    const outbox = this.#outbox;
+    pending.filler = body && new ServedFiller(body, { id, outbox, clock: this.#clock, signal });
+    pending.source = forwardedBody && new BufferSender(forwardedBody, { id, outbox });
+    const declaredBytes = body?.declaredBytes;
     const callbacks = { asks: condition && true, announces: announce && true };
-    this.#outbox.add({ kind: 'call', team: currentParty(), id, verb, args, options, body: head, ...callbacks });
+    this.#outbox.add({ kind: 'call', team: currentParty(), id, verb, args, options, declaredBytes, ...callbacks });
     return [id, reply.promise];
-  }
-
-  #sourceOf(id: number, body: Body): BufferSender {
-    const finish = () => body.seal();
-    return new BufferSender(body.buffers, { id, outbox: this.#outbox, finish });
   }
 
   #cancelWith(id: number, signal: AbortSignal | undefined): () => void {
@@ -207,6 +212,10 @@ class StoreClient {
       case 'announce':
         void this.#answer(message.id, () => pending.announce?.(message.object));
         break;
+      case 'fill':
+      case 'shorten':
+        pending.filler?.take(message);
+        break;
       case 'draw':
         pending.source?.give(message.credit);
         break;
@@ -222,7 +231,7 @@ class StoreClient {
         pending.sink?.push(message.bytes);
         break;
       case 'end':
-        pending.sink?.end(message);
+        pending.sink?.end();
         break;
       case 'broken':
         pending.sink?.fail(deserializeError(message.error));
@@ -255,12 +264,15 @@ function splitCall(verb: Verb, given: readonly unknown[]): readonly [Request, Lo
     ];
   }
   if (verb === 'forward') {
-    const body = { buffers: args[1], seal: async () => undefined } as unknown as Body;
     const { onTeam } = callOptions as ForwardOptions;
     return [
       { verb, args: args.slice(0, 1), options },
       // The function assigns the running request to the team, so it needs the caller's context.
-      { signal, body, onTeam: onTeam && AsyncLocalStorage.bind(onTeam) },
+      {
+        signal,
+        forwardedBody: args[1] as AsyncIterable<PooledBuffer>,
+        onTeam: onTeam && AsyncLocalStorage.bind(onTeam),
+      },
     ];
   }
   if (verb === 'putPart')

@@ -161,7 +161,7 @@ export async function freeQuota(kv: Kv, bucket: BucketRecord, options: CallOptio
 type PlannedBody = { readonly bytes: number | undefined; readonly replacedBytes: number; readonly stamps: Stamps };
 
 /**
- * Throws if the body cannot fit into the quota. Otherwise it may return a function that repeats the check for the bytes
+ * Throws if the body cannot fit into the quota. Otherwise it may return the limit that applies to the bytes
  * that have arrived. This rejects oversized writes before they fill the disks; only the commit enforces the quota
  * exactly.
  */
@@ -170,7 +170,7 @@ export async function quotaCheck(
   bucket: BucketRecord,
   { bytes, replacedBytes, stamps }: PlannedBody,
   options: CallOptions,
-): Promise<((bytes: number) => void) | undefined> {
+): Promise<SizeLimit | undefined> {
   if (bucket.quotaBytes === undefined) return undefined;
   const { shares, isAll } =
     bytes === undefined
@@ -182,8 +182,11 @@ export async function quotaCheck(
     if (size > maxBytes) throw quotaExceeded(bucket);
   };
   check(bytes ?? 0);
-  return check;
+  return { maxBytes, check };
 }
+
+/** `check` throws for more than `maxBytes`. */
+export type SizeLimit = { readonly maxBytes: number; check(bytes: number): void };
 
 function quotaExceeded({ name, quotaBytes }: BucketRecord): CopysetError {
   return new CopysetError(

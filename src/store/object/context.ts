@@ -6,7 +6,6 @@ import type { Turns } from '../../base/async/turns.ts';
 import type { BlockMemory } from '../../base/block-memory.ts';
 import type { CheckpointCalls } from '../../base/checkpoints/contract.ts';
 import type { Clock } from '../../base/clock.ts';
-import type { DigestThreads } from '../../base/digests/digest-threads.ts';
 import type { KeyRing } from '../../base/encryption/key-ring.ts';
 import type { Transit } from '../../base/encryption/transit.ts';
 import type { CopysetError } from '../../base/errors.ts';
@@ -80,6 +79,8 @@ export type ObjectContext = {
   readonly blocks: BlockStore;
   readonly cache: MemoryCache;
   readonly countRead?: CountRead | undefined;
+  /** Counts the bytes of bodies by the kind of thread that has put them into blocks. */
+  readonly countFilled?: ((thread: 'main' | 'data', bytes: number) => void) | undefined;
   readonly onCut?: OnCut | undefined;
   /** Keeps background work out of the clients' last space. An edge has no volumes, and therefore none. */
   readonly room?: Pick<Room, 'claimBlock'> | undefined;
@@ -102,8 +103,6 @@ export type ObjectContext = {
   readonly acquireHashSlot?: ((options: CallOptions) => Promise<Disposable>) | undefined;
   /** The pool of read buffers. */
   readonly blockMemory: BlockMemory;
-  /** The threads that compute digests. Without them, this thread does so, which keeps simulations deterministic. */
-  readonly digestThreads?: DigestThreads | undefined;
   /** Prefetches data for sequential readers. If this is undefined, nothing is prefetched. */
   readonly readAhead?: ReadAhead | undefined;
   /** Whether content must be read from the volumes. A cache can keep a wrong fragment's bytes after its repair. */

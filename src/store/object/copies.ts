@@ -341,7 +341,7 @@ async function withBody<T>(
   const paid = { ...context, readPace: undefined };
   const withMemory = (bytes: number) => ({ ...paid, memory: memoryOf(context, bytes), turns: unlimitedTurns });
   const source = { ...withMemory(reading), skipsCaches: isCodedClass(readable.content.classId) };
-  const buffers = copied(readInSteps(source, readable, range, options));
+  const buffers = asBuffers(readInSteps(source, readable, range, options));
   const seal = async () => ({ checksum: undefined });
   return await write(withMemory(writing), { buffers, declaredBytes, md5: undefined, seal });
 }
@@ -382,8 +382,7 @@ async function largestBlockBytes(
   return largest;
 }
 
-/** Copies the slices, because the write has memory of its own. */
-async function* copied(slices: AsyncIterable<Uint8Array>): AsyncGenerator<PooledBuffer> {
-  // Copy with the constructor, because `slice` on a Buffer returns a view.
-  for await (const slice of slices) yield { bytes: new Uint8Array(slice), release: () => undefined };
+async function* asBuffers(slices: AsyncIterable<Uint8Array>): AsyncGenerator<PooledBuffer> {
+  // The filler has copied a slice before it asks for the next one.
+  for await (const bytes of slices) yield { bytes, release: () => undefined };
 }

@@ -15,7 +15,7 @@ import {
   stillCurrent,
 } from '../catalog/find-version.ts';
 import { checkNewLock } from '../catalog/object-lock.ts';
-import { quotaCheck } from '../catalog/quotas.ts';
+import { quotaCheck, type SizeLimit } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { type VersionRecord, versionsOf } from '../catalog/records/version.ts';
 import { isReplicated } from '../catalog/replicated.ts';
@@ -46,7 +46,7 @@ import { checkKey } from './names.ts';
 import { findReplication } from './replication-info.ts';
 import { type WithStandby, writeDeadline } from './standby-transfer.ts';
 import type {
-  Body,
+  AnyBody,
   BypassOptions,
   Deletion,
   NewObject,
@@ -81,7 +81,7 @@ export async function withSession<T>(
 export async function putObject(
   context: ObjectContext,
   path: ObjectPath,
-  object: NewObject & { readonly body: Body },
+  object: NewObject & { readonly body: AnyBody },
   options: PutOptions,
 ): Promise<ObjectInfo> {
   const { key } = path;
@@ -101,7 +101,7 @@ export async function putObject(
     bucket.record,
     async (session, call) => {
       const { blockBytes, md5Etags } = bucket.record;
-      const checkSize = bucket.record.quotaBytes === undefined ? undefined : (await found).checkSize;
+      const quota = bucket.record.quotaBytes === undefined ? undefined : (await found).quota;
       const encryption = chooseEncryption(bucket.record, object.encryption);
       const secret = encryption && (await wrapContentKey(context, encryption, call));
       const needsMd5 = options.md5Etag === true;
@@ -111,7 +111,7 @@ export async function putObject(
         ...call,
         ...etags,
         blockBytes,
-        checkSize,
+        quota,
         stream,
         cutsTensors: stream === undefined,
         toStandby: options.toStandby,
@@ -357,14 +357,14 @@ type PlannedWrite = {
 
 /**
  * Runs before a body is received, and rejects a write that cannot succeed. Resolves with the current version. If the
- * bucket has a quota, the result also has `checkSize`, which enforces the quota on a body of unknown size.
+ * bucket has a quota, the result also has `quota`, which enforces the quota on a body of unknown size.
  */
 export async function checkPreconditions(
   { kv, stamps }: ObjectContext,
   bucket: BucketRecord,
   { key, condition, bytes }: PlannedWrite,
   options: CallOptions,
-): Promise<Found & { readonly checkSize?: ((bytes: number) => void) | undefined }> {
+): Promise<Found & { readonly quota?: SizeLimit | undefined }> {
   if (condition?.fences?.length) {
     requireSiteFor(bucket, condition);
     await planFences(kv, bucket, condition.fences, options);
@@ -374,5 +374,5 @@ export async function checkPreconditions(
   condition?.(current?.isDeleteMarker === true ? undefined : current);
   if (bucket.quotaBytes === undefined) return found;
   const replacedBytes = bucket.versioning === 'enabled' ? 0 : (current?.bytes ?? 0);
-  return { ...found, checkSize: await quotaCheck(kv, bucket, { bytes, replacedBytes, stamps }, options) };
+  return { ...found, quota: await quotaCheck(kv, bucket, { bytes, replacedBytes, stamps }, options) };
 }

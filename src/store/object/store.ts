@@ -38,6 +38,7 @@ import type { CannedAcl, ObjectOwnership } from '../../base/acl.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Requester } from '../../base/async/fair-shares.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
+import type { ByteSource } from '../../base/byte-source.ts';
 import type { CheckpointCalls, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
 import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../../base/checksum.ts';
 import type { BucketId, UploadId } from '../../base/ids.ts';
@@ -50,6 +51,7 @@ import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import type { Announced } from './announcement.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
 import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
+import type { RemoteBody } from './fill/contract.ts';
 import type { ServerCalls } from './forwarded-request.ts';
 import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
 import type { LimitCalls } from './limits/contract.ts';
@@ -60,23 +62,21 @@ import type { WithStandby } from './standby-transfer.ts';
 /** A part of a body. The receiver calls `release` once, but only when nothing reads the memory any more. */
 export type PooledBuffer = { readonly bytes: Uint8Array; release(): void };
 
-export type BodySource = AsyncIterable<PooledBuffer> & {
-  /**
-   * Allows the source to fetch this many more bytes before they are read. A negative number revokes that many bytes of
-   * the last grant. If this function is never called, the source decides how far to fetch ahead.
-   */
-  readonly grant?: ((bytes: number) => void) | undefined;
-};
+export type BodySource = AsyncIterable<PooledBuffer>;
 
 export type Body = {
-  readonly buffers: BodySource;
+  readonly buffers: ByteSource | AsyncIterable<PooledBuffer>;
   /** Size of the decoded body, if the client sent it. */
   readonly declaredBytes: number | undefined;
   /** The MD5 that the client sent (Content-MD5). It is verified before the commit. */
   readonly md5: Uint8Array | undefined;
-  /** Verifies signature and checksums of the body. Call it once, after the last buffer. */
-  seal(): Promise<BodySeal>;
+  /** The kind of checksum that the client sends. Whoever reads the body computes it, and passes it to `seal`. */
+  readonly checksumKind?: ChecksumKind | undefined;
+  /** Verifies signature and checksum of the body. Call it once, after the body has ended. */
+  seal(digest?: Uint8Array): Promise<BodySeal>;
 };
+
+export type AnyBody = Body | RemoteBody;
 
 /** What is known after the whole body was received. */
 export type BodySeal = {
@@ -414,7 +414,7 @@ type ObjectCalls = {
   readonly put: (
     bucket: string,
     key: string,
-    object: NewObject & { readonly body: Body },
+    object: NewObject & { readonly body: AnyBody },
     options?: PutOptions,
   ) => Promise<ObjectInfo>;
   readonly get: (bucket: string, key: string, options?: GetOptions) => Promise<ObjectReader>;
@@ -435,7 +435,7 @@ type ObjectCalls = {
 
   readonly createUpload: (bucket: string, key: string, options: CallOptions & NewUpload) => Promise<UploadId>;
   /** Stores a part. If the upload has a checksum algorithm and the client sends no checksum, the store computes one. */
-  readonly putPart: (upload: UploadPath, number: number, body: Body, options?: PutPartOptions) => Promise<PartInfo>;
+  readonly putPart: (upload: UploadPath, number: number, body: AnyBody, options?: PutPartOptions) => Promise<PartInfo>;
   /** Creates a part from the source or a range of it. */
   readonly copyPart: (
     from: CopySource,

@@ -26,7 +26,7 @@ import { headersOf, partInfo, uploadInfo } from './info.ts';
 import { checkKey } from './names.ts';
 import { checkLock, withSession } from './objects.ts';
 import type {
-  Body,
+  AnyBody,
   NewUpload,
   ObjectPath,
   PartInfo,
@@ -83,18 +83,18 @@ export type PartPath = UploadPath & { readonly number: number };
 export function uploadPart(
   context: ObjectContext,
   path: PartPath,
-  body: Body,
+  body: AnyBody,
   options: PutPartOptions,
 ): Promise<PartInfo> {
   const write: WritePart = async (session, { bucket, upload, key }, call) => {
-    const checkSize = await partQuotaCheck(context, bucket.record, { ...path, bytes: body.declaredBytes }, call);
+    const quota = await partQuotaCheck(context, bucket.record, { ...path, bytes: body.declaredBytes }, call);
     const needsMd5 = options.md5Etag === true;
     const md5Etags = needsMd5 || (bucket.record.md5Etags && options.isScratch !== true);
     const etags = { md5Etags, hidesMd5: hidesMd5(upload.record.encryption) && !needsMd5 };
     const stream = key && { key, number: path.number };
     const { checksumKind, encryption } = upload.record;
     const computesCrc64 = options.addsChecksum && !checksumKind && allowsDefaultChecksum(bucket.record, encryption);
-    const rule = { ...call, ...etags, blockBytes: bucket.record.blockBytes, checkSize, stream, computesCrc64 };
+    const rule = { ...call, ...etags, blockBytes: bucket.record.blockBytes, quota, stream, computesCrc64 };
     const written = await writeContent(context, session, body, rule);
     checkChecksumKind(upload.record, written.checksum);
     return written;
@@ -161,10 +161,7 @@ export function placedAs(bucket: BucketRecord, { classId = bucket.classId }: Upl
 }
 
 /** Clients of a mirror read the parts of an internal upload, and its completion does not verify them again. */
-export function checkWriter(
-  upload: UploadRecord,
-  { isInternal }: Pick<PartOptions, PutPartOptions, 'isInternal'>,
-): void {
+export function checkWriter(upload: UploadRecord, { isInternal }: Pick<PartOptions, 'isInternal'>): void {
   if (upload.isInternal !== true || isInternal === true) return;
   throw new CopysetError('access.denied', 'The hub has begun this upload, so clients cannot add to it or complete it', {
     details: { what: 'hub' },

@@ -61,18 +61,18 @@ export class ReplicatedBlocks implements BlockStore {
   readonly #layouts: Layouts;
   readonly #write: WriteContext;
   readonly #read: ReadContext;
-  readonly #hash: NameHash;
+  readonly nameHash: NameHash;
   readonly #volumeCounts = new WeakMap<ClassLayout, number>();
 
   constructor(options: ReplicatedBlocksOptions) {
     this.#layouts = options.layouts;
     this.#write = options.write;
     this.#read = options.read;
-    this.#hash = options.hash;
+    this.nameHash = options.hash;
   }
 
   seal(pieces: readonly Uint8Array[], classId: number): SealedBlock {
-    return sealBlock(pieces, classId, this.#hash);
+    return sealBlock(pieces, classId, this.nameHash);
   }
 
   /** Checks only one copyset of the class, because this method is called for every request. */

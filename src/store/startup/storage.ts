@@ -5,7 +5,6 @@ import { newTurns } from '../../base/async/turns.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import type { BlockMemory } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
-import type { DigestThreads } from '../../base/digests/digest-threads.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { NameHash } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -55,11 +54,11 @@ export type StorageOptions = {
   /** Cache tiers on other servers, in the order in which they are asked. */
   readonly tiers?: readonly CacheTier[];
   readonly countRead?: CountRead;
+  readonly countFilled?: ObjectContext['countFilled'];
   readonly onCut?: ObjectContext['onCut'];
   readonly memoryBytes: number;
   /** The buffers that volumes read into. */
   readonly blockMemory: BlockMemory;
-  readonly digestThreads?: DigestThreads;
   readonly keys?: ObjectContext['keys'];
   /** The hash function for the names of new blocks. */
   readonly hash: NameHash;
@@ -156,13 +155,13 @@ export function assembleStorage(options: StorageOptions): Storage {
     random,
     cache,
     countRead,
+    countFilled: options.countFilled,
     onCut: options.onCut,
     room,
     memory,
     teamLimiter: new TeamLimiter(clock),
     turns: newTurns(turnLimits, clock),
     blockMemory,
-    digestThreads: options.digestThreads,
     keys: options.keys,
     nodes: new ManifestNodes(),
     webhooks: options.webhooks,

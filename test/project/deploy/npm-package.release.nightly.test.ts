@@ -22,7 +22,6 @@ const programs = [
   'src/cli/dev-site/node-main.js',
   'src/store/replica/layout-planner-main.js',
   'src/server/threads/thread-main.js',
-  'src/base/digests/digest-worker.js',
 ];
 let folder: string;
 let installed: string;

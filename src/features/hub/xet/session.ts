@@ -52,7 +52,7 @@ export class XetSession {
     const upload = await this.#create(`xorbs/${hash}`);
     try {
       const indexer = new XorbIndexer();
-      const buffers = Object.assign(indexer.watch(source), { grant: source.grant?.bind(source) });
+      const buffers = indexer.watch(source);
       await store.putPart(upload, 1, streamedBody(buffers, declaredBytes), options);
       await store.putPart(upload, 2, bodyOf(indexer.index()), options);
     } catch (error) {

@@ -1,11 +1,9 @@
 import { createHash } from 'node:crypto';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { noHeaders as headers } from '../../../../test/support/replicated-blocks.ts';
-import { DigestThreads } from '../../../base/digests/digest-threads.ts';
 import { seededRandom } from '../../../base/random.ts';
-import { createObjectStore } from '../object-store.ts';
 import type { Body } from '../store.ts';
 
 const large = seededRandom(1).bytes(300_000);
@@ -16,12 +14,10 @@ function md5(bytes: Uint8Array): Buffer {
 }
 
 async function startStore() {
-  const digestThreads = new DigestThreads();
-  onTestFinished(() => digestThreads.close());
-  const store = createObjectStore({ ...(await startMemoryStorage({ volumes: 3 })).context, digestThreads });
+  const { store } = await startMemoryStorage({ volumes: 3 });
   await store.createBucket('models');
   const put = async (body: Body) => (await store.put('models', 'key', { body, headers })).etag;
-  return { store, put, digestThreads };
+  return { store, put };
 }
 
 test('the ETag of a single PUT is the MD5 of its body, at every size and without a declared size', async () => {
@@ -31,13 +27,6 @@ test('the ETag of a single PUT is the MD5 of its body, at every size and without
     expect(await put(bodyOf(bytes))).toBe(md5(bytes).toString('hex'));
     expect(await put({ ...bodyOf(bytes), declaredBytes: undefined })).toBe(md5(bytes).toString('hex'));
   }
-});
-
-test('only large bodies need the MD5 threads', async () => {
-  const { put, digestThreads } = await startStore();
-  await digestThreads.close();
-  await put(bodyOf(large.subarray(0, 65_536)));
-  await expect(put(bodyOf(large))).rejects.toMatchObject({ code: 'closed' });
 });
 
 test('a bucket without MD5 ETags marks those of large bodies, and still verifies Content-MD5', async () => {

@@ -119,7 +119,7 @@ test.each([0, block, 2 * block + slabBytes])('a body that fails after %d bytes r
   await put(bodies);
 });
 
-test('a body whose blocks cannot be written releases all buffers except those in use by volumes', async () => {
+test('a body whose blocks cannot be written releases all buffers', async () => {
   let held = 0;
   const giveBack = () => {
     held -= 1;
@@ -136,5 +136,5 @@ test('a body whose blocks cannot be written releases all buffers except those in
   await expect(storage.store.put('models', 'a', { body, headers: { metadata: {} } })).rejects.toMatchObject({
     code: 'write.not_durable',
   });
-  expect(held).toBeLessThanOrEqual((2 * block) / slabBytes);
+  expect(held).toBe(0);
 });

@@ -16,7 +16,7 @@ import type { Content } from '../../catalog/records/version.ts';
 import { enqueueRepairs, findRepair, type RepairEntry } from '../../catalog/repair-queue.ts';
 import { protectBlock } from '../../catalog/trash.ts';
 import type { PlacementGuard } from '../../catalog/versions.ts';
-import type { BlockLocation, BlockStore, WrittenBlock } from '../../replica/block-store.ts';
+import type { BlockLocation, BlockStore, BlockToWrite, WrittenBlock } from '../../replica/block-store.ts';
 import type { ObjectContext } from '../context.ts';
 import { decodeNode, walkContent } from './manifest.ts';
 import { SettledBlocks } from './settled-blocks.ts';
@@ -59,12 +59,16 @@ export class WriteSession {
   }
 
   /** Writes bytes as one block; resolves when W copies are durable. */
-  async write(
-    pieces: readonly Uint8Array[],
+  write(pieces: readonly Uint8Array[], options?: CallOptions & Urgency): Promise<WrittenBlock> {
+    return this.writeSealed(this.#context.blocks.seal(pieces, this.classId), options);
+  }
+
+  /** Works like `write`, for a block of the session's class whose name and checksums are known. */
+  async writeSealed(
+    block: BlockToWrite,
     { isBackground = this.#placing.isBackground, ...options }: CallOptions & Urgency = {},
   ): Promise<WrittenBlock> {
     const { blocks, room } = this.#context;
-    const block = blocks.seal(pieces, this.#placing.classId);
     const { name } = block.address;
     const { quorum } = this.#placing;
     using _ = isBackground ? await room?.claimBlock(block, quorum, options) : undefined;

@@ -30,6 +30,11 @@ export class HeaderWatcher {
     return isSmall ? undefined : new HeaderWatcher(largeTensorBytes, declaredBytes);
   }
 
+  /** The bytes that are needed for the next decision. Undefined once the outcome is known. */
+  get wantedBytes(): number | undefined {
+    return this.#buffer && this.#wantedBytes - this.#filledBytes;
+  }
+
   /** Call this with every piece of the body, in order. Returns the sections if the piece completes a valid header. */
   watch(piece: Uint8Array): Sections | undefined {
     if (this.#buffer === undefined) return undefined;
