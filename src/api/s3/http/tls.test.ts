@@ -39,6 +39,17 @@ async function apiWithKey(httpServer: HttpServerKind, tls: Certificate): Promise
 }
 
 describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (httpServer) => {
+  test('prefers AES-128, which is the cheapest cipher', async () => {
+    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate });
+    for (const certificate of [undefined, renewedCertificate]) {
+      if (certificate !== undefined) s3Api.server.setCertificate?.(certificate);
+      const socket = connect({ ...s3Api.server.address, ...trusted });
+      await once(socket, 'secureConnect');
+      expect(socket.getCipher().name).toBe('TLS_AES_128_GCM_SHA256');
+      socket.destroy();
+    }
+  });
+
   test('serves HTTPS, and a renewed certificate to new connections', async () => {
     await using s3Api = await apiWithKey(httpServer, testCertificate);
     expect(await get(s3Api)).toMatchObject({

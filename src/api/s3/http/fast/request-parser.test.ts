@@ -87,3 +87,13 @@ test('many parsers share its memory, even when it grows', () => {
     llhttp.close(parser);
   }
 });
+
+test.each([100, 2 ** 32 + 100])('it tells how much is left of a chunk of %i bytes, and only counts that', (bytes) => {
+  const { llhttp, message, body, parser } = open();
+  llhttp.execute(parser, Buffer.from('PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n'), message);
+  llhttp.resume(parser);
+  llhttp.execute(parser, Buffer.from(`${bytes.toString(16)}\r\nabc`), message);
+  expect(llhttp.leftInChunk(parser)).toBe(bytes - 3);
+  expect(llhttp.count(parser, 97, message)).toEqual({ code: ok, taken: 97 });
+  expect([body.at(-1), llhttp.leftInChunk(parser)]).toEqual(['0+97', bytes - 100]);
+});
