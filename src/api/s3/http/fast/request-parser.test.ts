@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { Llhttp, Message, ok, paused, pausedForUpgrade } from './request-parser.ts';
+import { Llhttp, Message, ok, paused, pausedForUpgrade, RequestParser } from './request-parser.ts';
 
 const head = 'PUT /a%20b?c HTTP/1.1\r\nHost: x\r\nEmpty:\r\nPadded:  y \t\r\nContent-Length: 5\r\n\r\n';
 
@@ -96,4 +96,11 @@ test.each([100, 2 ** 32 + 100])('it tells how much is left of a chunk of %i byte
   expect(llhttp.leftInChunk(parser)).toBe(bytes - 3);
   expect(llhttp.count(parser, 97, message)).toEqual({ code: ok, taken: 97 });
   expect([body.at(-1), llhttp.leftInChunk(parser)]).toEqual(['0+97', bytes - 100]);
+});
+
+test('a body with an empty Transfer-Encoding ends at its Content-Length', () => {
+  const parser = new RequestParser(new Llhttp(), 1024);
+  parser.takeHead(Buffer.from('PUT / HTTP/1.1\r\nTransfer-Encoding:\r\nContent-Length: 1000\r\n\r\n'));
+  expect(parser.takeBody(new Uint8Array(2000), { push: () => undefined })).toEqual({ taken: 1000 });
+  expect(parser.isComplete).toBe(true);
 });

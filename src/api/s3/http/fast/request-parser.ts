@@ -122,8 +122,8 @@ export class RequestParser {
       countedBytes > 0
         ? llhttp.count(parser, countedBytes, message)
         : llhttp.execute(parser, bytes.subarray(at, at + framingBytes), message);
+    // llhttp keeps a size that it is still parsing in the same field.
     const endsInData = execution.code === ok && this.#bodyEnd === at + execution.taken;
-    assert(endsInData || countedBytes === 0, 'llhttp takes all counted bytes as data');
     this.#leftInChunk = endsInData ? llhttp.leftInChunk(parser) : 0;
     return execution;
   }
