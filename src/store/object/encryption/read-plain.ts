@@ -107,7 +107,7 @@ export async function* withCipher(
     const start = position - (piece.from ?? 0);
     const sections: CipherSection[] = [];
     for (; next !== undefined && next.stored.from < start + lengthOf(piece); next = all.next().value)
-      sections.push({ key, ...next.stream, ...next.plain });
+      sections.push({ key, number: next.stream.number, bytes: next.stream.bytes, ...next.plain });
     const release = (outcome?: Outcome) => {
       position = start + (outcome?.end ?? 0);
       piece.release(outcome);
