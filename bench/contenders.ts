@@ -4,7 +4,6 @@ import { build, goPackage, installPeer } from './peers/packages.ts';
 import type { Role } from './run/participant.ts';
 import { pinnedTo } from './run/private-network.ts';
 import { copyset, verifyingFlags } from './targets/copyset.ts';
-import { encrypted } from './targets/encrypted.ts';
 import { fio } from './targets/fio.ts';
 import { garage } from './targets/garage.ts';
 import { minio, rclone, versitygw } from './targets/go-peers.ts';
@@ -45,7 +44,6 @@ export const contenders: readonly Contender[] = [
     role: 'ours',
     prepare: ready(copyset({ ...wide, apart: 'both cores, no MD5', withoutMd5: true })),
   },
-  { name: 'copyset-encrypted', role: 'ours', prepare: ready(encrypted(copyset({ copies: 1 }))) },
   { name: 'nginx', role: 'limit', prepare: () => prepareNginx(nginx) },
   { name: 'nginx-tls', role: 'limit', prepare: () => prepareNginx(nginxWithTls) },
   { name: 'direct-writes', role: 'limit', prepare: ready(directWrites) },
@@ -55,7 +53,6 @@ export const contenders: readonly Contender[] = [
   { name: 'fio', role: 'limit', prepare: () => fromDebian(fio, { program: 'fio', debianPackage: 'fio' }) },
   { name: 'minio', role: 'peer', prepare: fromConda('minio', minio) },
   { name: 'minio-tls', role: 'peer', prepare: fromConda('minio', withTls(minio)) },
-  { name: 'minio-encrypted', role: 'peer', prepare: fromConda('minio', encryptedMinio) },
   { name: 'versitygw', role: 'peer', prepare: () => prepareVersitygw(versitygw) },
   { name: 'versitygw-tls', role: 'peer', prepare: () => prepareVersitygw(withTls(versitygw)) },
   { name: 'rclone', role: 'peer', prepare: fromConda('rclone', rclone) },
@@ -98,11 +95,6 @@ function prepareNginx(target: Target): Promise<Prepared> {
 async function prepareVersitygw(target: MakeTarget): Promise<Prepared> {
   const built = await build(versitygwPackage);
   return 'missing' in built ? built : { target: target(built.program, versitygwPackage.version) };
-}
-
-function encryptedMinio(program: string, version: string): Target {
-  const key = { MINIO_KMS_SECRET_KEY: `bench:${Buffer.alloc(32, 1).toString('base64')}` };
-  return encrypted(minio(program, version, { env: key }));
 }
 
 async function prepareVerifying(): Promise<Prepared> {

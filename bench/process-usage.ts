@@ -19,6 +19,10 @@ export async function cpuSecondsByThread(pid: number): Promise<Map<string, numbe
   return seconds;
 }
 
+export async function mainThreadSeconds(pid: number): Promise<number> {
+  return (await threadCpuNs(pid, String(pid))) / 1e9;
+}
+
 /** Starts a new measurement of the peak. */
 export async function resetPeak(pid: number): Promise<void> {
   for (const each of await family(pid)) await writeFile(`/proc/${each}/clear_refs`, '5');

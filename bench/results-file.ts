@@ -10,7 +10,7 @@ const resultsFile = new URL('../docs/benchmarks.md', import.meta.url);
 export type ResultSection =
   | 'data-plane'
   | 'peers'
-  | 'encrypted'
+  | 'transfers'
   | 'curves'
   | 'large-disks'
   | 'large-threads'
@@ -51,7 +51,7 @@ export async function writeResult(section: ResultSection, result: string): Promi
   const args = process.argv
     .slice(2)
     .join(' ')
-    .replace(/--baseline[ =]\S+/, '--baseline DIR');
+    .replace(/--baseline[ =]\S+/g, '--baseline DIR');
   const name = basename(dirname(process.argv[1] ?? ''));
   const command = `\`npm run bench -- ${name} ${args}\``;
   const day = new Date().toISOString().slice(0, 10);

@@ -30,6 +30,7 @@ const benchmarks = {
   sites: 'Measures replication, failover and an edge over a slow link.',
   'team-limits': 'Measures the rates that boto3 reaches under the limits of a team.',
   teams: 'Measures how teams share one node, and what a hostile team can do to a quiet one.',
+  transfers: 'Compares the CPU time of saving and loading checkpoints with MinIO.',
   weights: 'Counts the bytes that new versions of a real model cost.',
 };
 

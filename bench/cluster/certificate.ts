@@ -12,7 +12,10 @@ export type Certificate = {
 };
 
 /** Creates a self-signed certificate for `localhost` and all nodes, because the nodes of MinIO check each other's. */
-export async function certificateFor({ folder }: Network, nodes: readonly Machine[]): Promise<Certificate> {
+export async function certificateFor(
+  { folder }: Pick<Network, 'folder'>,
+  nodes: readonly Pick<Machine, 'address'>[],
+): Promise<Certificate> {
   const certFile = join(folder, 'public.crt');
   const keyFile = join(folder, 'private.key');
   const names = ['DNS:localhost', ...nodes.map(({ address }) => `IP:${address}`)];

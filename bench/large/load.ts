@@ -15,10 +15,12 @@ export type Sending = {
   readonly workload: Workload;
   /** Without it, each request is sent once. */
   readonly milliseconds?: number;
+  /** Ends a run with `milliseconds` early, after this many requests to each endpoint. */
+  readonly limit?: number;
 };
 
 /** Divides the requests and connections among the endpoints. Rejects if any request fails. */
-export async function send({ endpoints, workload, milliseconds }: Sending, options: LoadOptions) {
+export async function send({ endpoints, workload, milliseconds, limit = 0 }: Sending, options: LoadOptions) {
   const outcomes = await Promise.all(
     endpoints.map(async (endpoint, number): Promise<PlanOutcome> => {
       const requests = requestsOf(endpoint, workload).requests.filter((_, at) => at % endpoints.length === number);
@@ -26,8 +28,9 @@ export async function send({ endpoints, workload, milliseconds }: Sending, optio
       await writePlan(plan, requests);
       const connections = Math.ceil(workload.connections / endpoints.length);
       const end =
-        milliseconds === undefined ? { milliseconds: noTimeLimitMs, limit: requests.length } : { milliseconds };
-      return await runPlan(options.program, { plan, port: endpoint.port, connections, ...end }, options);
+        milliseconds === undefined ? { milliseconds: noTimeLimitMs, limit: requests.length } : { milliseconds, limit };
+      const { host, port, isTls } = endpoint;
+      return await runPlan(options.program, { plan, hosts: [host], port, isTls, connections, ...end }, options);
     }),
   );
   const failed = outcomes.find(
@@ -38,6 +41,7 @@ export async function send({ endpoints, workload, milliseconds }: Sending, optio
   return {
     requests: outcomes.reduce((sum, { requests }) => sum + requests, 0),
     seconds: Math.max(...outcomes.map(({ seconds }) => seconds)),
+    p99Ms: Math.max(...outcomes.map(({ p99Ms }) => p99Ms ?? Number.NaN)),
   };
 }
 
@@ -45,6 +49,10 @@ export async function send({ endpoints, workload, milliseconds }: Sending, optio
 export async function upload(endpoint: HttpEndpoint, workload: Workload, options: LoadOptions): Promise<void> {
   const requests = objectsBefore(workload).map((key) => putOf(endpoint, key, workload.bytes));
   await using plan = await makePlan(endpoint, { requests, once: true }, options);
-  const outcome = await runPlan(options.program, { ...plan, connections: 4, milliseconds: noTimeLimitMs }, options);
+  const outcome = await runPlan(
+    options.program,
+    { ...plan, hosts: [endpoint.host], connections: 4, milliseconds: noTimeLimitMs },
+    options,
+  );
   if (outcome.requests < requests.length) throw new Error(`uploads failed: ${JSON.stringify(outcome)}`);
 }

@@ -9,8 +9,17 @@ import { connect as connectTls } from 'node:tls';
 const headEnd = '\r\n\r\n';
 const lastChunk = Buffer.from('0\r\n\r\n');
 const noBody: readonly number[] = [204, 304];
+const readBytes = 64 * 1024;
 
-type Answer = { readonly status: number; readonly bodyBytes: number };
+type AskOptions = {
+  /** The response to a HEAD request has a Content-Length but no body. */
+  readonly isHead?: boolean;
+  /** The body to send after `100 Continue`. Each list of buffers is one write. */
+  readonly afterContinue?: Iterable<readonly Buffer[]>;
+  /** Receives the body of the response with the framing of its chunks. The bytes are valid only during the call. */
+  readonly onBody?: (bytes: Buffer) => void;
+};
+type Answer = { readonly status: number; readonly head: string; readonly bodyBytes: number };
 type Pending = { readonly resolve: (answer: Answer) => void; readonly reject: (error: Error) => void };
 
 export class HttpConnection {
@@ -18,28 +27,33 @@ export class HttpConnection {
   #pending: Pending | undefined;
   /** The received part of an incomplete response head. */
   #head: Buffer = Buffer.alloc(0);
-  #isHead = false;
-  #body: { readonly status: number; readonly bytes: number | undefined; received: number } | undefined;
+  #options: AskOptions = {};
+  #body: (Omit<Answer, 'bodyBytes'> & { readonly bytes: number | undefined; received: number }) | undefined;
 
-  private constructor(socket: Socket) {
-    this.#socket = socket;
-    socket.on('data', (bytes) => this.#arrive(bytes));
+  private constructor(host: string, port: number, isTls: boolean) {
+    const buffer = Buffer.allocUnsafe(readBytes);
+    const callback = (bytes: number) => {
+      this.#arrive(buffer.subarray(0, bytes));
+      return true;
+    };
+    const options = { host, port, onread: { buffer, callback } };
+    const socket = isTls ? connectTls({ ...options, rejectUnauthorized: false }) : connect(options);
+    this.#socket = socket.setNoDelay(true);
     socket.on('error', (error) => this.#pending?.reject(error));
     socket.on('close', () => this.#pending?.reject(new Error('the server closed the connection')));
   }
 
   /** Over TLS, any certificate is accepted. */
   static async open(host: string, port: number, isTls = false): Promise<HttpConnection> {
-    const socket = isTls ? connectTls({ host, port, rejectUnauthorized: false }) : connect({ host, port });
-    socket.setNoDelay(true);
-    await once(socket, isTls ? 'secureConnect' : 'connect');
-    return new HttpConnection(socket);
+    const connection = new HttpConnection(host, port, isTls);
+    await once(connection.#socket, isTls ? 'secureConnect' : 'connect');
+    return connection;
   }
 
-  /** `head` ends with an empty line. The response to a HEAD request has a Content-Length but no body. */
-  ask(head: Buffer, body?: Uint8Array, { isHead = false } = {}): Promise<Answer> {
+  /** `head` ends with an empty line. */
+  ask(head: Buffer, body?: Uint8Array, options: AskOptions = {}): Promise<Answer> {
     if (this.#socket.destroyed) return Promise.reject(new Error('the server closed the connection'));
-    this.#isHead = isHead;
+    this.#options = options;
     const { promise, resolve, reject } = Promise.withResolvers<Answer>();
     this.#pending = { resolve, reject };
     this.#socket.cork();
@@ -54,13 +68,22 @@ export class HttpConnection {
     this.#socket.destroy();
   }
 
+  #send(writes: Iterator<readonly Buffer[]>): void {
+    const next = writes.next();
+    if (next.done || this.#socket.destroyed) return;
+    this.#socket.cork();
+    for (const [at, bytes] of next.value.entries())
+      this.#socket.write(bytes, at === next.value.length - 1 ? () => this.#send(writes) : undefined);
+    this.#socket.uncork();
+  }
+
   #arrive(bytes: Buffer): void {
     if (this.#body === undefined) this.#arriveHead(bytes);
     else this.#arriveBody(bytes);
   }
 
   #arriveHead(bytes: Buffer): void {
-    this.#head = this.#head.byteLength === 0 ? bytes : Buffer.concat([this.#head, bytes]);
+    this.#head = Buffer.concat([this.#head, bytes]);
     const end = this.#head.indexOf(headEnd);
     if (end < 0) return;
     const head = this.#head.toString('latin1', 0, end);
@@ -68,23 +91,25 @@ export class HttpConnection {
     this.#head = Buffer.alloc(0);
     const status = Number(head.slice(9, 12));
     if (status < 200) {
-      if (rest.byteLength > 0) this.#arriveHead(rest); // 100 Continue
+      this.#send((this.#options.afterContinue ?? [])[Symbol.iterator]());
+      if (rest.byteLength > 0) this.#arriveHead(rest);
       return;
     }
-    const isBodiless = this.#isHead || noBody.includes(status);
+    const isBodiless = this.#options.isHead || noBody.includes(status);
     const chunked = !isBodiless && /\r\ntransfer-encoding: *chunked/i.test(head);
     const length = isBodiless ? 0 : Number(/\r\ncontent-length: *(\d+)/i.exec(head)?.[1] ?? 0);
-    this.#body = { status, bytes: chunked ? undefined : length, received: 0 };
+    this.#body = { status, head, bytes: chunked ? undefined : length, received: 0 };
     this.#arriveBody(rest);
   }
 
   #arriveBody(bytes: Buffer): void {
     const body = this.#body;
     if (body === undefined) return;
+    this.#options.onBody?.(bytes);
     body.received += bytes.byteLength;
     const ended = body.bytes === undefined ? bytes.subarray(-5).equals(lastChunk) : body.received >= body.bytes;
     if (!ended) return;
     this.#body = undefined;
-    this.#pending?.resolve({ status: body.status, bodyBytes: body.received });
+    this.#pending?.resolve({ status: body.status, head: body.head, bodyBytes: body.received });
   }
 }

@@ -7,6 +7,7 @@ export type HeadToSign = {
   /** Path and query, percent-encoded. */
   readonly target: string;
   readonly headers?: readonly HeaderPair[];
+  readonly unsignedHeaders?: readonly HeaderPair[];
   /** For PUT requests. */
   readonly bodyBytes?: number;
   /** SHA-256 of the body, in hex. By default any body is allowed. */
@@ -14,13 +15,13 @@ export type HeadToSign = {
 };
 
 export function signedHead(endpoint: HttpEndpoint, head: HeadToSign): Buffer {
-  const { method, target, headers = [], bodyBytes, payloadHash = 'UNSIGNED-PAYLOAD' } = head;
+  const { method, target, headers = [], unsignedHeaders = [], bodyBytes, payloadHash = 'UNSIGNED-PAYLOAD' } = head;
   const { headers: signed } = signHeaders(
     { method, target, headers: [['host', hostOf(endpoint)], ...headers] },
     { signer: { ...endpoint, region }, atMs: Date.now(), payloadHash },
   );
   const length = bodyBytes === undefined ? [] : [['content-length', String(bodyBytes)] as const];
-  return headOf(method, target, [...signed, ...length]);
+  return headOf(method, target, [...signed, ...unsignedHeaders, ...length]);
 }
 
 export const region = 'us-east-1';

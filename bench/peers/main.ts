@@ -1,13 +1,12 @@
 /**
  * Compares Copyset with other object stores: `npm run bench -- peers [--quick] [--json] [--repeats N] [--seconds S]
- * [--only NAME,...] [--workloads TEXT,...] [--encrypted] [--dir PATH] [--write]`. Names that end in `-tls` use TLS.
- * `--workloads` keeps the workloads whose names contain one of the texts. `--encrypted` compares only large objects
- * with SSE-S3. `--write` also saves the results in docs/benchmarks-peers.json. A run needs about 60 GB in `--dir`.
+ * [--only NAME,...] [--workloads TEXT,...] [--dir PATH] [--write]`. Names that end in `-tls` use TLS.
+ * `--workloads` keeps the workloads whose names contain one of the texts. `--write` also saves the results in
+ * docs/benchmarks-peers.json. A run needs about 60 GB in `--dir`.
  */
 
 import { writeFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
-import { MiB } from '../../src/base/units.ts';
 import { type CommonOptions, commonOptions, optionsOrExit, readCommon } from '../command-line.ts';
 import { writeResult } from '../results-file.ts';
 import { measured, prepareContenders } from '../run/measured.ts';
@@ -20,7 +19,6 @@ const tlsNames = ['copyset-tls', 'nginx-tls', 'minio-tls', 'versitygw-tls', 'sea
 const plainNames = ['copyset-1', 'copyset-3', 'nginx', 'minio', 'versitygw', 'rclone', 'garage', 'seaweedfs', 'fio'];
 const names = [...plainNames, ...tlsNames];
 const defaultNames = [...tlsNames, 'copyset-1', 'fio', 'minio', 'versitygw', 'garage', 'seaweedfs'];
-const encryptedNames = ['copyset-encrypted', 'minio-encrypted'];
 const defaults = { repeats: 3, seconds: 1.5, quickSeconds: 0.2 };
 
 const resultsJson = new URL('../../docs/benchmarks-peers.json', import.meta.url);
@@ -28,7 +26,6 @@ const resultsJson = new URL('../../docs/benchmarks-peers.json', import.meta.url)
 type Options = CommonOptions & {
   readonly only: readonly string[] | undefined;
   readonly workloads: readonly Workload[];
-  readonly isEncrypted: boolean;
 };
 
 function readOptions(args: readonly string[]): Options {
@@ -38,19 +35,15 @@ function readOptions(args: readonly string[]): Options {
       ...commonOptions,
       only: { type: 'string' },
       workloads: { type: 'string' },
-      encrypted: { type: 'boolean' },
     },
   });
   const only = values.only?.split(',');
   const unknown = only?.find((name) => !names.includes(name));
   if (unknown !== undefined) throw new Error(`--only names "${unknown}"; there are: ${names.join(', ')}`);
-  const isEncrypted = values.encrypted === true;
   const texts = values.workloads?.split(',') ?? [''];
-  const workloads = peerWorkloads(values.quick)
-    .filter(({ bytes, kind }) => !isEncrypted || (bytes === 64 * MiB && kind !== 'get-new'))
-    .filter(({ name }) => texts.some((each) => name.includes(each)));
+  const workloads = peerWorkloads(values.quick).filter(({ name }) => texts.some((each) => name.includes(each)));
   if (workloads.length === 0) throw new Error('--workloads matches no workload; try "GET", "4 KiB" or "LIST"');
-  return { ...readCommon(values, defaults), only, workloads, isEncrypted };
+  return { ...readCommon(values, defaults), only, workloads };
 }
 
 /** Clients sign chunks only without TLS, and reads from the disk would mostly measure the cipher. */
@@ -60,8 +53,8 @@ function isMeasured(name: string, { kind }: Workload): boolean {
   return !tlsNames.includes(name) || !['get-cold', 'get-new', 'put-signed-chunks'].includes(kind);
 }
 
-async function main({ only, workloads, isEncrypted, json, write, repeats, cellMs, dir }: Options): Promise<void> {
-  const ready = await prepareContenders(isEncrypted ? encryptedNames : (only ?? defaultNames));
+async function main({ only, workloads, json, write, repeats, cellMs, dir }: Options): Promise<void> {
+  const ready = await prepareContenders(only ?? defaultNames);
   const ask = (workload: Workload, isTls: boolean) => ({
     workload: isTls ? overTls(workload) : workload,
     of: ready.names.filter((name) => tlsNames.includes(name) === isTls && isMeasured(name, workload)),
@@ -87,13 +80,13 @@ async function main({ only, workloads, isEncrypted, json, write, repeats, cellMs
     .map(({ server, durable: how }) => `${server}: ${how}`);
   const missing = Object.entries({ ...ready.missing, ...result.missing }).map(([who, why]) => `without ${who}: ${why}`);
   const notes = ['durable when it acknowledges (seen by strace):', ...durable, '', ...missing];
-  const tables = isEncrypted ? [peerTable(rows)] : [summaryTable(summary), '', peerTable(rows)];
+  const tables = [summaryTable(summary), '', peerTable(rows)];
   const printed = [...tables, '', ...about, '', ...notes].join('\n');
   const results = { day: new Date().toISOString().slice(0, 10), about, durable, missing, summary, rows };
   console.log(json ? JSON.stringify(results) : printed);
   if (!write) return;
-  await writeResult(isEncrypted ? 'encrypted' : 'peers', printed);
-  if (!isEncrypted) await writeFile(resultsJson, `${JSON.stringify(results, undefined, 2)}\n`);
+  await writeResult('peers', printed);
+  await writeFile(resultsJson, `${JSON.stringify(results, undefined, 2)}\n`);
 }
 
 if (import.meta.main) await main(optionsOrExit(readOptions));

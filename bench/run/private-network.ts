@@ -9,8 +9,7 @@ const setUp = `
 ip link set lo up
 for net in 127.0.0.0/8 127.0.0.1; do
   ip route replace local $net dev lo proto kernel scope host src 127.0.0.1 congctl cubic table local
-done
-exec "$@"`;
+done`;
 
 /** Returns undefined if a private network is possible, otherwise the reason. */
 export function whyNoPrivateNetwork(): string | undefined {
@@ -18,8 +17,11 @@ export function whyNoPrivateNetwork(): string | undefined {
   return works('unshare', '-n', 'ip', 'link') ? undefined : 'unshare or ip does not work';
 }
 
-export function inPrivateNetwork(command: readonly string[]): readonly string[] {
-  return ['unshare', '-n', 'sh', '-c', setUp, 'sh', ...command];
+/** The loopback device of the network also gets `address`. */
+export function inPrivateNetwork(command: readonly string[], address?: string): readonly string[] {
+  const adding = `ip address add ${address}/32 dev lo && ip route replace local ${address} dev lo congctl cubic table local`;
+  const script = [setUp, ...(address === undefined ? [] : [adding]), 'exec "$@"'].join('\n');
+  return ['unshare', '-n', 'sh', '-c', script, 'sh', ...command];
 }
 
 export const serverCore = 0;

@@ -9,10 +9,9 @@ import { bucket, type HttpEndpoint } from '../load/endpoint.ts';
 const readyWithinMs = 20_000;
 const pollMs = 100;
 
-/** A server with TLS must have the certificate of write-certificate.ts. */
-export function clientFor({ isTls = false, host, port, ...keys }: HttpEndpoint): S3Client {
+export function clientFor({ isTls = false, ca = testCertificate.cert, host, port, ...keys }: HttpEndpoint): S3Client {
   const url = `${isTls ? 'https' : 'http'}://${host}:${port}`;
-  return new S3Client({ ...keys, endpoint: url, ca: isTls ? testCertificate.cert : undefined });
+  return new S3Client({ ...keys, endpoint: url, ca: isTls ? ca : undefined });
 }
 
 export async function makeBucket(endpoint: HttpEndpoint): Promise<void> {

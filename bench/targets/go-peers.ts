@@ -25,8 +25,7 @@ type Launch = {
   readonly isTls?: boolean;
 };
 
-export function minio(program: string, version: string, chosen: Pick<Launch, 'env' | 'isTls'> = {}): Target {
-  const { env, isTls = false } = chosen;
+export function minio(program: string, version: string, { isTls = false } = {}): Target {
   return {
     name: `MinIO ${version}${isTls ? ', TLS' : ''}`,
     durable: 'its data is (one fdatasync, one O_DSYNC write), its directory is not',
@@ -45,7 +44,6 @@ export function minio(program: string, version: string, chosen: Pick<Launch, 'en
           MINIO_ROOT_USER: keys.accessKeyId,
           MINIO_ROOT_PASSWORD: keys.secretAccessKey,
           MINIO_UPDATE: 'off',
-          ...env,
         },
       });
     },

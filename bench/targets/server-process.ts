@@ -10,6 +10,7 @@ const pollMs = 50;
 export const loopback = '127.0.0.1';
 
 type Start = {
+  readonly host?: string;
   readonly port: number;
   /** Added to the variables of this process. */
   readonly env?: Readonly<Record<string, string>>;
@@ -23,7 +24,7 @@ export type ServerProcess = ChildProcess & { readonly pid: number };
 export async function startServer(
   command: string,
   args: readonly string[],
-  { port, env = {}, isQuiet = false }: Start,
+  { host = loopback, port, env = {}, isQuiet = false }: Start,
 ): Promise<ServerProcess> {
   const child = spawn(command, args, {
     stdio: ['ignore', 'ignore', isQuiet ? 'ignore' : 'inherit'],
@@ -31,7 +32,7 @@ export async function startServer(
   });
   for (const startedMs = performance.now(); performance.now() < startedMs + readyWithinMs; await wait(pollMs)) {
     if (child.exitCode !== null) throw new Error(`${command} ended with exit code ${child.exitCode}`);
-    if (await takesConnections(port)) return child as ServerProcess;
+    if (await takesConnections(host, port)) return child as ServerProcess;
   }
   await endServer(child);
   throw new Error(`${command} accepted no connection within ${readyWithinMs} ms`);
@@ -44,8 +45,8 @@ export async function endServer(child: ChildProcess): Promise<void> {
   await gone;
 }
 
-async function takesConnections(port: number): Promise<boolean> {
-  const socket = connect({ host: loopback, port });
+async function takesConnections(host: string, port: number): Promise<boolean> {
+  const socket = connect({ host, port });
   return once(socket, 'connect')
     .then(
       () => true,

@@ -14,7 +14,7 @@ s3.create_bucket(Bucket="volumes")
 s3.upload_fileobj(io.BytesIO(data), "volumes", "plain")
 s3.upload_fileobj(io.BytesIO(data), "volumes", "encrypted", {"ServerSideEncryption": "AES256"})
 s3.copy({"Bucket": "volumes", "Key": "plain"}, "volumes", "copied")
-files = cloudfiles.CloudFiles("s3://volumes", endpoint=os.environ["AWS_ENDPOINT_URL"])
+files = cloudfiles.CloudFiles("s3://" + os.environ["AWS_ENDPOINT_URL"] + "/volumes")
 print([files.get(key) == data for key in ["plain", "encrypted", "copied"]])`;
 
 describeClient('CloudFiles', await pythonTool('cloud-files'), ({ python }) => {
@@ -22,7 +22,9 @@ describeClient('CloudFiles', await pythonTool('cloud-files'), ({ python }) => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-cloud-files-'));
     onTestFinished(() => rm(folder, { recursive: true, force: true }));
     await using dev = await startDev(join(folder, 'store'));
-    const printed = await output(python, ['-c', program], { ...awsEnvironment(dev.ready), HOME: folder });
+    // CloudFiles fails without a variable for the token.
+    const environment = { ...awsEnvironment(dev.ready), AWS_SESSION_TOKEN: '', HOME: folder };
+    const printed = await output(python, ['-c', program], environment);
     expect(printed).toContain('[True, True, True]');
   });
 });

@@ -1,0 +1,150 @@
+/**
+ * Saves and loads checkpoints over TLS as boto3 does, and compares the servers' CPU time with MinIO's.
+ *
+ *   npm run bench -- transfers [--only ROW,...] [--mib N] [--seconds S] [--repeats N] [--threads N] [--quick]
+ *                              [--baseline DIR]... [--no-minio] [--no-wait] [--profile DIR] [--dir PATH] [--json]
+ *                              [--write]
+ *
+ *   --only       up, up-no-md5, up-cli, up-coded, up-coded-no-md5, up-site, up-site-no-md5, up-encrypted,
+ *                down, down-degraded, down-site, down-encrypted, down-fleet, down-fleet-first,
+ *                put-1mib, put, get, put-busy, get-busy
+ *   --mib        The size of a cell of large transfers. The default is 512.
+ *   --seconds    The length of a cell of small requests. The default is 1.5.
+ *   --threads    The data threads of each server. The default is 1.
+ *   --baseline   Also measures the Copyset in another clone, whose packages are installed.
+ *   --no-wait    Does not wait for an idle machine before each cell.
+ *   --profile    Runs one more cell under `perf`, and writes the costliest functions of each kind of thread to DIR.
+ *
+ * A run needs about 12 GB in `--dir`, and 7 GB more for each baseline.
+ */
+import { mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { basename, join, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
+import { MiB } from '../../src/base/units.ts';
+import { whyNoEtcd } from '../../tools/engines/etcd.ts';
+import { root as ownRoot } from '../../tools/process.ts';
+import { commonOptions, installed, optionsOrExit, readCommon, wholeNumber } from '../command-line.ts';
+import { loadProgram } from '../load/program.ts';
+import { loadText, machine } from '../machine.ts';
+import { cacheFolder, installPeer } from '../peers/packages.ts';
+import { writeResult } from '../results-file.ts';
+import { readBaseline } from '../run/baseline.ts';
+import { inPrivateNetwork, whyNoPrivateNetwork } from '../run/private-network.ts';
+import { measure, type Sample, waitForIdleMachine } from './measure.ts';
+import { profile, profilingEnvironment } from './profile.ts';
+import { linesOf, ownName, peerName, type Result, tablesOf } from './report.ts';
+import { type Row, rows } from './rows.ts';
+import { minioAddress, type Place, type Store, startCopyset, startMinio } from './stores.ts';
+
+type Options = ReturnType<typeof readOptions>;
+type Contender = { readonly name: string; start(row: Row, place: Place): Promise<Store> };
+
+function readOptions(args: readonly string[]) {
+  const { values } = parseArgs({
+    args: [...args],
+    allowNegative: true,
+    options: {
+      ...commonOptions,
+      only: { type: 'string' },
+      mib: { type: 'string' },
+      threads: { type: 'string', default: '1' },
+      baseline: { type: 'string', multiple: true, default: [] },
+      minio: { type: 'boolean', default: true },
+      wait: { type: 'boolean', default: true },
+      profile: { type: 'string' },
+    },
+  });
+  const chosen = (values.only?.split(',') ?? Object.keys(rows)).map((id) => {
+    const row = rows[id];
+    if (row === undefined) throw new Error(`--only names "${id}"; there are: ${Object.keys(rows).join(', ')}`);
+    return { ...row, id };
+  });
+  return {
+    ...values,
+    ...readCommon(values, { repeats: 3, seconds: 1.5, quickSeconds: 0.3 }),
+    chosen,
+    cellBytes: wholeNumber('--mib', Number(values.mib ?? (values.quick ? 64 : 512))) * MiB,
+    clones: values.baseline.map((path) => `${readBaseline(path)}/`),
+  };
+}
+
+/**
+ * Replaces this process by one in a private network, if that is possible. It lacks the variables of our launcher,
+ * because they would override those of a baseline's launcher.
+ */
+function restartInIsolation(): void {
+  const command = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
+  const isolated = whyNoPrivateNetwork() === undefined ? inPrivateNetwork(command, minioAddress) : command;
+  const kept = Object.entries(process.env).filter(([name]) => !/^(MALLOC|UV)_/.test(name));
+  process.execve?.('/usr/bin/env', ['env', 'BENCH_IS_ISOLATED=1', ...isolated], Object.fromEntries(kept));
+}
+
+/** Every row gets new stores. They take turns, so that a change of the machine's speed affects them alike. */
+async function measureRow(
+  row: Options['chosen'][number],
+  contenders: readonly Contender[],
+  options: Options & { readonly signal: AbortSignal },
+): Promise<Result> {
+  await using stack = new AsyncDisposableStack();
+  const running = await Array.fromAsync(contenders, async ({ name, start }) => {
+    const folder = await mkdtemp(resolve(options.dir, 'copyset-bench-transfers-'));
+    stack.defer(() => rm(folder, { recursive: true }));
+    const store = await start(row, { folder, stack });
+    const load = { program: loadProgram(cacheFolder()), under: [], planFolder: folder, print: console.error };
+    return { name, store, cell: await row.work.prepare(store, { ...options, ...load }), samples: [] as Sample[] };
+  });
+  // Round 0 is the warm-up.
+  for (let round = 0; round <= options.repeats; round++) {
+    for (const { store, cell, samples } of running) {
+      options.signal.throwIfAborted();
+      await cell.before?.();
+      if (options.wait && round > 0) await waitForIdleMachine(options.dir);
+      const sample = await measure(store, cell);
+      if (round > 0) samples.push(sample);
+    }
+  }
+  if (options.profile !== undefined) {
+    await mkdir(options.profile, { recursive: true });
+    for (const { name, store, cell } of running)
+      if (name !== peerName) await profile(store, cell, join(options.profile, `${row.id}-${name}`));
+  }
+  return { row, samples: Object.fromEntries(running.map(({ name, samples }) => [name, samples])) };
+}
+
+async function main(options: Options): Promise<void> {
+  const { chosen, clones, threads, repeats, cellBytes, cellMs } = options;
+  // The programs are installed first, because a private network reaches no registry.
+  const minio = options.minio ? installed(await installPeer('minio')) : undefined;
+  const whyNoSite = chosen.some(({ layout }) => layout === 'site') ? whyNoEtcd() : undefined;
+  if (whyNoSite !== undefined) throw new Error(whyNoSite);
+  if (process.env.BENCH_IS_ISOLATED === undefined) restartInIsolation();
+
+  const environment = options.profile === undefined ? [] : profilingEnvironment;
+  const contenders = [ownRoot, ...clones].map(
+    (root, at): Contender => ({
+      name: at === 0 ? ownName : basename(root),
+      start: (row, place) => startCopyset(row, place, { root, threads, environment }),
+    }),
+  );
+  if (minio) contenders.push({ name: peerName, start: (row, place) => startMinio(row, place, minio.program) });
+  const ending = new AbortController();
+  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => ending.abort(new Error(`ended by ${signal}`)));
+  const loadBefore = loadText();
+  const results: Result[] = [];
+  for (const row of chosen) {
+    const result = await measureRow(row, contenders, { ...options, signal: ending.signal });
+    results.push(result);
+    if (chosen.length > 1) for (const line of linesOf(result)) console.error(line.join(' | '));
+  }
+  const about = [
+    `repeats: ${repeats}, cells of ${cellBytes / MiB} MiB or ${cellMs / 1000} s, --threads ${threads}`,
+    ...(minio ? [`MinIO ${minio.version}`] : []),
+    machine(),
+    `load average before ${loadBefore}`,
+  ].join('; ');
+  const printed = `${tablesOf(results)}\n\n${about}`;
+  console.log(options.json ? JSON.stringify({ about, results }) : printed);
+  if (options.write) await writeResult('transfers', printed);
+}
+
+await main(optionsOrExit(readOptions));

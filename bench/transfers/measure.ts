@@ -1,0 +1,66 @@
+/** Measures one cell, and waits for the machine to be idle. */
+import { cpus } from 'node:os';
+import { setTimeout as wait } from 'node:timers/promises';
+import { run } from '../../test/store/cluster/machines/machine.ts';
+import { sum } from '../cluster/meters.ts';
+import { mainThreadSeconds, resetPeak, usageOf } from '../process-usage.ts';
+import type { Cell, Done } from './rows.ts';
+import type { Store } from './stores.ts';
+
+/** CPU time and memory are the sums of all processes of the store. */
+export type Sample = Done & {
+  readonly seconds: number;
+  readonly cpuSeconds: number;
+  readonly mainSeconds: number | undefined;
+  readonly peakRssMiB: number;
+};
+
+/** A machine or a store is idle while it uses less than this share of one core. */
+const idleCores = 0.15;
+const pollMs = 200;
+
+/** The CPU time includes what the store does after its last answer, such as writing a third copy. */
+export async function measure(store: Store, cell: Cell): Promise<Sample> {
+  for (const pid of store.pids) await resetPeak(pid);
+  const before = await usageOfStore(store);
+  const startedMs = performance.now();
+  const done = await cell.run();
+  const seconds = done.seconds ?? (performance.now() - startedMs) / 1000;
+  await becomesIdle(async () => (await usageOfStore(store)).cpuSeconds, 10_000);
+  const { cpuSeconds, mainSeconds, peakRssMiB } = await usageOfStore(store);
+  return {
+    ...done,
+    seconds,
+    cpuSeconds: cpuSeconds - before.cpuSeconds,
+    mainSeconds: store.mainThreads.length === 0 ? undefined : mainSeconds - before.mainSeconds,
+    peakRssMiB,
+  };
+}
+
+async function usageOfStore({ pids, mainThreads }: Store) {
+  const usages = await Promise.all(pids.map(usageOf));
+  return {
+    cpuSeconds: sum(usages.map(({ cpuSeconds }) => cpuSeconds)),
+    peakRssMiB: sum(usages.map(({ peakRssMiB }) => peakRssMiB)),
+    mainSeconds: sum(await Promise.all(mainThreads.map(mainThreadSeconds))),
+  };
+}
+
+/** Also waits for the file system of the folder to write what earlier cells have left in memory. */
+export async function waitForIdleMachine(folder: string): Promise<void> {
+  await run(['sync', '--file-system', folder]);
+  const busySeconds = async () => sum(cpus().map(({ times }) => times.user + times.nice + times.sys)) / 1000;
+  if (await becomesIdle(busySeconds, 120_000)) return;
+  throw new Error('the machine has been busy for two minutes; stop its other work, or add --no-wait');
+}
+
+async function becomesIdle(cpuSeconds: () => Promise<number>, withinMs: number): Promise<boolean> {
+  let last = await cpuSeconds();
+  for (let waitedMs = 0; waitedMs < withinMs; waitedMs += pollMs) {
+    await wait(pollMs);
+    const now = await cpuSeconds();
+    if (now - last < (idleCores * pollMs) / 1000) return true;
+    last = now;
+  }
+  return false;
+}

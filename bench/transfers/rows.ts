@@ -1,0 +1,148 @@
+/** The rows of the table: how each sets up a store, and what it sends. */
+import { randomUUID } from 'node:crypto';
+import { KiB, MiB } from '../../src/base/units.ts';
+import { send, upload } from '../large/load.ts';
+import type { HttpEndpoint } from '../load/endpoint.ts';
+import type { LoadOptions } from '../run/preload.ts';
+import { named, untilCompiled } from '../run/workload.ts';
+import { type Checkpoint, connections, load, save } from './client.ts';
+import { type Crc, partBytes } from './parts.ts';
+import type { Setup, Store } from './stores.ts';
+
+/** What a store has completed in one cell. Without `seconds`, the whole time of the cell counts. */
+export type Done = { readonly amount: number; readonly seconds?: number; readonly p99Ms?: number };
+
+/** Only `run` is measured. */
+export type Cell = { readonly before?: () => Promise<unknown>; readonly run: () => Promise<Done> };
+
+/** A cell of large requests transfers `cellBytes`, and one of small requests lasts `cellMs`. */
+type Options = LoadOptions & { readonly cellBytes: number; readonly cellMs: number };
+
+type Work = {
+  /** What `amount` counts. For `latency` it is requests too, but other work uses most of the CPU time. */
+  readonly kind: 'bytes' | 'requests' | 'latency';
+  prepare(store: Store, options: Options): Promise<Cell>;
+};
+
+/** `goal` is the speed per core that we want, as a multiple of MinIO's. */
+export type Row = Setup & { readonly title: string; readonly work: Work; readonly goal?: number };
+
+function newCheckpoint(bytes: number): Checkpoint {
+  return { name: randomUUID(), parts: Math.ceil(bytes / connections / partBytes) };
+}
+
+function uploads(crc: Crc): Work {
+  return {
+    kind: 'bytes',
+    prepare: async ({ endpoints }, { cellBytes }) => ({
+      run: async () => ({ amount: await save(endpoints, newCheckpoint(cellBytes), crc) }),
+    }),
+  };
+}
+
+async function loadFrom({ endpoints, member }: Store, checkpoint: Checkpoint): Promise<Done> {
+  return { amount: await load(member ? [member] : endpoints, checkpoint) };
+}
+
+function downloads({ losesDisks = false } = {}): Work {
+  return {
+    kind: 'bytes',
+    prepare: async (store, { cellBytes }) => {
+      const checkpoint = newCheckpoint(cellBytes);
+      await save(store.endpoints, checkpoint);
+      if (losesDisks) await store.loseTwoDisks();
+      // This read fills the caches, so that the warm-up runs the same code as the cells.
+      await loadFrom(store, checkpoint);
+      return { run: () => loadFrom(store, checkpoint) };
+    },
+  };
+}
+
+const firstDownloads: Work = {
+  kind: 'bytes',
+  prepare: async (store, { cellBytes }) => {
+    let checkpoint: Checkpoint;
+    const before = () => {
+      checkpoint = newCheckpoint(cellBytes);
+      return save(store.endpoints, checkpoint);
+    };
+    return { before, run: () => loadFrom(store, checkpoint) };
+  },
+};
+
+/** These requests have a Content-Length and no checksum, so the server computes its default checksum. */
+const singlePuts: Work = {
+  kind: 'bytes',
+  prepare: async ({ endpoints }, options) => ({
+    run: async () => {
+      const workload = named({ what: 'PUT', kind: 'put', bytes: MiB, connections, objects: options.cellBytes / MiB });
+      const { requests, seconds } = await send({ endpoints, workload }, options);
+      return { amount: requests * MiB, seconds };
+    },
+  }),
+};
+
+function smallRequests(kind: 'get' | 'put'): Work {
+  const workload = named({ what: kind, kind, bytes: 4 * KiB, connections, objects: 256 });
+  return {
+    kind: 'requests',
+    prepare: async ({ endpoints, mainThreads }, options) => {
+      if (kind === 'get') await upload(endpoints[0] as HttpEndpoint, workload, options);
+      const compiling = untilCompiled(workload, options);
+      if (compiling && mainThreads.length > 0)
+        await send({ endpoints, workload: { ...workload, connections: compiling.connections }, ...compiling }, options);
+      const run = async () => {
+        const { requests, ...times } = await send({ endpoints, workload, milliseconds: options.cellMs }, options);
+        return { amount: requests, ...times };
+      };
+      return { run };
+    },
+  };
+}
+
+function besideUploads(work: Work): Work {
+  return {
+    kind: 'latency',
+    prepare: async (store, options) => {
+      const cell = await work.prepare(store, options);
+      const run = async () => {
+        let isRunning = true;
+        const keepSaving = async () => {
+          while (isRunning) await save(store.endpoints, newCheckpoint(128 * MiB));
+        };
+        const measured = cell.run().finally(() => {
+          isRunning = false;
+        });
+        return (await Promise.all([measured, keepSaving()]))[0];
+      };
+      return { run };
+    },
+  };
+}
+
+const withMd5 = { work: uploads('crc32') };
+const noMd5 = { ...withMd5, withoutMd5: true };
+const encrypted = { layout: 'single', isEncrypted: true } as const;
+const degraded = { layout: 'coded', work: downloads({ losesDisks: true }) } as const;
+
+export const rows: Readonly<Record<string, Row>> = {
+  up: { title: 'upload, one copy', layout: 'single', ...withMd5, goal: 1.2 },
+  'up-no-md5': { title: 'upload, one copy, no MD5', layout: 'single', ...noMd5, goal: 1.6 },
+  'up-cli': { title: 'upload, one copy, as the AWS CLI', layout: 'single', work: uploads('crc64nvme') },
+  'up-coded': { title: 'upload, 4+2', layout: 'coded', ...withMd5, goal: 1 },
+  'up-coded-no-md5': { title: 'upload, 4+2, no MD5', layout: 'coded', ...noMd5, goal: 1.4 },
+  'up-site': { title: 'upload, three nodes', layout: 'site', ...withMd5, goal: 1 },
+  'up-site-no-md5': { title: 'upload, three nodes, no MD5', layout: 'site', ...noMd5, goal: 1.2 },
+  'up-encrypted': { title: 'upload, encrypted', ...encrypted, ...withMd5 },
+  down: { title: 'download', layout: 'single', work: downloads(), goal: 1.1 },
+  'down-degraded': { title: 'download, 4+2 without two disks', ...degraded, goal: 1 },
+  'down-site': { title: 'download, three nodes', layout: 'site', work: downloads(), goal: 2 },
+  'down-encrypted': { title: 'download, encrypted', ...encrypted, work: downloads() },
+  'down-fleet': { title: 'download, member of a fleet', layout: 'fleet', work: downloads() },
+  'down-fleet-first': { title: 'first download, member of a fleet', layout: 'fleet', work: firstDownloads },
+  'put-1mib': { title: 'single PUT of 1 MiB', layout: 'single', work: singlePuts },
+  put: { title: 'PUT 4 KiB', layout: 'single', work: smallRequests('put') },
+  get: { title: 'GET 4 KiB', layout: 'single', work: smallRequests('get') },
+  'put-busy': { title: 'PUT 4 KiB beside uploads', layout: 'single', work: besideUploads(smallRequests('put')) },
+  'get-busy': { title: 'GET 4 KiB beside uploads', layout: 'single', work: besideUploads(smallRequests('get')) },
+};
