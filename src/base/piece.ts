@@ -5,6 +5,8 @@
  * The reader of a stream of pieces releases each one before it asks for the next, and says how far it got. The next
  * piece continues there, from another source if necessary.
  */
+import { present } from './assert.ts';
+import { copyInto } from './bytes.ts';
 import { crc32 } from './hash.ts';
 import { type FileSpan, libc } from './libc.ts';
 
@@ -23,6 +25,21 @@ export type InFile = {
 /** The whole chunks that cover a range. `table` has the CRC32 of each, in little-endian order. */
 export type Chunks = { readonly span: FileSpan; readonly chunkBytes: number; readonly table: Uint8Array };
 
+export type Stored = InMemory | InFile;
+
+/** A range of a coded block, which its reader puts together (store/replica/coded/join-fragments.ts). */
+export type InFragments = {
+  /** What each data fragment contributes, in order. */
+  readonly parts: readonly (StoredPart | MissingPart)[];
+  /** If a part is missing: the same chunks of k fragments, by index. */
+  readonly sources: ReadonlyMap<number, Stored>;
+};
+
+type Span = { readonly from: number; readonly to: number };
+type StoredPart = Span & { readonly stored: Stored };
+/** Decoding the sources gives `of` bytes of the fragment `index`. `table` has their checksums. */
+export type MissingPart = Span & { readonly index: number; readonly of: number; readonly table: Uint8Array };
+
 /** The plaintext [from, to) of an encrypted stream, whose whole plaintext has `bytes` bytes. */
 export type CipherSection = {
   readonly key: Uint8Array;
@@ -33,7 +50,7 @@ export type CipherSection = {
 };
 
 /** The part of a piece that can be sent to another thread. */
-export type Description = (InMemory | InFile) & {
+export type Description = (Stored | InFragments) & {
   /** The reader skips this many bytes, because it got them before the piece was recalled. */
   readonly from?: number;
   /** How much the reader may hold at a time. Memory is reserved for that until it asks for the next piece. */
@@ -57,19 +74,44 @@ type Held = {
 
 export type Piece = Description & Held;
 export type FilePiece = InFile & Held;
+export type FragmentsPiece = InFragments & Held & { readonly holdsMemory: boolean };
 
 /** Only a reader that `sendsFiles` gets direct ranges. */
 export type PieceOptions = { readonly sendsFiles?: boolean | undefined };
 
 export function lengthOf(piece: Description): number {
+  if ('parts' in piece) return piece.parts.reduce((sum, { from, to }) => sum + to - from, 0);
   return 'span' in piece ? piece.span.bytes : piece.bytes.byteLength;
+}
+
+/**
+ * Returns the next verified bytes after `from`, as a view of `into`. That buffer must have room either for a whole
+ * number of chunks, or for all that remain. The result ends where a chunk ends, so that no chunk is verified twice.
+ */
+export function readVerified(stored: Stored, from: number, into: Uint8Array): Uint8Array | Fault {
+  if ('bytes' in stored) {
+    const bytes = stored.bytes.subarray(from, from + into.byteLength);
+    copyInto(into, bytes);
+    return into.subarray(0, bytes.byteLength);
+  }
+  const chunks = present(stored.chunks, 'the checksums of a range that is read');
+  const start = stored.span.position - chunks.span.position + from;
+  const skipped = start % chunks.chunkBytes;
+  const first = start - skipped;
+  const bytes = into.subarray(0, chunks.span.bytes - first);
+  return readChunks(chunks, first, bytes) ?? bytes.subarray(skipped, skipped + stored.span.bytes - from);
+}
+
+/** Fills `into` with unverified bytes of the span. Returns false unless they are all in the page cache. */
+export function readResident({ fd, position }: FileSpan, from: number, into: Uint8Array): boolean {
+  const wanted = { fd, position: position + from, bytes: into.byteLength };
+  // A read that misses the page cache would make the kernel read ahead, which `Reloads` could not notice.
+  return libc?.isResident(wanted) === true && libc.readNow(fd, wanted.position, into) === wanted.bytes;
 }
 
 /** Fills `into` with the whole chunks that begin `from` bytes after the first one. It never waits for a disk. */
 export function readChunks({ span, chunkBytes, table }: Chunks, from: number, into: Uint8Array): Fault | undefined {
-  const wanted = { fd: span.fd, position: span.position + from, bytes: into.byteLength };
-  // A read that misses the page cache would make the kernel read ahead, which `Reloads` could not notice.
-  if (!libc?.isResident(wanted) || libc.readNow(wanted.fd, wanted.position, into) !== wanted.bytes) return 'cold';
+  if (!readResident(span, from, into)) return 'cold';
   const checksums = new DataView(table.buffer, table.byteOffset, table.byteLength);
   for (let at = 0; at < into.byteLength; at += chunkBytes) {
     const expected = checksums.getUint32((4 * (from + at)) / chunkBytes, true);

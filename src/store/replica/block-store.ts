@@ -17,7 +17,7 @@ import type { BlockName } from '../../base/block-name.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import type { NameHash } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import type { FilePiece, PieceOptions } from '../../base/piece.ts';
+import type { FilePiece, FragmentsPiece, PieceOptions } from '../../base/piece.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import type { PlacementGuard } from '../catalog/versions.ts';
 import type { Copyset } from '../layout/layout.ts';
@@ -63,6 +63,9 @@ export type BlockLocation = {
 /** With `onlyVerified`, the result is a direct range that needs no verification, or undefined. */
 export type FileRangeOptions = PieceOptions & { readonly onlyVerified?: boolean };
 
+/** With `mayHoldMemory`, the caller accepts fragments in memory, if they take no more of it than the range would. */
+export type LoadOptions = CallOptions & PieceOptions & { readonly mayHoldMemory?: boolean };
+
 export type DeleteTokens = ReadonlyMap<VolumeId, DeleteToken>;
 
 /** A block, with the copies or fragments that a listing has found. */
@@ -100,12 +103,15 @@ export type BlockStore = {
     block: BlockLocation,
     options?: CallOptions & { readonly range?: ByteRange; readonly skipsTiers?: boolean; readonly mayBeGone?: boolean },
   ): Promise<Uint8Array>;
-  /** Works like `read`, but only loads a local copy into the page cache, and returns its `fileRange`. */
+  /**
+   * Works like `read`, but only loads a local copy into the page cache, and returns its `fileRange`. Fragments are left
+   * for the reader to join and decode.
+   */
   readOrFileRange(
     block: BlockLocation,
     range: ByteRange,
-    options?: CallOptions & PieceOptions,
-  ): Promise<Uint8Array | FilePiece>;
+    options?: LoadOptions,
+  ): Promise<Uint8Array | FilePiece | FragmentsPiece>;
   /** Describes the range if a copy of it appears to be in the page cache. This reads only its header and checksums. */
   fileRange(block: BlockLocation, range: ByteRange, options?: FileRangeOptions): FilePiece | undefined;
   /**

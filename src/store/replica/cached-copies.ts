@@ -103,7 +103,7 @@ export function placeMarker(
 }
 
 type DescribeContext = Pick<ReadContext, 'clock' | 'verified' | 'onBadCopy'>;
-type CopyRange = { readonly address: BlockAddress; readonly range: ByteRange };
+export type CopyRange = { readonly address: BlockAddress; readonly range: ByteRange };
 
 /** Describes a range on one of these volumes, preferably a verified one. See `BlockStore.fileRange`. */
 export function describeCopy(

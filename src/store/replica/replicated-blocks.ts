@@ -13,7 +13,7 @@ import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { NameHash } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import type { FilePiece, PieceOptions } from '../../base/piece.ts';
+import type { FilePiece, FragmentsPiece } from '../../base/piece.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-gate.ts';
@@ -29,12 +29,20 @@ import type {
   FileRangeOptions,
   FoundBlock,
   GuardOptions,
+  LoadOptions,
   WrittenBlock,
 } from './block-store.ts';
 import type { ReadContext } from './cached-copies.ts';
 import { describeCopy } from './cached-copies.ts';
 import { codeOf, cutAtFragments, parityBytes } from './coded/fragments.ts';
-import { needsNoDecoding, placeInFragment, readByName, readCoded } from './coded/read-coded.ts';
+import {
+  hasDistantParts,
+  loadCoded,
+  needsNoDecoding,
+  placeInFragment,
+  readByName,
+  readCoded,
+} from './coded/read-coded.ts';
 import { slowSlots } from './coded/slot-health.ts';
 import { writeCoded } from './coded/write-coded.ts';
 import { wanted } from './core/wanted.ts';
@@ -108,10 +116,12 @@ export class ReplicatedBlocks implements BlockStore {
 
   storedRanges(block: BlockLocation, range: ByteRange): readonly ByteRange[] {
     const layout = isCodedClass(block.classId) ? this.#layouts.known(block.classId) : undefined;
-    if (layout === undefined || !needsNoDecoding(this.#read, layout, block)) return [range];
+    if (layout === undefined) return [range];
     const code = codeOf(block.classId);
     const bytes = parityBytes(code, range.of);
     if (bytes < chunkBytes) return [range];
+    if (hasDistantParts(code, range)) return cutAtFragments(code, range);
+    if (!needsNoDecoding(this.#read, layout, block)) return [range];
     // Only the read of a whole block may always be hedged.
     const slow = slowSlots(this.#read, wanted(layout, block.name), { bytes });
     return slow.some(({ address }) => address.fragment <= code.data) ? [range] : cutAtFragments(code, range);
@@ -124,10 +134,12 @@ export class ReplicatedBlocks implements BlockStore {
   async readOrFileRange(
     block: BlockLocation,
     range: ByteRange,
-    { signal, sendsFiles }: CallOptions & PieceOptions = {},
-  ): Promise<Uint8Array | FilePiece> {
-    const bytes = await this.#readAnyCopy(block, { signal, range, prefersPageCache: true });
-    if (bytes !== leftInPageCache) return bytes;
+    { signal, sendsFiles, mayHoldMemory = false }: LoadOptions = {},
+  ): Promise<Uint8Array | FilePiece | FragmentsPiece> {
+    const read = isCodedClass(block.classId)
+      ? await loadCoded({ layouts: this.#layouts, read: this.#read }, block, { signal, range, mayHoldMemory })
+      : await this.#readAnyCopy(block, { signal, range, prefersPageCache: true });
+    if (read !== leftInPageCache) return read;
     // There is no file range if the pages were evicted at once, or if the layout does not list the volume.
     return this.fileRange(block, range, { sendsFiles }) ?? (await this.#readAnyCopy(block, { signal, range }));
   }

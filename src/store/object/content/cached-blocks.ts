@@ -61,7 +61,7 @@ export class CachedBlocks extends ReplicatedBlocks {
   ): ReturnType<ReplicatedBlocks['readOrFileRange']> {
     if (this.#tiers.length > 0) return this.read(block, { signal: options?.signal, range });
     const result = await super.readOrFileRange(block, range, options);
-    if (result instanceof Uint8Array) this.#countRead('volumes', result.byteLength, block.bucket);
+    if (!('span' in result)) this.#countRead('volumes', range.to - range.from, block.bucket);
     return result;
   }
 

@@ -165,11 +165,16 @@ async function loadPiece(
   options: CallOptions & PieceOptions,
 ): Promise<FetchedPiece> {
   const permit = await reserveFor(context, part, options);
-  const read = await context.blocks.readOrFileRange(part.block, part.range, options).catch((error: unknown) => {
+  const call = { ...options, mayHoldMemory: true };
+  const read = await context.blocks.readOrFileRange(part.block, part.range, call).catch((error: unknown) => {
     permit.release();
     throw error;
   });
   if (read instanceof Uint8Array) return ownedBuffer(read, permit);
+  if ('parts' in read && read.holdsMemory) {
+    permit.waitFor('client');
+    return { ...read, ...releasing(permit, () => read.release()) };
+  }
   permit.release();
   return read;
 }

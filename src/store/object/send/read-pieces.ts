@@ -16,8 +16,9 @@ import {
   lengthOf,
   type Outcome,
   type Piece,
-  readChunks,
+  readVerified,
 } from '../../../base/piece.ts';
+import { readFragments } from '../../replica/coded/join-fragments.ts';
 import { maxSliceBytes } from '../content/block-sizes.ts';
 import type { ObjectBody, PooledBuffer } from '../store.ts';
 import { Decryptor } from './decryptor.ts';
@@ -124,27 +125,20 @@ class Cursor {
 
 /** Returns verified bytes of a piece in a scratch buffer. `maxBytes` is a multiple of the size of a chunk. */
 function readSlice(piece: Description, from: number, maxBytes: number): PooledBuffer | Fault {
-  return 'span' in piece
-    ? readFromFile(piece, from, maxBytes)
-    : scratchCopy(piece.bytes.subarray(from, from + maxBytes));
+  if ('bytes' in piece) return scratchCopy(piece.bytes.subarray(from, from + maxBytes));
+  const { bytes, release } = takeScratch(
+    'span' in piece ? Math.min(maxBytes, piece.chunks?.span.bytes ?? 0) : maxBytes,
+  );
+  const read = 'span' in piece ? readVerified(piece, from, bytes) : readFragments(piece, from, bytes);
+  if (typeof read !== 'string') return { bytes: read, release };
+  release();
+  return read;
 }
 
 export function scratchCopy(bytes: Uint8Array): PooledBuffer {
   const copy = takeScratch(bytes.byteLength);
   copyInto(copy.bytes, bytes);
   return copy;
-}
-
-/** A slice ends where a chunk ends, so that no chunk is verified twice. */
-function readFromFile(piece: InFile, from: number, maxBytes: number): PooledBuffer | Fault {
-  const chunks = present(piece.chunks, 'the checksums of a range that is read');
-  const start = piece.span.position - chunks.span.position + from;
-  const skipped = start % chunks.chunkBytes;
-  const first = start - skipped;
-  const { bytes, release } = takeScratch(Math.min(maxBytes, chunks.span.bytes - first));
-  const fault = readChunks(chunks, first, bytes);
-  if (fault !== undefined) release();
-  return fault ?? { bytes: bytes.subarray(skipped, skipped + piece.span.bytes - from), release };
 }
 
 /** Verifies the whole range if that is necessary, and then lets the kernel send it. */
@@ -163,7 +157,7 @@ async function sendDirectly(piece: FilePiece, sendFile: SendFile, steps: Steps):
 async function findFault(piece: InFile, steps: Steps): Promise<Fault | undefined> {
   for (let from = 0; from < piece.span.bytes; ) {
     if (steps.isPauseDue()) await steps.pause();
-    const slice = readFromFile(piece, from, maxSliceBytes);
+    const slice = readSlice(piece, from, maxSliceBytes);
     if (typeof slice === 'string') return slice;
     from += slice.bytes.byteLength;
     slice.release();

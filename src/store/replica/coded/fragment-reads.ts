@@ -1,18 +1,25 @@
 /** Runs the requests for fragments that belong to one read, and notices which of them fail or are late. */
+
+import { assert } from '../../../base/assert.ts';
 import { type CallOptions, LinkedAbort, throwIfAborted } from '../../../base/async/abort.ts';
+import { give } from '../../../base/block-memory.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { ReadContext } from '../cached-copies.ts';
+import type { Stored } from '../../../base/piece.ts';
+import { type CopyRange, describeCopy, type ReadContext } from '../cached-copies.ts';
 import type { WantedSlot } from '../core/wanted.ts';
-import { armHedge, type ReadRequest, readCopies } from '../read-copies.ts';
+import { armHedge, leftInPageCache, type ReadRequest, readCopies } from '../read-copies.ts';
 import { isReady } from './slot-health.ts';
 
-type Query = Pick<ReadRequest, 'range' | 'prefersPageCache' | 'asStored' | 'blockBytes'>;
+type Query = Pick<ReadRequest, 'range' | 'prefersPageCache' | 'asStored' | 'blockBytes'> & {
+  /** Lets the answer be an unverified range of a file in the page cache. */
+  readonly mayBeInFile?: boolean;
+};
 
 export type FragmentRead = {
   readonly index: number;
   state: 'running' | 'late' | 'failed' | 'done';
-  /** The verified answer to each query, once the read is done. */
-  results: readonly Uint8Array[];
+  /** The answer to each query, once the read is done. */
+  results: readonly Stored[];
   error?: unknown;
 };
 
@@ -23,12 +30,15 @@ export function isPending({ state }: FragmentRead): boolean {
   return state === 'running' || state === 'late';
 }
 
-/** Disposing of this object aborts the unfinished reads, and reuses the buffers that were not taken. */
+/** Disposing of this object aborts the unfinished reads, and releases the results that were not taken. */
 export class FragmentReads implements Disposable {
   readonly all: FragmentRead[] = [];
   readonly #context: ReadContext;
   readonly #slots: readonly WantedSlot[];
   readonly #abort: LinkedAbort;
+  /** The function that releases each result. */
+  readonly #held = new Map<Stored, () => void>();
+  #isDisposed = false;
   #wake: (() => void) | undefined;
 
   constructor(context: ReadContext, slots: readonly WantedSlot[], { signal }: CallOptions) {
@@ -67,9 +77,34 @@ export class FragmentReads implements Disposable {
     return read;
   }
 
-  #ask({ address, holders, earlier }: WantedSlot, query: Query): Promise<Uint8Array> {
+  async #ask({ address, holders, earlier }: WantedSlot, query: Query): Promise<Stored> {
     const owedOn = earlier.length === 0 ? holders : [];
-    return readCopies(this.#context, address, { ...query, holders, owedOn, signal: this.#abort.signal });
+    const request = { ...query, holders, owedOn, signal: this.#abort.signal };
+    const { range, mayBeInFile } = query;
+    if (mayBeInFile && range !== undefined) {
+      const resident = this.#describe(holders, { address, range });
+      if (resident !== undefined) return resident;
+      const bytes = await readCopies(this.#context, address, { ...request, prefersPageCache: true });
+      const loaded = bytes === leftInPageCache ? this.#describe(holders, { address, range }) : this.#holdBytes(bytes);
+      if (loaded !== undefined) return loaded;
+    }
+    return this.#holdBytes(await readCopies(this.#context, address, request));
+  }
+
+  #describe(holders: WantedSlot['holders'], wanted: CopyRange): Stored | undefined {
+    const volumes = holders.flatMap((id) => this.#context.registry.volume(id) ?? []);
+    const piece = describeCopy(this.#context, volumes, wanted, {});
+    return piece && this.#hold({ span: piece.span, chunks: piece.chunks, isDirect: false }, () => piece.release());
+  }
+
+  #holdBytes(bytes: Uint8Array): Stored {
+    return this.#hold({ bytes }, () => give(bytes));
+  }
+
+  #hold(result: Stored, release: () => void): Stored {
+    if (this.#isDisposed) release();
+    else this.#held.set(result, release);
+    return result;
   }
 
   /**
@@ -90,16 +125,28 @@ export class FragmentReads implements Disposable {
     return true;
   }
 
-  /** Returns the first result of a finished read. Its buffer then belongs to the caller. */
-  take(read: FragmentRead): Uint8Array {
-    const [first] = read.results;
-    read.results = [];
-    return first as Uint8Array;
+  /** Returns the first result of a finished read into memory. Its buffer then belongs to the caller. */
+  takeBytes({ results: [first] }: FragmentRead): Uint8Array {
+    assert(first !== undefined && 'bytes' in first, 'the fragment was read into memory');
+    this.#held.delete(first);
+    return first.bytes;
+  }
+
+  /** Keeps these results until the returned function is called. */
+  take(results: Iterable<Stored>): () => void {
+    const taken = new DisposableStack();
+    for (const result of results) {
+      const release = this.#held.get(result);
+      if (release !== undefined) taken.defer(release);
+      this.#held.delete(result);
+    }
+    return () => taken.dispose();
   }
 
   [Symbol.dispose](): void {
     if (this.all.some(({ state }) => state !== 'done')) this.#abort.abort(readIsOver);
     this.#abort[Symbol.dispose]();
-    for (const { results } of this.all) for (const bytes of results) this.#context.coding.buffers.give(bytes);
+    this.#isDisposed = true;
+    for (const release of this.#held.values()) release();
   }
 }

@@ -3,11 +3,13 @@
  * and at last searches all volumes for fragments that hash to the block's name.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { giveAtEnd } from '../../../base/block-memory.ts';
 import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
 import type { ByteRange } from '../../../base/byte-range.ts';
 import { copyOf, slicePieces, totalBytes } from '../../../base/bytes.ts';
-import { fragmentCount, spaceFactor } from '../../../base/erasure-code.ts';
+import { type ErasureCode, fragmentCount, spaceFactor } from '../../../base/erasure-code.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
+import type { FragmentsPiece } from '../../../base/piece.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
 import { decodeHeader, payloadOf } from '../../volume/stored-form.ts';
 import type { BlockLocation } from '../block-store.ts';
@@ -26,15 +28,30 @@ import {
   parityBytes,
   usualBlockBytes,
 } from './fragments.ts';
-import { type RangeRequest, type RangeResult, readRange } from './range-read.ts';
+import { type LoadRequest, loadRange, type RangeRequest, type RangeResult, readRange } from './range-read.ts';
 import { isIntact } from './slot-health.ts';
 
 type CodedContext = { readonly layouts: Layouts; readonly read: ReadContext };
 
-type CodedReadOptions = CallOptions & {
-  readonly range?: ByteRange | undefined;
-  readonly prefersPageCache?: boolean | undefined;
-};
+type CodedReadOptions = CallOptions & { readonly range?: ByteRange | undefined };
+
+/** Works like `loadRange`, and falls back to `readCoded`. */
+export async function loadCoded(
+  context: CodedContext,
+  block: BlockLocation,
+  options: Omit<LoadRequest, 'code' | 'slots'>,
+): Promise<Uint8Array | FragmentsPiece> {
+  const [layout, code] = [context.layouts.known(block.classId), codeOf(block.classId)];
+  if (layout === undefined || hasDistantParts(code, options.range)) return readCoded(context, block, options);
+  const result = await loadRange(context.read, { ...options, code, slots: wanted(layout, block.name) });
+  if (result === 'too-few') return readElsewhere(context, block, { cached: layout, failure: result }, options);
+  return result === 'mismatch' ? readCoded(context, block, options) : result;
+}
+
+/** The end of one fragment and the start of the next are far apart in the parity, so each is decoded by itself. */
+export function hasDistantParts(code: ErasureCode, range: ByteRange): boolean {
+  return range.to - range.from <= parityBytes(code, range.of) && fragmentRanges(code, range).length !== 1;
+}
 
 /** Returns the verified bytes of the range, or of the whole block. Rejects with `block.unavailable`. */
 export async function readCoded(
@@ -43,9 +60,22 @@ export async function readCoded(
   options: CodedReadOptions,
 ): Promise<Uint8Array> {
   const { layouts, read } = context;
-  const { range, signal } = options;
+  const { signal } = options;
   const cached = layouts.known(block.classId) ?? (await layouts.refresh(block.classId, { signal }));
-  let result = await readFromSlots(read, cached, block, options);
+  const result = await readFromSlots(read, cached, block, options);
+  return typeof result === 'string' ? readElsewhere(context, block, { cached, failure: result }, options) : result;
+}
+
+/** Continues a read that the slots of the cached layout could not serve. */
+async function readElsewhere(
+  context: CodedContext,
+  block: BlockLocation,
+  { cached, failure }: { readonly cached: ClassLayout; readonly failure: Extract<RangeResult, string> },
+  options: CodedReadOptions,
+): Promise<Uint8Array> {
+  const { layouts, read } = context;
+  const { range, signal } = options;
+  let result: RangeResult = failure;
   if (result === 'too-few') {
     const current = await layouts.refresh(block.classId, { signal });
     if (current !== cached) result = await readFromSlots(read, current, block, options);
@@ -82,17 +112,18 @@ async function readFromSlots(
   context: ReadContext,
   layout: ClassLayout,
   block: BlockLocation,
-  { range, prefersPageCache, signal }: CodedReadOptions,
+  { range, signal }: CodedReadOptions,
 ): Promise<RangeResult> {
   const code = codeOf(block.classId);
   const request = { code, slots: wanted(layout, block.name), signal };
   if (range === undefined) return ifNameMatches(block, await readWithoutSize(context, block, request));
-  const parts = cutAtFragments(code, range);
-  if (parts.length === 1 || range.to - range.from > parityBytes(code, range.of))
-    return readRange(context, { ...request, range, prefersPageCache });
-  // The end of one fragment and the start of the next are far apart in the parity, so each is decoded by itself.
-  const results = await Promise.all(parts.map((part) => readRange(context, { ...request, range: part })));
-  return results.find((result) => typeof result === 'string') ?? Buffer.concat(results as Uint8Array[]);
+  if (!hasDistantParts(code, range)) return readRange(context, { ...request, range });
+  const results = await Promise.all(
+    cutAtFragments(code, range).map((part) => readRange(context, { ...request, range: part })),
+  );
+  const parts = results.filter((result) => typeof result !== 'string');
+  using _ = giveAtEnd(parts);
+  return results.find((result) => typeof result === 'string') ?? Buffer.concat(parts);
 }
 
 /** Garbage collection trusts a manifest, and caches keep a whole block, so a repair would come too late for those. */
@@ -129,7 +160,7 @@ async function readFirstFragment(
   do {
     const done = reads.all.find(({ state }) => state === 'done');
     if (done !== undefined) {
-      const stored = reads.take(done);
+      const stored = reads.takeBytes(done);
       return { index: done.index, blockBytes: decodeHeader(stored)?.blockBytes as number, payload: payloadOf(stored) };
     }
     const next = reads.all.some(({ state }) => state === 'running') ? undefined : unasked.shift();
