@@ -76,8 +76,8 @@ export type Piece = Description & Held;
 export type FilePiece = InFile & Held;
 export type FragmentsPiece = InFragments & Held & { readonly holdsMemory: boolean };
 
-/** Only a reader that `sendsFiles` gets direct ranges. */
-export type PieceOptions = { readonly sendsFiles?: boolean | undefined };
+/** Only a reader that `sendsFiles` gets direct ranges. `thread` is for the metrics. */
+export type PieceOptions = { readonly sendsFiles?: boolean | undefined; readonly thread?: 'data' | undefined };
 
 export function lengthOf(piece: Description): number {
   if ('parts' in piece) return piece.parts.reduce((sum, { from, to }) => sum + to - from, 0);

@@ -64,7 +64,7 @@ import { connectKeys } from './connect-keys.ts';
 import { LastingParts } from './lasting-parts.ts';
 import { availableMemory, type MemoryShares } from './memory-shares.ts';
 import { explainInStatus, explainWhileOpening, explainWhileWaiting } from './missing-catalog.ts';
-import { meteredKv, volumeMeter } from './monitoring/metered.ts';
+import { lentCounter, meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
 import { storeMetrics } from './monitoring/status-metrics.ts';
 import { reportReadiness } from './report-readiness.ts';
@@ -420,6 +420,7 @@ async function startStorage(
     cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics }),
     tiers,
     countRead: readCounter(metrics),
+    countLent: lentCounter(metrics),
     countFilled: fillCounter(metrics),
     onCut: cutReporter(metrics, log),
     memoryBytes: shares.bodyBytes,

@@ -98,7 +98,9 @@ export class PieceBorrower {
       this.#leave();
       return ended;
     };
-    return { [Symbol.asyncIterator]: () => ({ next: () => this.#next({ sendsFiles }), return: leave }) };
+    return {
+      [Symbol.asyncIterator]: () => ({ next: () => this.#next({ sendsFiles, thread: 'data' }), return: leave }),
+    };
   }
 
   take(message: LenderMessage): void {

@@ -51,7 +51,7 @@ export class ContentReader implements ObjectReader {
     return buffersOf(this.pieces(), this.#context);
   }
 
-  pieces({ sendsFiles, skippedBytes }: Parameters<ObjectReader['pieces']>[0] = {}): ReturnType<ObjectReader['pieces']> {
+  pieces({ skippedBytes, ...options }: Parameters<ObjectReader['pieces']>[0] = {}): ReturnType<ObjectReader['pieces']> {
     const readable = { content: this.#record, cipher: this.#key && readableOf(this.#record, this.#key).cipher };
     const followsFault = skippedBytes !== undefined;
     if (readable.cipher !== undefined) this.#observeEncrypted(readable);
@@ -64,7 +64,7 @@ export class ContentReader implements ObjectReader {
     };
     const from = this.range.from + (skippedBytes ?? 0);
     const window = { ...this.#window, from, hasBegun: this.#hasBegun || followsFault };
-    return piecesOf(this.#context, readable, window, { signal: this.#signal, sendsFiles, recover });
+    return piecesOf(this.#context, readable, window, { ...options, signal: this.#signal, recover });
   }
 
   whole(): ReturnType<ObjectReader['whole']> {

@@ -79,6 +79,8 @@ export type ObjectContext = {
   readonly blocks: BlockStore;
   readonly cache: MemoryCache;
   readonly countRead?: CountRead | undefined;
+  /** Counts the stored bytes that readers have taken from pieces. */
+  readonly countLent?: ((thread: 'main' | 'data', source: 'file' | 'memory', bytes: number) => void) | undefined;
   /** Counts the bytes of bodies by the kind of thread that has put them into blocks. */
   readonly countFilled?: ((thread: 'main' | 'data', bytes: number) => void) | undefined;
   readonly onCut?: OnCut | undefined;

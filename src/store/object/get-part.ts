@@ -5,6 +5,7 @@
  */
 
 import { CopysetError } from '../../base/errors.ts';
+import type { PieceOptions } from '../../base/piece.ts';
 import { partCodec, partKey } from '../catalog/records/part.ts';
 import { readRecord } from '../catalog/stored.ts';
 import type { ObjectContext } from './context.ts';
@@ -40,6 +41,7 @@ export async function getPart(context: ObjectContext, path: PartPath, options: G
   const range = resolveReadRange(options.range, info);
   const key = await openContentKey(context, upload.record.encryption, { signal, customerKey });
   const readable = { content: part.record, cipher: key && { key, streams: [{ number: path.number, bytes }] } };
-  const pieces = () => piecesOf(context, readable, { ...range, bucket: path.bucket }, { signal });
+  const pieces = (wanted?: PieceOptions) =>
+    piecesOf(context, readable, { ...range, bucket: path.bucket }, { ...wanted, signal });
   return { info, range, ...bodyFromPieces(pieces, context.clock) };
 }

@@ -54,6 +54,7 @@ export type StorageOptions = {
   /** Cache tiers on other servers, in the order in which they are asked. */
   readonly tiers?: readonly CacheTier[];
   readonly countRead?: CountRead;
+  readonly countLent?: ObjectContext['countLent'];
   readonly countFilled?: ObjectContext['countFilled'];
   readonly onCut?: ObjectContext['onCut'];
   readonly memoryBytes: number;
@@ -155,6 +156,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     random,
     cache,
     countRead,
+    countLent: options.countLent,
     countFilled: options.countFilled,
     onCut: options.onCut,
     room,

@@ -7,7 +7,7 @@
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { chunkBytes, encryptedBytes, storedChunkBytes } from '../../../base/encryption/chunks.ts';
-import { type CipherSection, lengthOf, type Outcome, type Piece, type PieceOptions } from '../../../base/piece.ts';
+import { type CipherSection, lengthOf, type Outcome, type Piece } from '../../../base/piece.ts';
 import type { Content, VersionRecord } from '../../catalog/records/version.ts';
 import { readContent, type Window } from '../content/read-content.ts';
 import type { ObjectContext } from '../context.ts';
@@ -62,7 +62,7 @@ export function piecesOf(
   context: ObjectContext,
   readable: Readable,
   window: Window,
-  options: LendOptions & PieceOptions,
+  options: LendOptions,
 ): AsyncIterable<Piece> {
   const { cipher } = readable;
   const isEncrypted = cipher !== undefined;

@@ -11,21 +11,22 @@ import { assert } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { noPermit, type Permit } from '../../../base/async/semaphore.ts';
 import { storedChunkBytes } from '../../../base/encryption/chunks.ts';
-import { lengthOf, type Outcome, type Piece } from '../../../base/piece.ts';
+import { lengthOf, type Outcome, type Piece, type PieceOptions } from '../../../base/piece.ts';
 import { KiB } from '../../../base/units.ts';
 import { maxSliceBytes, minSliceBytes } from '../content/block-sizes.ts';
 import type { FetchedPiece, Window } from '../content/read-content.ts';
 import type { ObjectContext } from '../context.ts';
 
-type LendContext = Pick<ObjectContext, 'clock' | 'memory'>;
+type LendContext = Pick<ObjectContext, 'clock' | 'memory' | 'countLent'>;
 
-export type LendOptions = CallOptions & {
-  /** Resolves with true if reading the rest again may succeed after this error. */
-  readonly recover?: (error: unknown) => Promise<boolean>;
-  /** The reader is the server itself. No socket can stall it, so it is neither watched nor charged for its slice. */
-  readonly isInternal?: boolean;
-  readonly isEncrypted?: boolean;
-};
+export type LendOptions = CallOptions &
+  PieceOptions & {
+    /** Resolves with true if reading the rest again may succeed after this error. */
+    readonly recover?: (error: unknown) => Promise<boolean>;
+    /** The reader is the server itself. No socket can stall it, so it is neither watched nor charged for its slice. */
+    readonly isInternal?: boolean;
+    readonly isEncrypted?: boolean;
+  };
 
 type Read = (part: Window) => AsyncGenerator<FetchedPiece>;
 
@@ -84,6 +85,8 @@ class Lender {
   /** A piece that was recalled from a fast client is lent again. */
   async *#lend(piece: FetchedPiece): AsyncGenerator<Piece> {
     using loan = new Loan(piece);
+    const [thread, source] = [this.#options.thread ?? 'main', loan.holdsMemory ? 'memory' : 'file'] as const;
+    using _counted = { [Symbol.dispose]: () => this.#context.countLent?.(thread, source, loan.end) };
     const start = this.#from;
     while (loan.canContinue) {
       const sliceBytes = this.#tryReserve(loan) ?? (await this.#reserve(loan));
