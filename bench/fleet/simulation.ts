@@ -112,7 +112,7 @@ function endlessCache() {
   return {
     touch: (name: BlockName) => blocks.has(name),
     sizeOf: (name: BlockName) => blocks.get(name)?.byteLength,
-    read: async (name: BlockName) => blocks.get(name),
+    readForMember: async (name: BlockName) => blocks.get(name),
     put: async (name: BlockName, content: Uint8Array) => {
       blocks.set(name, content);
       return true;

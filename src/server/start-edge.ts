@@ -35,7 +35,7 @@ import { databasePath, openVerified, removeDatabase } from '../store/startup/cat
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
 import { assembleStorage } from '../store/startup/storage.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
-import { blockMemoryMetrics } from './monitoring/block-memory-metrics.ts';
+import { memoryMetrics } from './monitoring/memory-metrics.ts';
 import { type Monitoring, startMonitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
 import { serveClients } from './serve-s3.ts';
@@ -90,7 +90,7 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   const { log, audit, metrics, readiness, runner } = monitoring;
   const shares = divideMemory(options.memoryBytes, defaultS3Limits);
   const { context, failed } = await openContext(stack, directory, { shares, monitoring });
-  blockMemoryMetrics(metrics, context.blockMemory);
+  memoryMetrics(metrics, context);
   const trimming = { on: 'every-node', withOldCatalog: 'run', pauseMs: trimPauseMs } as const;
   stack.use(runner.every('memory trimmer', trimming, async () => context.blockMemory.trim()));
   const disks = { home, blocksDisk: openOsDisk(join(directory, 'blocks')), budgetBytes, verifiedForMs };

@@ -1,5 +1,6 @@
 /** Finds bases among the blocks that the edge or its fleet has cached. sites/bases/base-finder.ts has the steps. */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { moveOut } from '../../base/block-memory.ts';
 import { type BlockName, knownNameHash, nameBlock } from '../../base/block-name.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
@@ -113,6 +114,7 @@ export class EdgeBases {
   /** Nothing is loaded for a base, because two seeders could then wait for each other. */
   async #readCached(name: BlockName, range: ByteRange | undefined, options: CallOptions) {
     const { cache, fleet } = this.#options;
-    return (await cache.read(name, range, options)) ?? (await fleet?.readRange(name, range, options));
+    const bytes = (await cache.read(name, range, options)) ?? (await fleet?.readRange(name, range, options));
+    return bytes && moveOut(bytes);
   }
 }

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { SimTime } from '../../../test/support/sim-clock.ts';
-import { BlockMemory } from '../../base/block-memory.ts';
+import { BlockMemory, give } from '../../base/block-memory.ts';
 import { type BlockName, nameBlock } from '../../base/block-name.ts';
 import { systemClock } from '../../base/clock.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
@@ -69,11 +69,17 @@ test('a disk whose writes hang is reported, and gets no blocks until it goes on'
   const faults = { schedule: new FaultSchedule({ seed: 1 }), clock: time.clock() };
   const cache = await open(withDiskFaults(new MemoryDisk(), faults), 5, faults.clock);
   faults.schedule.force('write', 'hang');
-  expect(await time.run(put(cache, 1), 60_000, 'the put')).toBe(false);
+  const memory = new BlockMemory({ budgetBytes: 0 });
+  const borrowed = memory.take(bytes).fill(1);
+  expect(await time.run(cache.put(nameOf(1), borrowed), 60_000, 'the put')).toBe(false);
+  give(borrowed);
   expect([await put(cache, 2), cache.failure?.code]).toEqual([false, 'disk.io']);
   faults.schedule.release();
   await expect.poll(() => put(cache, 3)).toBe(true);
   expect([held(cache), cache.failure]).toEqual([[1, 3], undefined]);
+  // The late write has kept the memory that its caller gave back.
+  expect(await cache.read(nameOf(1), undefined, {})).toEqual(contentOf(1));
+  expect(memory.usedBytes).toBe(0);
 });
 
 test('the number of blocks has a limit, even if the budget has room', async () => {

@@ -8,7 +8,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachInSteps, Steps } from '../../base/async/steps.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
-import type { BlockMemory } from '../../base/block-memory.ts';
+import { type BlockMemory, give, holdDuring } from '../../base/block-memory.ts';
 import { type BlockName, parseBlockName } from '../../base/block-name.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
@@ -17,14 +17,20 @@ import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
-import type { FilePiece } from '../../base/piece.ts';
-import type { Disk } from '../../store/disk/disk.ts';
+import type { FilePiece, PieceOptions } from '../../base/piece.ts';
+import type { Disk, DiskFile } from '../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
 import type { FileRangeOptions } from '../../store/replica/block-store.ts';
 import { describeCopy, placeMarker, type VerifiedPlaces } from '../../store/replica/cached-copies.ts';
 import { OpenSegments } from '../../store/volume/file/open-segments.ts';
-import { type BlockSource, RecentChecksums, readBlockRange, readWholeBlock } from '../../store/volume/read-block.ts';
-import { sealNamed, storedBytesOf, toStoredForm } from '../../store/volume/stored-form.ts';
+import {
+  type BlockSource,
+  loadBlockRange,
+  RecentChecksums,
+  readBlockRange,
+  readWholeBlock,
+} from '../../store/volume/read-block.ts';
+import { payloadSpan, type SealedBlock, sealAt, storedBytesOf, toStoredForm } from '../../store/volume/stored-form.ts';
 import { EvictionOrder } from './eviction-order.ts';
 
 export type BlockCacheOptions = {
@@ -39,6 +45,8 @@ export type BlockCacheOptions = {
 
 /** `path` has the size of the payload, so a start lists the directories without reading any file. */
 type CachedBlock = { readonly path: string; readonly bytes: number; readonly isCopy: boolean };
+/** `table` has the checksums of the chunks, if they are already known. */
+type PutOptions = Pick<CachedBlock, 'isCopy'> & { readonly table?: Uint8Array | undefined };
 type BlockNames = Pick<ReadonlySet<BlockName>, 'has'> & { keys(): Iterable<BlockName> };
 type Blocks = Pick<EvictionOrder<CachedBlock>, 'get' | 'set' | 'delete'>;
 
@@ -161,13 +169,15 @@ export class BlockCache {
   }
 
   /** Stores a verified block durably. Resolves with false if there is no room, or if the disk fails or hangs. */
-  async put(name: BlockName, bytes: Uint8Array, kind = { isCopy: false }): Promise<boolean> {
+  async put(name: BlockName, bytes: Uint8Array, options: PutOptions = { isCopy: false }): Promise<boolean> {
     if (this.#isHung) return this.has(name);
     const onEnd = () => {
       this.#storing.delete(name);
       this.#isHung = false;
     };
-    const storing = getOrCreate(this.#storing, name, () => this.#store(name, bytes, kind).finally(onEnd));
+    // The write can outlast this call, after which the caller gives the bytes back.
+    const store = () => holdDuring([bytes], () => this.#store(name, bytes, options)).finally(onEnd);
+    const storing = getOrCreate(this.#storing, name, store);
     await settlesWithin(storing, storeTimeoutMs, { clock: this.#options.clock });
     if (this.#storing.get(name) !== storing) return storing;
     this.#isHung = true;
@@ -175,14 +185,14 @@ export class BlockCache {
     return false;
   }
 
-  async #store(name: BlockName, bytes: Uint8Array, { isCopy }: Pick<CachedBlock, 'isCopy'>): Promise<boolean> {
+  async #store(name: BlockName, bytes: Uint8Array, { isCopy, table }: PutOptions): Promise<boolean> {
     const space = spaceFor(bytes.byteLength);
     if (this.has(name)) return true;
     this.usedBytes += space;
     const block = { path: `${name.slice(0, 2)}/${name}-${bytes.byteLength}`, bytes: bytes.byteLength, isCopy };
     try {
       if (await this.makeRoom()) {
-        await this.#write(name, block.path, bytes);
+        await this.#write(block.path, sealAt(addressOf(name), [bytes], { blockBytes: block.bytes, table }));
         (this.#pinned.has(name) ? this.#kept : this.#evictable).set(name, block);
         this.onChange(name);
         this.failure = undefined;
@@ -224,26 +234,41 @@ export class BlockCache {
     }
   }
 
-  /** Resolves with verified bytes, or with undefined if the block is missing or has turned out to be damaged. */
-  async read(name: BlockName, range: ByteRange | undefined, { signal }: CallOptions): Promise<Uint8Array | undefined> {
-    const block = this.#find(name);
-    if (block === undefined) return undefined;
+  /**
+   * Resolves with verified bytes, which the caller gives back, or with undefined if the block is missing or has turned
+   * out to be damaged.
+   */
+  read(name: BlockName, range: ByteRange | undefined, { signal }: CallOptions): Promise<Uint8Array | undefined> {
     const address = addressOf(name);
-    const read = async () => {
+    return this.#withFile(name, { signal }, async () => {
       if (range === undefined) return await readWholeBlock(this.#source, address, { signal });
       const mark = placeMarker(this.#options.verified, this.#source, address);
       const options = { signal, payloadBytes: range.of, checksums: this.#checksums };
       const bytes = await readBlockRange(this.#source, address, range, options);
       mark(range);
       return bytes;
-    };
-    try {
-      return await this.#files.use(block.path, read, { signal });
-    } catch (error) {
-      if (!isCopysetError(error, 'block.damaged', 'block.missing', 'disk.not_found', 'disk.io')) throw error;
-      if (this.#find(name) === block) await this.#discard(name, error);
-      return undefined;
-    }
+    });
+  }
+
+  /** Works like `read`, but trusts a recent verification as `sendfile` does. The other member checks what it uses. */
+  readForMember(name: BlockName, range: ByteRange, options: CallOptions): Promise<Uint8Array | undefined> {
+    const verified = this.fileRange(name, range, { sendsFiles: true, onlyVerified: true });
+    if (verified === undefined) return this.read(name, range, options);
+    verified.release();
+    return this.#withFile(name, options, () => this.#source.read(addressOf(name), payloadSpan(range), options));
+  }
+
+  /** Opens the block's file, and loads the range into the page cache. If this resolves with undefined, call `read`. */
+  loadFileRange(
+    name: BlockName,
+    range: ByteRange,
+    options: CallOptions & PieceOptions,
+  ): Promise<FilePiece | undefined> {
+    return this.#withFile(name, options, async () => {
+      const cached = this.fileRange(name, range, options);
+      if (cached !== undefined || !(await loadBlockRange(this.#source, addressOf(name), range, options))) return cached;
+      return this.fileRange(name, range, options);
+    });
   }
 
   /** See `BlockStore.fileRange`. */
@@ -281,9 +306,18 @@ export class BlockCache {
       const { path = 'evicted', bytes = 0 } = this.#find(name) ?? {};
       const { from, to } = range ?? { from: 0, to: storedBytesOf(bytes) };
       const into = this.#options.memory.take(to - from);
-      return into.subarray(0, await this.#files.use(path, (file) => file.read(into, from, options), options));
+      try {
+        return into.subarray(0, await this.#files.use(path, (file) => file.read(into, from, options), options));
+      } catch (error) {
+        give(into);
+        throw error;
+      }
     },
     pageCache: {
+      load: async ({ name }, { from, to }, options) => {
+        const load = async (file: DiskFile) => (await file.load?.(from, to - from, options)) === true;
+        return this.has(name) && (await this.#files.use(this.#pathOf(name), load, options));
+      },
       placeOf: ({ name }) => {
         const change = this.#files.changeOf(this.#pathOf(name));
         return change === undefined ? undefined : `${name}:${change}`;
@@ -293,6 +327,19 @@ export class BlockCache {
     },
   };
 
+  /** Keeps the block's file open during `read`, and discards a block that cannot be read. */
+  async #withFile<T>(name: BlockName, options: CallOptions, read: () => Promise<T>): Promise<T | undefined> {
+    const block = this.#find(name);
+    if (block === undefined) return undefined;
+    try {
+      return await this.#files.use(block.path, read, options);
+    } catch (error) {
+      if (!isCopysetError(error, 'block.damaged', 'block.missing', 'disk.not_found', 'disk.io')) throw error;
+      if (this.#find(name) === block) await this.#discard(name, error);
+      return undefined;
+    }
+  }
+
   #find(name: BlockName): CachedBlock | undefined {
     return this.#kept.get(name) ?? this.#evictable.get(name);
   }
@@ -301,11 +348,11 @@ export class BlockCache {
     return this.#find(name)?.path ?? '';
   }
 
-  async #write(name: BlockName, path: string, bytes: Uint8Array): Promise<void> {
+  async #write(path: string, block: SealedBlock): Promise<void> {
     const { disk } = this.#options;
     await disk.makeDirectory(path.slice(0, 2));
     try {
-      await replaceFile(disk, path, toStoredForm(sealNamed(name, [bytes], classId), volumeId));
+      await replaceFile(disk, path, toStoredForm(block, volumeId));
     } catch (error) {
       await disk.remove(`${path}.new`).catch(throwIfBug);
       throw error;

@@ -95,7 +95,8 @@ export class Download {
     > = {
       storedRanges: (_, range) => [range],
       read: readBlock,
-      readOrFileRange: (block, range, options) => readBlock(block, { ...options, range }),
+      readOrFileRange: async (block, range, options = {}) =>
+        (await cache.loadFileRange(block.name, range, options)) ?? (await readBlock(block, { ...options, range })),
       fileRange: ({ name }, range, options) => cache.fileRange(name, range, options),
       waitReason: () => 'disks',
       volumeCount: () => 1,

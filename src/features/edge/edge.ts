@@ -69,7 +69,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const cache = await BlockCache.open({ disk: options.blocksDisk, clock, budgetBytes, memory, verified, log });
   stack.defer(() => cache.close());
   const upstream = stack.adopt(new Upstream(options), (each) => each.close());
-  const membership = options.member && (await Membership.open({ ...options, ...options.member, cache }));
+  const membership = options.member && (await Membership.open({ ...options, ...options.member, cache, memory }));
   stack.defer(() => membership?.close());
   const stopping = new AbortController();
   const nodes = present(context.nodes, 'the cache of manifests');
@@ -83,7 +83,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   });
   const pins = await Pins.open({ ...options, kv, fetcher, view, edgeName: token.name });
   stack.defer(() => pins.stop());
-  membership?.serve(memberHandlers(fetcher, memory));
+  membership?.serve(memberHandlers(fetcher));
   const parts = { token, runner, fetcher, view, pins, membership };
   const onRemoved = () => pins.planLocally().then(() => cache.evict());
   view.start({

@@ -2,6 +2,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
+import { moveOut } from '../../base/block-memory.ts';
 import { knownNameHash, nameBlock } from '../../base/block-name.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -178,7 +179,7 @@ export class Fetcher {
     const read = () => this.cache.read(node.name, undefined, options);
     const bytes = (await read()) ?? (await this.loadNow(node, options)) ?? (await read());
     if (bytes === undefined) throw thrashing();
-    return bytes;
+    return moveOut(bytes);
   }
 
   #laneOf({ bytes = maxManifestBytes }: Wanted) {

@@ -4,12 +4,13 @@
  */
 import { mapBounded } from '../../base/async/promises.ts';
 import { mapInSteps, Steps } from '../../base/async/steps.ts';
+import { type ByteSink, type ByteSource, byteSourceOf } from '../../base/byte-source.ts';
 import { type CopysetError, throwIfBug } from '../../base/errors.ts';
 import { startHash } from '../../base/hash.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import { MiB } from '../../base/units.ts';
 import { hashMetadata, incomingPrefix, type RepositoryPlace, revisionPrefix } from '../../clients/hub/format/layout.ts';
-import type { Body, CompletedPart, ObjectHeaders, PooledBuffer } from '../../store/object/store.ts';
+import type { Body, CompletedPart, ObjectHeaders } from '../../store/object/store.ts';
 import { hubError } from './errors.ts';
 import { type HubBucket, orMissing, type Repository } from './hub-bucket.ts';
 import { commitIds } from './listings.ts';
@@ -17,8 +18,6 @@ import type { HubCall } from './route.ts';
 
 /** `sha256` has 64 hex digits in lower case, and `size` is in bytes. */
 export type LargeFile = { readonly sha256: string; readonly size: number };
-
-type Buffers = AsyncIterable<PooledBuffer>;
 
 /** Larger files are stored in parts, because the store limits the size and the duration of one write. */
 const defaultPartBytes = 1024 * MiB;
@@ -33,13 +32,13 @@ export function headersWithHash(hash: string): ObjectHeaders {
 
 /**
  * Stores a file of any size in `incoming/`, if the sender may write there. Rejects with status 400, and stores nothing,
- * if the bytes do not have this hash and size. Every buffer that is read is released.
+ * if the bytes do not have this hash and size. `onReceived` is called when all of them have arrived.
  */
 export async function storeIncoming(
   call: Pick<HubCall, 'bucket' | 'require'>,
   place: RepositoryPlace,
-  file: LargeFile & { readonly partBytes?: number },
-  buffers: Buffers,
+  file: LargeFile & { readonly partBytes?: number; readonly onReceived?: () => void },
+  buffers: Body['buffers'],
 ): Promise<void> {
   const { store, name } = call.bucket;
   const options = { ...call.bucket.options, isInternal: true };
@@ -47,23 +46,22 @@ export async function storeIncoming(
   const key = incomingKey(place, sha256);
   await call.require('s3:PutObject', key);
   const headers = headersWithHash(sha256);
-  const source = verified(buffers, file);
+  const source = verified(byteSourceOf(buffers), file, file.onReceived);
   if (size <= partBytes)
     return void (await store.put(name, key, { body: streamedBody(source, size), headers }, options));
   const upload = { bucket: name, key, id: await store.createUpload(name, key, { ...options, headers }) };
   try {
     const parts: CompletedPart[] = [];
-    const take = cutter(source);
     for (let from = 0; from < size; from += partBytes) {
-      const bytes = Math.min(partBytes, size - from);
-      const { number, etag } = await store.putPart(upload, parts.length + 1, streamedBody(take(bytes), bytes), options);
+      // The last part reads the source to its end, at which the hash is checked.
+      const isLast = size - from <= partBytes;
+      const body = isLast ? streamedBody(source, size - from) : streamedBody(nextBytes(source, partBytes), partBytes);
+      const { number, etag } = await store.putPart(upload, parts.length + 1, body, options);
       parts.push({ number, etag });
     }
-    // The source checks the hash when it is read past its last buffer.
-    await source.next();
     await store.completeUpload(upload, { parts, bytes: size }, options);
   } catch (error) {
-    await source.return();
+    await source.close?.();
     // If the abort fails too, the upload is removed as a leftover.
     await store.abortUpload(upload).catch(throwIfBug);
     throw error;
@@ -75,18 +73,34 @@ export function streamedBody(buffers: Body['buffers'], declaredBytes: number | u
   return { buffers, declaredBytes, md5: undefined, seal: async () => ({ checksum: undefined }) };
 }
 
-/** Passes on the buffers that are not empty, and throws instead of ending if they are not the file. */
-async function* verified(buffers: Buffers, { sha256, size }: LargeFile): AsyncGenerator<PooledBuffer, void> {
+/** The result throws instead of ending if its bytes are not the file. */
+function verified(source: ByteSource, file: LargeFile, onReceived?: () => void): ByteSource {
   const hash = startHash('sha256');
-  let bytes = 0;
-  for await (const buffer of buffers) {
-    bytes += buffer.bytes.byteLength;
-    hash.update(buffer.bytes);
-    if (bytes <= size && buffer.bytes.byteLength > 0) yield buffer;
-    else buffer.release();
-    if (bytes > size) break;
-  }
-  if (bytes !== size || hash.digest('hex') !== sha256) throw wrongContent({ sha256, size });
+  let leftBytes = file.size;
+  return {
+    async receive(sink, options) {
+      const write = (bytes: Uint8Array) => {
+        leftBytes -= bytes.byteLength;
+        if (leftBytes < 0) throw wrongContent(file);
+        hash.update(bytes);
+        sink.write(bytes);
+      };
+      if (
+        (await source.receive(
+          sinkOf(() => sink.wantedBytes, write),
+          options,
+        )) === 'full'
+      )
+        return 'full';
+      if (leftBytes > 0 || hash.copy().digest('hex') !== file.sha256) throw wrongContent(file);
+      onReceived?.();
+      return 'ended';
+    },
+    get waitsForServer() {
+      return source.waitsForServer;
+    },
+    close: () => source.close?.(),
+  };
 }
 
 export function wrongContent({ sha256, size }: LargeFile): CopysetError {
@@ -94,20 +108,33 @@ export function wrongContent({ sha256, size }: LargeFile): CopysetError {
   return hubError('BadRequest', `${problem}. Upload it again, and do not change it meanwhile`);
 }
 
-/** Returns a function that yields the next so many bytes of the source. */
-function cutter(source: AsyncIterator<PooledBuffer, void>): (bytes: number) => Buffers {
-  let rest: PooledBuffer | undefined;
-  return async function* take(bytes) {
-    for (let left = bytes; left > 0; ) {
-      const buffer = rest ?? (await source.next()).value;
-      if (buffer === undefined) return;
-      const isCut = buffer.bytes.byteLength > left;
-      rest = isCut ? { bytes: Buffer.from(buffer.bytes.subarray(left)), release: () => undefined } : undefined;
-      const piece = isCut ? { bytes: Buffer.from(buffer.bytes.subarray(0, left)), release: () => undefined } : buffer;
-      if (isCut) buffer.release();
-      left -= piece.bytes.byteLength;
-      yield piece;
-    }
+/** Returns a source that ends after so many bytes, and leaves the rest for later. */
+function nextBytes(source: ByteSource, count: number): ByteSource {
+  let leftBytes = count;
+  return {
+    async receive(sink, options) {
+      const write = (bytes: Uint8Array) => {
+        leftBytes -= bytes.byteLength;
+        sink.write(bytes);
+      };
+      const result = await source.receive(
+        sinkOf(() => Math.min(leftBytes, sink.wantedBytes), write),
+        options,
+      );
+      return leftBytes === 0 ? 'ended' : result;
+    },
+    get waitsForServer() {
+      return source.waitsForServer;
+    },
+  };
+}
+
+function sinkOf(wantedBytes: () => number, write: ByteSink['write']): ByteSink {
+  return {
+    get wantedBytes() {
+      return wantedBytes();
+    },
+    write,
   };
 }
 

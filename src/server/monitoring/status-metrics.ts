@@ -32,7 +32,7 @@ import { defineTargets } from '../../features/targets/metrics.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { capacityOf } from '../../store/volume/volume.ts';
-import { blockMemoryMetrics } from './block-memory-metrics.ts';
+import { memoryMetrics } from './memory-metrics.ts';
 import { defineObjectLock } from './object-lock-metrics.ts';
 
 const statusTimeoutMs = 5_000;
@@ -378,17 +378,7 @@ export function volumesOf({ registry }: Storage, name: string | undefined) {
 
 /** Defines the metrics that are read from the running store at each scrape. */
 export function storeMetrics(metrics: Metrics, storage: Storage, node: string | undefined): void {
-  const { memory, blockMemory } = storage.context;
-  blockMemoryMetrics(metrics, blockMemory);
-  metrics.observed('copyset_memory_used_bytes', 'Bytes of bodies and blocks in memory.', () => [
-    { value: memory.inUse },
-  ]);
-  metrics.observed('copyset_memory_limit_bytes', 'The memory budget for bodies and blocks.', () => [
-    { value: memory.capacity },
-  ]);
-  metrics.observed('copyset_memory_waiting_requests', 'Requests that are waiting for memory.', () => [
-    { value: memory.waiting },
-  ]);
+  memoryMetrics(metrics, storage.context);
   metrics.observed('copyset_repaired_bytes', 'Bytes that this process has repaired or moved since it started.', () => [
     { value: storage.repaired.bytes },
   ]);

@@ -16,7 +16,7 @@ import type { Description, Outcome, PieceOptions } from '../../base/piece.ts';
 import type { Announcement } from '../../store/object/announcement.ts';
 import type { BlockSpace } from '../../store/object/fill/block-space.ts';
 import type { Filled, FillRule } from '../../store/object/fill/contract.ts';
-import type { ObjectInfo, ObjectReader, ObjectStore } from '../../store/object/store.ts';
+import type { HashClaim, ObjectInfo, ObjectReader, ObjectStore } from '../../store/object/store.ts';
 
 export type Verb = keyof ObjectStore;
 
@@ -92,6 +92,8 @@ export type ServerMessage =
   | { readonly kind: 'ask'; readonly id: number; readonly source: ObjectInfo }
   /** The other site has found the team of a forwarded request. */
   | { readonly kind: 'team'; readonly id: number; readonly team: string }
+  /** The client borrows the pieces of an upload, compares them with the claim, and sends `answer`. */
+  | { readonly kind: 'hash'; readonly id: number; readonly claim: HashClaim; readonly team: string }
   | { readonly kind: 'announce'; readonly id: number; readonly object: Announcement }
   | LenderMessage
   | StreamMessage;
@@ -106,7 +108,7 @@ export function costOf(bytes: number): number {
 }
 
 /** Only the store's thread sets `toStandby`. The other options have their own messages. */
-type LocalOption = 'signal' | 'announce' | 'toStandby' | 'onTeam';
+type LocalOption = 'signal' | 'announce' | 'toStandby' | 'onTeam' | 'checkHash';
 
 /**
  * The number of arguments and the option names of a verb (a method of the store). Its last parameter is the options.

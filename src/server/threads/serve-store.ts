@@ -10,7 +10,7 @@ import { threadTime } from '../../base/async/thread-time.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { Announced } from '../../store/object/announcement.ts';
 import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
-import type { ObjectReader, ObjectStore, PooledBuffer, ReadCondition } from '../../store/object/store.ts';
+import type { HashChecking, ObjectReader, ObjectStore, PooledBuffer, ReadCondition } from '../../store/object/store.ts';
 import { BufferReceiver, BufferSender } from './buffers.ts';
 import { RemoteFiller } from './fills.ts';
 import { PieceLender } from './lent-pieces.ts';
@@ -50,7 +50,7 @@ type Running = {
   /** The body of a forwarded request. */
   body?: BufferReceiver;
   reader?: BufferSender;
-  lender?: PieceLender;
+  lender?: PieceLender | undefined;
   asked?: PromiseWithResolvers<void>;
 };
 
@@ -185,6 +185,7 @@ class StoreListener implements StoreServer {
       const [bucket, key, object] = args;
       return await run(bucket, key, { ...(object as object), body: this.#bodyOf(call, running) }, options);
     }
+    if (verb === 'completeUpload') return await run(...args, { ...options, ...this.#hashCheckOf(call, running) });
     if (verb === 'copy' || verb === 'copyPart') {
       const [from, to] = args;
       return await run({ ...(from as object), ...this.#conditionOf(call, running) }, to, options);
@@ -222,6 +223,20 @@ class StoreListener implements StoreServer {
 
   #announceOf({ id, announces }: CallMessage, running: Running): Announced {
     return announces === true ? { announce: (object) => this.#ask(running, { kind: 'announce', id, object }) } : {};
+  }
+
+  #hashCheckOf({ id, team }: CallMessage, running: Running): HashChecking {
+    return {
+      checkHash: async (pieces, claim) => {
+        running.lender = new PieceLender(() => pieces, { id, outbox: this.#outbox, onOver: () => undefined });
+        try {
+          await this.#ask(running, { kind: 'hash', id, claim, team });
+        } finally {
+          await running.lender.close();
+          running.lender = undefined;
+        }
+      },
+    };
   }
 
   /** Rejects if the client refuses, or has ended. */

@@ -4,10 +4,11 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
-import { currentParty } from '../../base/async/current-team.ts';
+import { currentParty, runForTeam } from '../../base/async/current-team.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { Announced } from '../../store/object/announcement.ts';
+import { checkHash } from '../../store/object/content/declared-hash.ts';
 import type { ForwardedReply, ForwardOptions } from '../../store/object/forwarded-request.ts';
 import { bodyFromPieces } from '../../store/object/send/read-pieces.ts';
 import type {
@@ -206,6 +207,9 @@ class StoreClient {
       case 'ask':
         void this.#answer(message.id, () => pending.condition?.(message.source));
         break;
+      case 'hash':
+        void this.#answer(message.id, () => this.#checkHash(pending, message));
+        break;
       case 'team':
         pending.onTeam?.(message.team);
         break;
@@ -237,6 +241,12 @@ class StoreClient {
         pending.sink?.fail(deserializeError(message.error));
         break;
     }
+  }
+
+  #checkHash(pending: Pending, { id, claim, team }: Extract<ServerMessage, { kind: 'hash' }>): Promise<void> {
+    const borrower = new PieceBorrower({ id, outbox: this.#outbox, onOver: () => undefined });
+    pending.borrower = borrower;
+    return runForTeam(team, () => checkHash(borrower.pieces(), claim, { signal: pending.signal, clock: this.#clock }));
   }
 
   async #answer(id: number, check: () => unknown): Promise<void> {

@@ -273,7 +273,7 @@ async function verifiedHeaders(
   context: ObjectContext,
   upload: UploadRecord,
   parts: readonly PartRecord[],
-  options: CallOptions & CustomerKey,
+  options: CompleteOptions & CustomerKey,
 ): Promise<ObjectHeaders> {
   const declared = declaredHash(upload);
   if (declared === undefined || upload.isInternal === true) return upload;

@@ -226,7 +226,15 @@ export type PutPartOptions = PartOptions & CustomerKey & { readonly isScratch?: 
 
 export type PutOptions = WriteOptions & PartOptions;
 
-export type CompleteOptions = WriteOptions & Charged & Internal & Announced;
+/** The `hub-hash` that content of this size is said to have. */
+export type HashClaim = { readonly hash: string; readonly bytes: number };
+
+export type HashChecking = {
+  /** Runs `checkHash` of content/declared-hash.ts in the caller's data thread. */
+  readonly checkHash?: ((pieces: AsyncIterable<Piece>, claim: HashClaim) => Promise<void>) | undefined;
+};
+
+export type CompleteOptions = WriteOptions & Charged & Internal & Announced & HashChecking;
 
 export type VersionOptions = CallOptions & {
   /** The version to use. The default is the current version. */

@@ -20,7 +20,7 @@ import { asBuffer, equalBytes, hex, shortLivedBuffer, totalBytes, writeHex } fro
 import { CopysetError } from '../../base/errors.ts';
 import { crc32, crc32c, digestBytes, type NameHash, nameDigest, sha256 } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import { takeArrivalChecksums } from '../rpc/blocks/arrival-checksums.ts';
+import { takeArrival } from '../rpc/blocks/arrival-checksums.ts';
 
 export const storedHeaderBytes = 128;
 export const chunkBytes = 64 * 1024;
@@ -140,6 +140,14 @@ export function checksumTable(payload: readonly Uint8Array[], payloadBytes: numb
   return table;
 }
 
+/** Works like `checksumTable` for a payload of whose first chunks the checksums are known. */
+export function completeTable(payload: Uint8Array, known: readonly number[]): Uint8Array {
+  const table = shortLivedBuffer(tableBytesOf(payload.byteLength));
+  for (let chunk = 0, at = 0; at < payload.byteLength; chunk++, at += chunkBytes)
+    table.writeUInt32LE(known[chunk] ?? crc32(payload.subarray(at, at + chunkBytes)), 4 * chunk);
+  return table;
+}
+
 /** The stored form for one volume. Does not copy the payload. */
 export function toStoredForm(block: SealedBlock, volumeId: VolumeId): Uint8Array[] {
   const header = finishHeader(Buffer.from(block.header), volumeId);
@@ -247,7 +255,7 @@ export function findChunkDamage(stored: Uint8Array, expected: Expected): string 
   if (stored.byteLength !== storedBytesOf(header.payloadBytes)) return 'it is shorter or longer than its header says';
   const payload = stored.subarray(storedHeaderBytes, storedHeaderBytes + header.payloadBytes);
   const table = tableOf(stored, header.payloadBytes);
-  const computed = takeArrivalChecksums(stored, storedHeaderBytes);
+  const computed = takeArrival(stored, storedHeaderBytes).checksums;
   return chunksMatch(payload, table, computed) ? undefined : 'its chunks and their checksums do not match';
 }
 
@@ -324,7 +332,7 @@ type Span = { readonly from: number; readonly to: number };
  * Whether each chunk of `data`, which must start at a chunk, matches its checksum in `table`. Whole chunks are not read
  * again if their checksums were `computed` when they arrived from another node.
  */
-export function chunksMatch(data: Uint8Array, table: Uint8Array, computed = takeArrivalChecksums(data, 0)): boolean {
+export function chunksMatch(data: Uint8Array, table: Uint8Array, computed = takeArrival(data, 0).checksums): boolean {
   const chunks = Math.min(computed.length, Math.floor(data.byteLength / chunkBytes), Math.floor(table.byteLength / 4));
   if (chunks === 0) return equalBytes(checksumTable([data], data.byteLength), table);
   const expected = asBuffer(table);

@@ -29,14 +29,14 @@ export async function peakResidentBytes({ pid }: Server): Promise<number> {
 async function leakedDescriptors(server: Server): Promise<string[]> {
   const folder = `/proc/${server.pid}/fd`;
   const targets = await Promise.all((await readdir(folder)).map((fd) => readlink(`${folder}/${fd}`).catch(() => '')));
-  const files = targets.filter((target) => target.startsWith(server.directory));
+  const files = targets.filter((target) => /\/(segments|blocks)\//.test(target));
   const isOpenTooOften = (file: string) => files.filter((each) => each === file).length > maxOpensOfFile;
   const useful = await usefulSockets(server);
   const others = targets.length - files.length;
   return [
     ...files.filter((file) => file.endsWith('(deleted)') || isOpenTooOften(file)),
     ...targets.filter((target) => target.startsWith('socket:') && !useful.has(target)),
-    ...(others > maxOtherDescriptors ? [`${others} descriptors that are no files`] : []),
+    ...(others > maxOtherDescriptors ? [`${others} descriptors besides those of blocks`] : []),
   ];
 }
 

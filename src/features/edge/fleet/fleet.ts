@@ -1,4 +1,5 @@
 /** The members that the site has listed, and their rank for each block. */
+import { give } from '../../../base/block-memory.ts';
 import type { BlockName } from '../../../base/block-name.ts';
 import type { ByteRange } from '../../../base/byte-range.ts';
 import { scorerOf } from '../../../base/rendezvous.ts';
@@ -113,6 +114,7 @@ export class Fleet {
       const bytes = await member.read({ name, from: range?.from, to: range?.to }, call);
       if (bytes === undefined) continue;
       if (range === undefined || bytes.byteLength === range.to - range.from) return bytes;
+      give(bytes);
       member.skip('wrong-bytes');
     }
     return undefined;

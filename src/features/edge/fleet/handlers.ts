@@ -1,7 +1,7 @@
 /** Answers the calls of other members. Anyone with the edge's token may read every cached block. */
 import { present } from '../../../base/assert.ts';
 import { runForTeam } from '../../../base/async/current-team.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
+import { give } from '../../../base/block-memory.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { anonymousTeam } from '../../../base/team.ts';
 import type { RecordCodec } from '../../../store/catalog/codec/record.ts';
@@ -12,12 +12,11 @@ import { loadCall, maxTeamLength, readCall } from './messages.ts';
 import type { SharedCache } from './shared-cache.ts';
 
 type Parts = {
-  readonly cache: Pick<BlockCache, 'sizeOf' | 'touch' | 'read'>;
+  readonly cache: Pick<BlockCache, 'sizeOf' | 'touch' | 'readForMember'>;
   readonly shared: SharedCache | undefined;
 };
 
-/** `memory` is the pool from which the cache takes its buffers. */
-export function memberHandlers({ cache, shared }: Parts, memory?: BlockMemory): RpcHandlers {
+export function memberHandlers({ cache, shared }: Parts): RpcHandlers {
   const seeder = present(shared, 'the shared cache of a member');
   return {
     [readCall.name]: async (message, { signal, reserve, afterResponse }) => {
@@ -30,9 +29,9 @@ export function memberHandlers({ cache, shared }: Parts, memory?: BlockMemory): 
       cache.touch(name);
       if (from === to) return [];
       await reserve?.(to - from);
-      const bytes = await cache.read(name, { from, to, of: size }, { signal });
+      const bytes = await cache.readForMember(name, { from, to, of: size }, { signal });
       if (bytes === undefined) throw missing();
-      afterResponse?.(() => memory?.give(bytes));
+      afterResponse?.(() => give(bytes));
       return [bytes];
     },
     [loadCall.name]: async (message, { signal }) => {

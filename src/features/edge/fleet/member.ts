@@ -7,7 +7,7 @@ import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '.
 import type { Log } from '../../../base/observe/log.ts';
 import { seedOf } from '../../../base/rendezvous.ts';
 import type { MemberState } from '../../../clients/admin/edge-service.ts';
-import type { RpcConnection } from '../../../store/rpc/rpc.ts';
+import type { RpcCallOptions, RpcConnection } from '../../../store/rpc/rpc.ts';
 import type { ListedMember } from '../../sites/edges/messages.ts';
 import { type LoadRequest, loadCall, maxTeamLength, type ReadRequest, readCall } from './messages.ts';
 import type { Pace } from './pace.ts';
@@ -23,7 +23,7 @@ export type MemberOptions = {
 };
 
 /** Another member is not trusted, so every call limits the memory that its answer may take. */
-type AskOptions = WaitOptions & { readonly maxResponseBytes: number };
+type AskOptions = WaitOptions & Pick<RpcCallOptions, 'chunksFrom' | 'nameHash'> & { readonly maxResponseBytes: number };
 
 /** With `isLastResort`, the site is down, so a member that is being skipped is better than none. */
 export type ReadOptions = AskOptions & { readonly isLastResort?: boolean };
@@ -152,10 +152,17 @@ export class Member {
     using limit = patience.deadlineFor(this.name, options);
     this.#connection ??= connect(this);
     const connection = this.#connection;
-    const { maxResponseBytes } = options;
+    const { maxResponseBytes, chunksFrom, nameHash } = options;
     // The callee shares its calls and its memory among the queues.
     const queue = `${operation} ${teamName()}`;
-    const call = { signal: limit.signal, queue, maxResponseBytes, isBlockTransfer: operation === readCall.name };
+    const call = {
+      signal: limit.signal,
+      queue,
+      maxResponseBytes,
+      chunksFrom,
+      nameHash,
+      isBlockTransfer: operation === readCall.name,
+    };
     this.#stopIdleTimer?.();
     this.#calls += 1;
     try {

@@ -2,6 +2,7 @@
  * Makes an edge a member of its fleet. It opens the port for the other members, tells the site about itself, and stores
  * the site's list, so that members which restart during an outage still find each other.
  */
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import { concatBytes, equalBytes, utf8 } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { type Address, address as addressType, printAddress } from '../../../base/config/value.ts';
@@ -35,6 +36,7 @@ export type MemberSettings = {
 type MembershipOptions = MemberSettings & {
   readonly token: EdgeToken;
   readonly home: Disk;
+  readonly memory: BlockMemory;
   readonly cache: BlockCache;
   readonly clock: Clock;
   readonly log: Log;
@@ -69,7 +71,13 @@ export class Membership {
     const transport = { ...memberKeyOf(token), caller: name, encryptsBlocks, blockConnections: 1, threads, clock };
     const connect: FleetOptions['connect'] = (member) => {
       const address = addressType.read(member.address) ?? { host: '', port: -1 };
-      return connectRpc({ ...transport, address, callee: member.name, name: `member ${member.name}` });
+      return connectRpc({
+        ...transport,
+        memory: options.memory,
+        address,
+        callee: member.name,
+        name: `member ${member.name}`,
+      });
     };
     this.fleet = new Fleet({ name, connect, clock, log });
     this.#probes = options.runner.every(

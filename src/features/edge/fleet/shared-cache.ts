@@ -15,10 +15,13 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';
+import { giveAtEnd, moveOut } from '../../../base/block-memory.ts';
 import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import { takeArrival } from '../../../store/rpc/blocks/arrival-checksums.ts';
+import { completeTable } from '../../../store/volume/stored-form.ts';
 import { maxManifestBytes } from '../../sites/link/download.ts';
 import type { BlockCache } from '../block-cache.ts';
 import { fetchQueue, RunningFetches } from '../running-fetches.ts';
@@ -174,15 +177,22 @@ export class SharedCache {
     using _ = await memory.acquire(Math.max(minChargedBytes, bytes), waiting);
     if (cache.touch(name)) return { unstored: undefined };
     const isLastResort = role === 'seeder' && upstream.isDown;
-    const content = await member.read({ name }, { maxResponseBytes: bytes, signal, share, isLastResort });
+    const nameHash = knownNameHash(name);
+    const content = await member.read(
+      { name },
+      { nameHash, chunksFrom: 0, maxResponseBytes: bytes, signal, share, isLastResort },
+    );
     if (content === undefined) return undefined;
-    if (nameBlock([content], knownNameHash(name)) !== name) {
+    using _content = giveAtEnd([content]);
+    // Small blocks do not arrive on a block connection, so no data thread has hashed them.
+    const { name: found = nameBlock([content], nameHash), checksums } = takeArrival(content, 0);
+    if (found !== name) {
       member.skip('wrong-bytes');
       return undefined;
     }
-    const isStored = await cache.put(name, content, { isCopy });
+    const isStored = await cache.put(name, content, { isCopy, table: completeTable(content, checksums) });
     this.#noteStored(isStored);
-    return { unstored: isStored ? undefined : content };
+    return { unstored: isStored ? undefined : moveOut(content) };
   }
 
   #noteStored(isStored: boolean): void {

@@ -8,7 +8,8 @@
 
 import type { BuffersBody } from '../../../api/s3/operation.ts';
 import { KiB } from '../../../base/units.ts';
-import type { ObjectReader, PooledBuffer } from '../../../store/object/store.ts';
+import { bodyFromPieces } from '../../../store/object/send/read-pieces.ts';
+import type { ObjectReader } from '../../../store/object/store.ts';
 import type { HubCall } from '../route.ts';
 import { openFile } from '../routes/download.ts';
 import { askMirror, fetchMetadata, type MirroredFile, type Progress } from './contract.ts';
@@ -23,14 +24,12 @@ type Range = ObjectReader['range'];
 export async function followFetch(call: HubCall, target: MirroredFile, range: Range): Promise<BuffersBody['reader']> {
   const follower = new Follower(call, target, range);
   const first = await follower.next();
-  async function* read(): AsyncGenerator<PooledBuffer> {
+  return bodyFromPieces(async function* (options) {
     for (let reader = first; ; reader = await follower.next()) {
-      yield* reader.buffers;
+      yield* reader.pieces(options);
       if (follower.isDone) return;
     }
-  }
-  const buffers = read();
-  return { buffers, pieces: () => buffers, whole: () => undefined };
+  }, call.clock);
 }
 
 class Follower {

@@ -11,7 +11,6 @@ import * as v from 'valibot';
 import type { Reply } from '../../../api/s3/operation.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import { copiesOf } from '../../../base/byte-stages.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { parseId, type UploadId } from '../../../base/ids.ts';
 import { objectPieces } from '../../../base/json.ts';
@@ -97,11 +96,9 @@ const fileSchema = v.object({ sha256, size: v.pipe(digits, size) });
 
 async function receiveFile(call: HubCall): Promise<Reply> {
   const received = Promise.withResolvers<void>();
-  const buffers = async function* () {
-    yield* copiesOf(call.source);
-    received.resolve();
-  };
-  const storing = storeIncoming(call, await findWritable(call), checked(fileSchema, call.params), buffers());
+  const repository = await findWritable(call);
+  const file = { ...checked(fileSchema, call.params), onReceived: received.resolve };
+  const storing = storeIncoming(call, repository, file, call.source);
   // A standby may still lack most of a large file when its last byte has arrived.
   return await slowJsonReply(
     call,
@@ -123,7 +120,7 @@ async function findUpload(call: HubCall) {
 async function receivePart(call: HubCall): Promise<Reply> {
   const { file, upload, partBytes, count } = await findUpload(call);
   const number = checked(v.pipe(digits, v.minValue(1), v.maxValue(count)), call.params.part);
-  const body = streamedBody(copiesOf(call.source), Math.min(partBytes, file.size - (number - 1) * partBytes));
+  const body = streamedBody(call.source, Math.min(partBytes, file.size - (number - 1) * partBytes));
   const { etag } = await call.bucket.store.putPart(upload, number, body, call.bucket.options);
   return jsonReply({}, { etag: `"${etag}"` });
 }

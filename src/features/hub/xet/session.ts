@@ -8,6 +8,8 @@
  * A retry opens a second upload with the same key. The last part shows which of the two is whole.
  */
 import { mapBounded } from '../../../base/async/promises.ts';
+import type { ByteSource } from '../../../base/byte-source.ts';
+import { observed } from '../../../base/byte-stages.ts';
 import { hex } from '../../../base/bytes.ts';
 import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { sha256 } from '../../../base/hash.ts';
@@ -46,14 +48,14 @@ export class XetSession {
   }
 
   /** Resolves when the xorb is durable. Its hash serves only as its name, because the files are verified instead. */
-  async storeXorb(hash: string, source: BodySource, declaredBytes: number | undefined): Promise<void> {
+  async storeXorb(hash: string, source: ByteSource, declaredBytes: number | undefined): Promise<void> {
     const { store } = this.#bucket;
     const options = { ...this.#bucket.options, isScratch: true };
     const upload = await this.#create(`xorbs/${hash}`);
     try {
       const indexer = new XorbIndexer();
-      const buffers = indexer.watch(source);
-      await store.putPart(upload, 1, streamedBody(buffers, declaredBytes), options);
+      const scanned = observed(source, (bytes) => void indexer.scan(bytes));
+      await store.putPart(upload, 1, streamedBody(scanned, declaredBytes), options);
       await store.putPart(upload, 2, bodyOf(indexer.index()), options);
     } catch (error) {
       // This call must also run if the client has disconnected. If it fails, the upload is removed as a leftover.

@@ -66,7 +66,7 @@ async function receiveXorb(call: HubCall): Promise<Reply> {
   const { session } = await findUpload(call);
   const { hash = '' } = call.params;
   if (!/^[0-9a-f]{64}$/.test(hash)) throw hubError('BadRequest', 'The hash of a xorb has 64 hex digits');
-  await session.storeXorb(hash, copiesOf(call.source), declaredBytes(call)).catch((error) => giveUp(session, error));
+  await session.storeXorb(hash, call.source, declaredBytes(call)).catch((error) => giveUp(session, error));
   return jsonReply({ was_inserted: true });
 }
 

@@ -4,7 +4,6 @@
  *     version (1 byte), stored size (3), encoding (1), plain size (3)
  */
 import { KiB, MiB } from '../../../base/units.ts';
-import type { BodySource, PooledBuffer } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';
 import { decompressFrame } from './lz4.ts';
 
@@ -77,29 +76,17 @@ export class XorbIndexer {
   #seenBytes = 0;
   #plainBytes = 0;
 
-  /** Passes the buffers on. Rejects with `BadRequest` as soon as they cannot be a xorb. */
-  async *watch(source: BodySource): AsyncGenerator<PooledBuffer> {
-    for await (const buffer of source) {
-      try {
-        this.#scan(buffer.bytes);
-      } catch (error) {
-        buffer.release();
-        throw error;
-      }
-      yield buffer;
-    }
-    if (this.#seenBytes === 0 || this.#seenBytes !== this.#offsets.at(-1))
-      throw hubError('BadRequest', 'The xorb ends too early');
-  }
-
   /** Returns the offset of each chunk and then the size of the xorb, as 32-bit little-endian numbers. */
   index(): Buffer {
+    if (this.#seenBytes === 0 || this.#seenBytes !== this.#offsets.at(-1))
+      throw hubError('BadRequest', 'The xorb ends too early');
     const index = Buffer.alloc(4 * this.#offsets.length);
     for (const [chunk, offset] of this.#offsets.entries()) index.writeUInt32LE(offset, 4 * chunk);
     return index;
   }
 
-  #scan(bytes: Uint8Array): void {
+  /** Takes the next bytes. Throws `BadRequest` as soon as they cannot be a xorb. */
+  scan(bytes: Uint8Array): void {
     for (;;) {
       const chunkAt = this.#offsets.at(-1) as number;
       const from = chunkAt + this.#headerBytes - this.#seenBytes;

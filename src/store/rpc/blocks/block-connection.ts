@@ -11,7 +11,7 @@ import { CopysetError, fromWire, toCopysetError } from '../../../base/errors.ts'
 import { MiB } from '../../../base/units.ts';
 import { handshakeTimeoutMs, type SocketTiming } from '../framed-socket.ts';
 import { type BodySink, type Frame, maxInlineBytes, violation } from '../frames.ts';
-import { noteArrivalChecksums } from './arrival-checksums.ts';
+import { type Arrival, noteArrivalChecksums } from './arrival-checksums.ts';
 import type { BlockThreads } from './block-threads.ts';
 import type { Command, Opening, Report } from './messages.ts';
 
@@ -115,7 +115,7 @@ export class BlockConnection {
         this.#onHead(report.head);
         break;
       case 'received':
-        this.#onReceived(report.checksums);
+        this.#onReceived(report);
         break;
       case 'closed':
         this.close(fromWire(report.reason));
@@ -131,16 +131,19 @@ export class BlockConnection {
       const sink = this.#options.onFrame(head);
       this.#sink = sink;
       assert(sink === undefined || sink.into.buffer instanceof SharedArrayBuffer, 'a thread fills shared memory');
-      this.#command?.({ kind: 'receive', destination: sink && { into: sink.into, chunksFrom: sink.chunksFrom } });
+      this.#command?.({
+        kind: 'receive',
+        destination: sink && { into: sink.into, chunksFrom: sink.chunksFrom, nameHash: sink.nameHash },
+      });
     } catch (error) {
       this.close(toCopysetError(error));
     }
   }
 
-  #onReceived(checksums: readonly number[]): void {
+  #onReceived({ checksums, name }: Arrival): void {
     const { into, chunksFrom, done } = this.#sink as BodySink;
     this.#sink = undefined;
-    noteArrivalChecksums(into, { chunksFrom, checksums });
+    noteArrivalChecksums(into, { chunksFrom, checksums, name });
     done();
   }
 

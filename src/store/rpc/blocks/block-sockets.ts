@@ -4,9 +4,10 @@
  */
 import { connect, Socket } from 'node:net';
 import type { MessagePort } from 'node:worker_threads';
+import { nameOfDigest } from '../../../base/block-name.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { CopysetError, toWire } from '../../../base/errors.ts';
-import { crc32 } from '../../../base/hash.ts';
+import { crc32, hashAlgorithms, startNameHash } from '../../../base/hash.ts';
 import { FramedSocket, type SocketTiming } from '../framed-socket.ts';
 import { type BodySink, encodeFrame, frameKinds, violation } from '../frames.ts';
 import { tlsClient, tlsServer } from '../handshake.ts';
@@ -124,14 +125,23 @@ class BlockSocket {
   }
 
   /** Each chunk's checksum is computed as soon as the chunk is complete, while it is still in the CPU's cache. */
-  #sinkFor({ into, chunksFrom = into.byteLength }: Destination): BodySink {
+  #sinkFor({ into, chunksFrom = into.byteLength, nameHash }: Destination): BodySink {
     const checksums: number[] = [];
+    const hasher = nameHash && startNameHash(nameHash);
     let from = chunksFrom;
     const onProgress = (filledBytes: number) => {
-      for (; from + blockChunkBytes <= filledBytes; from += blockChunkBytes)
-        checksums.push(crc32(into.subarray(from, from + blockChunkBytes)));
+      for (; from + blockChunkBytes <= filledBytes; from += blockChunkBytes) {
+        const chunk = into.subarray(from, from + blockChunkBytes);
+        checksums.push(crc32(chunk));
+        hasher?.update(chunk);
+      }
     };
-    return { into, onProgress, done: () => this.#report({ kind: 'received', checksums }) };
+    const done = () => {
+      hasher?.update(into.subarray(from));
+      const name = nameHash && hasher && nameOfDigest(hasher.digest(), hashAlgorithms[nameHash]);
+      this.#report({ kind: 'received', checksums, name });
+    };
+    return { into, onProgress, done };
   }
 
   #close(reason: CopysetError): void {

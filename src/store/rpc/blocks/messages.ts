@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import type { WireError } from '../../../base/errors.ts';
 import type { BodySink, Frame, FrameHead } from '../frames.ts';
 import type { RpcAddress } from '../rpc.ts';
+import type { Arrival } from './arrival-checksums.ts';
 
 /** A caller connects and shows its ticket. A callee has accepted a socket, which other threads get as a descriptor. */
 type Origin =
@@ -20,7 +21,7 @@ export type Opening = {
   readonly silenceMs: number;
 };
 
-export type Destination = Pick<BodySink, 'into' | 'chunksFrom'>;
+export type Destination = Pick<BodySink, 'into' | 'chunksFrom' | 'nameHash'>;
 
 export type Command =
   | ({ readonly kind: 'open' } & Opening)
@@ -34,7 +35,7 @@ export type Report =
   /** The oldest frame is no longer read. */
   | { readonly kind: 'sent' }
   | { readonly kind: 'head'; readonly head: Omit<FrameHead, 'fields'> }
-  | { readonly kind: 'received'; readonly checksums: readonly number[] }
+  | ({ readonly kind: 'received' } & Arrival)
   /** The last report of a connection. The thread has closed the socket, and touches none of its memory any more. */
   | { readonly kind: 'closed'; readonly reason: WireError };
 

@@ -10,7 +10,7 @@ import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import { pick, seededRandom, systemRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
-import { takeArrivalChecksums } from '../../rpc/blocks/arrival-checksums.ts';
+import { takeArrival } from '../../rpc/blocks/arrival-checksums.ts';
 import { encodeJson } from '../../rpc/rpc.ts';
 import { withVolumeFaults } from '../faults/faulty-volume.ts';
 import { createFileVolume, openFileVolume } from '../file/open-file-volume.ts';
@@ -133,7 +133,7 @@ describe('the volume of another node', () => {
     const block = blockOf(4 * chunkBytes - 10);
     const { address, payloadBytes } = block;
     await volume.put(block);
-    expect(takeArrivalChecksums(await volume.read(address), 128)).toHaveLength(4);
+    expect(takeArrival(await volume.read(address), 128).checksums).toHaveLength(4);
     const reads = [
       () => readBlockChunks(volume, address),
       () => readBlockRange(volume, address, { from: chunkBytes, to: payloadBytes }, { payloadBytes }),

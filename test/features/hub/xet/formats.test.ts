@@ -2,7 +2,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { isHubError } from '../../../../src/features/hub/errors.ts';
-import { readBytes } from '../../../../src/features/hub/hub-bucket.ts';
 import { decompressFrame } from '../../../../src/features/hub/xet/lz4.ts';
 import { readShard, termsOf } from '../../../../src/features/hub/xet/shard.ts';
 import { decodeChunk, locateChunks, XorbIndexer } from '../../../../src/features/hub/xet/xorb.ts';
@@ -114,7 +113,13 @@ const xorbs = fc.array(literals, { minLength: 1 });
 
 function indexOf(xorb: Buffer, pieceBytes: number) {
   const indexer = new XorbIndexer();
-  return parse(xorb, pieceBytes, (source) => readBytes(indexer.watch(source), 2 ** 30, '').then(() => indexer.index()));
+  return parse(xorb, pieceBytes, async (source) => {
+    for await (const buffer of source) {
+      using _ = { [Symbol.dispose]: () => buffer.release() };
+      indexer.scan(buffer.bytes);
+    }
+    return indexer.index();
+  });
 }
 
 test('the index of a xorb locates each chunk, and a damaged xorb is refused or indexed completely', async () => {
