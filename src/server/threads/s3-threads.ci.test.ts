@@ -9,6 +9,7 @@ import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { newFileVolume } from '../../../test/support/file-volumes.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { RawConnection } from '../../../test/support/raw-http.ts';
+import { startTestRpc } from '../../../test/support/rpc.ts';
 import { testAccountId, testKey } from '../../../test/support/s3-api.ts';
 import { emptySha256, type HeaderList, sign } from '../../../test/support/s3-signer.ts';
 import { listenOn } from '../../api/s3/http/http-server.ts';
@@ -18,6 +19,7 @@ import { createLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
 import { amzDate } from '../../clients/s3/sigv4/canonical.ts';
+import { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
 import { divideLimits, type S3Thread, S3Threads, type S3ThreadsOptions, startS3Threads } from './s3-threads.ts';
 
 const content = seededRandom(1).bytes(8 * MiB);
@@ -216,6 +218,19 @@ describe('a thread that fails', () => {
     await put(started);
     expect(Buffer.compare(await get(started), content)).toBe(0);
   });
+});
+
+test('blocks reach other nodes before, while and after the threads run', async () => {
+  const threads = new BlockThreads();
+  await using stack = new AsyncDisposableStack();
+  const rpc = stack.adopt(await startTestRpc({ put: async () => [] }), (each) => each.close());
+  const connection = rpc.connect({ threads });
+  const send = () => connection.call('put', [content], { isBlockTransfer: true }).then(() => threads.sockets);
+  expect(await send()).toEqual({ main: 1, threads: [] });
+  const started = await start(1, { blockThreads: threads });
+  expect(await send()).toEqual({ main: 0, threads: [1] });
+  await started.drain(1000);
+  expect(await send()).toEqual({ main: 1, threads: [] });
 });
 
 test('is replaced again and again until the address is free', async () => {

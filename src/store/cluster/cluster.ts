@@ -4,7 +4,6 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { BlockMemory } from '../../base/block-memory.ts';
 import { deadline } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -48,8 +47,6 @@ export type ClusterOptions = Pick<NodeParts, 'database' | 'directory' | 'clock' 
     readonly catalogAddresses?: readonly string[];
     /** The time after which a node that is down is given up. */
     readonly lostAfterMs?: number | undefined;
-    /** The buffers that volumes read into. */
-    readonly memory?: BlockMemory | undefined;
     /** Adds the volumes that this node has created to the site. */
     readonly addFirstVolumes: (storage: Storage) => Promise<void>;
   };

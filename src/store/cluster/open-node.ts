@@ -135,7 +135,6 @@ export async function openNode(
     clock,
     log,
     leaseMs,
-    memory,
     lostAfterMs: options.nodeLostAfterMs ?? Math.max(defaultNodeLostAfterMs, options.lostAfterMs ?? 0),
     addFirstVolumes: (storage) =>
       addFirstVolumes(storage, directory, { own, node: joined.membership.name, labels: options }),

@@ -185,7 +185,7 @@ class SocketPort implements RpcPort {
 
   /** Waits for the first frame of a peer that has proved that it has the secret. */
   #greet(connection: FramedSocket, newcomer: Newcomer, service: Served): void {
-    newcomer.becomes(connection, true);
+    newcomer.becomes(connection);
     connection.onFrame = (head) => {
       connection.onFrame = () => {
         throw violation('a frame arrived before the welcome');

@@ -7,9 +7,11 @@ import { startTestRpc } from '../../../../test/support/rpc.ts';
 import { TcpProxy } from '../../../../test/support/tcp-proxy.ts';
 import { BlockMemory, give } from '../../../base/block-memory.ts';
 import { copyInto, equalBytes } from '../../../base/bytes.ts';
+import { systemClock } from '../../../base/clock.ts';
 import { libc } from '../../../base/libc.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { MiB } from '../../../base/units.ts';
+import { blockSockets } from './block-sockets.ts';
 import { BlockThreads } from './block-threads.ts';
 
 const threadCode = `
@@ -126,19 +128,21 @@ describe.skipIf(libc === undefined)('with the C library', () => {
     });
   });
 
-  test('a request that a thread completes after the end of its session is not handled', async () => {
-    const { callee, proxy, echo, connection, counts, expectAllReleased, close } = await start();
-    const thread = await addThread(callee);
-    const stalled = proxy.stallAfter(100_000);
-    const echoed = echo(250_000);
-    const proceed = await stalled;
-    await expect.poll(() => callee.memory.usedBytes).toBeGreaterThan(0);
-    await thread.hang();
-    proceed();
-    connection.close();
-    await expect(echoed).rejects.toMatchObject({ code: 'closed' });
+  test('a request is not handled if its session ends before the report of its arrival', async () => {
+    const { callee, echo, counts, expectAllReleased, close } = await start();
+    const { port1, port2 } = new MessageChannel();
+    const delayed: unknown[] = [];
+    const obey = blockSockets(systemClock, (report) =>
+      delayed.length > 0 || report[1].kind === 'received' ? delayed.push(report) : port2.postMessage(report),
+    );
+    port2.on('message', obey);
+    onTestFinished(callee.threads.add(port1));
+    const echoed = echo().catch((error) => error.code);
+    await expect.poll(() => delayed).toHaveLength(1);
     await close();
-    thread.wake();
+    expect(await echoed).toBe('closed');
+    await expect.poll(() => delayed).toHaveLength(2);
+    for (const report of delayed) port2.postMessage(report);
     await expectAllReleased();
     expect(counts.handled).toBe(0);
   });

@@ -32,7 +32,7 @@ for (const encryptsBlocks of [false, true]) {
     const memory = new BlockMemory({ budgetBytes: 16 * MiB });
     await createFileVolume({ disk, storeId, clock: systemClock, random: systemRandom });
     const owned = await openFileVolume({ disk, storeId, clock: systemClock, memory });
-    const handlers = volumeHandlers((id) => (id === owned.id ? owned : undefined), { memory });
+    const handlers = volumeHandlers((id) => (id === owned.id ? owned : undefined));
     const rpc = await startTestRpc(handlers, { encryptsBlocks, memory });
     const dispose = () => rpc.close().then(() => owned.close());
     const volume = nodeVolume(owned.id, rpc.connect({ memory }));

@@ -1,6 +1,6 @@
 /** Serves the volumes that are open on this node to the other nodes, which use them through node-volume.ts. */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
+import { give } from '../../../base/block-memory.ts';
 import { partitionCount } from '../../../base/block-name.ts';
 import { type Clock, deadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -30,11 +30,7 @@ import {
   usageOperation,
 } from './operations.ts';
 
-export type VolumeHandlerOptions = {
-  readonly clock?: Clock;
-  /** The pool from which the volumes take their read buffers. A buffer goes back to it when it has been sent. */
-  readonly memory?: BlockMemory | undefined;
-};
+export type VolumeHandlerOptions = { readonly clock?: Clock };
 
 /** Runs `work` with the volume that a request names. */
 type WithVolume = <T>(request: { readonly volume: VolumeId }, work: (volume: Volume) => Promise<T>) => Promise<T>;
@@ -42,7 +38,7 @@ type WithVolume = <T>(request: { readonly volume: VolumeId }, work: (volume: Vol
 /** `find` returns a volume only if this node has it open. It must never return a volume of another node. */
 export function volumeHandlers(
   find: (id: VolumeId) => Volume | undefined,
-  { clock = systemClock, memory }: VolumeHandlerOptions = {},
+  { clock = systemClock }: VolumeHandlerOptions = {},
 ): RpcHandlers {
   const checks = new SharedChecks(clock);
   const withVolume: WithVolume = async (request, work) => {
@@ -62,7 +58,7 @@ export function volumeHandlers(
     [readOperation]: async (bytes, context) => {
       const request = decodeRead(bytes);
       const data = await withVolume(request, (volume) => read(volume, request, context));
-      context.afterResponse?.(() => memory?.give(data));
+      context.afterResponse?.(() => give(data));
       return [data];
     },
     ...locateOperation.handle((request, { signal }) =>
