@@ -19,8 +19,11 @@ export function whyNoPrivateNetwork(): string | undefined {
 
 /** The loopback device of the network also gets `address`. */
 export function inPrivateNetwork(command: readonly string[], address?: string): readonly string[] {
-  const adding = `ip address add ${address}/32 dev lo && ip route replace local ${address} dev lo congctl cubic table local`;
-  const script = [setUp, ...(address === undefined ? [] : [adding]), 'exec "$@"'].join('\n');
+  const adding = [
+    `ip address add ${address}/32 dev lo`,
+    `ip route replace local ${address} dev lo congctl cubic table local`,
+  ];
+  const script = [setUp, ...(address === undefined ? [] : adding), 'exec "$@"'].join('\n');
   return ['unshare', '-n', 'sh', '-c', script, 'sh', ...command];
 }
 

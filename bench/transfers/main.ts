@@ -23,7 +23,7 @@ import { parseArgs } from 'node:util';
 import { MiB } from '../../src/base/units.ts';
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { root as ownRoot } from '../../tools/process.ts';
-import { commonOptions, installed, optionsOrExit, readCommon, wholeNumber } from '../command-line.ts';
+import { commonOptions, optionsOrExit, readCommon, wholeNumber } from '../command-line.ts';
 import { loadProgram } from '../load/program.ts';
 import { loadText, machine } from '../machine.ts';
 import { cacheFolder, installPeer } from '../peers/packages.ts';
@@ -114,7 +114,8 @@ async function measureRow(
 async function main(options: Options): Promise<void> {
   const { chosen, clones, threads, repeats, cellBytes, cellMs } = options;
   // The programs are installed first, because a private network reaches no registry.
-  const minio = options.minio ? installed(await installPeer('minio')) : undefined;
+  const minio = options.minio ? await installPeer('minio') : undefined;
+  if (minio && 'missing' in minio) throw new Error(`MinIO is missing: ${minio.missing}. Add --no-minio to go without`);
   const whyNoSite = chosen.some(({ layout }) => layout === 'site') ? whyNoEtcd() : undefined;
   if (whyNoSite !== undefined) throw new Error(whyNoSite);
   if (process.env.BENCH_IS_ISOLATED === undefined) restartInIsolation();
@@ -132,7 +133,8 @@ async function main(options: Options): Promise<void> {
   const loadBefore = loadText();
   const results: Result[] = [];
   for (const row of chosen) {
-    const result = await measureRow(row, contenders, { ...options, signal: ending.signal });
+    const compared = contenders.filter(({ name }) => name !== peerName || !row.withoutMinio);
+    const result = await measureRow(row, compared, { ...options, signal: ending.signal });
     results.push(result);
     if (chosen.length > 1) for (const line of linesOf(result)) console.error(line.join(' | '));
   }

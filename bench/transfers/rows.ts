@@ -24,8 +24,14 @@ type Work = {
   prepare(store: Store, options: Options): Promise<Cell>;
 };
 
-/** `goal` is the speed per core that we want, as a multiple of MinIO's. */
-export type Row = Setup & { readonly title: string; readonly work: Work; readonly goal?: number };
+export type Row = Setup & {
+  readonly title: string;
+  readonly work: Work;
+  /** The speed per core that we want, as a multiple of MinIO's. */
+  readonly goal?: number;
+  /** MinIO has nothing comparable. */
+  readonly withoutMinio?: boolean;
+};
 
 function newCheckpoint(bytes: number): Checkpoint {
   return { name: randomUUID(), parts: Math.ceil(bytes / connections / partBytes) };
@@ -104,7 +110,8 @@ function besideUploads(work: Work): Work {
   return {
     kind: 'latency',
     prepare: async (store, options) => {
-      const cell = await work.prepare(store, options);
+      // These requests are slow, and a p99 needs many of them.
+      const cell = await work.prepare(store, { ...options, cellMs: 2 * options.cellMs });
       const run = async () => {
         let isRunning = true;
         const keepSaving = async () => {
@@ -139,7 +146,12 @@ export const rows: Readonly<Record<string, Row>> = {
   'down-site': { title: 'download, three nodes', layout: 'site', work: downloads(), goal: 2 },
   'down-encrypted': { title: 'download, encrypted', ...encrypted, work: downloads() },
   'down-fleet': { title: 'download, member of a fleet', layout: 'fleet', work: downloads() },
-  'down-fleet-first': { title: 'first download, member of a fleet', layout: 'fleet', work: firstDownloads },
+  'down-fleet-first': {
+    title: 'first download, member of a fleet',
+    layout: 'fleet',
+    work: firstDownloads,
+    withoutMinio: true,
+  },
   'put-1mib': { title: 'single PUT of 1 MiB', layout: 'single', work: singlePuts },
   put: { title: 'PUT 4 KiB', layout: 'single', work: smallRequests('put') },
   get: { title: 'GET 4 KiB', layout: 'single', work: smallRequests('get') },
