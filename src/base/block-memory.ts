@@ -11,7 +11,7 @@
  * Only the thread that took a buffer counts its holders. Each `take` creates a new SharedArrayBuffer object for the
  * same memory, so a view from an earlier use can neither hold nor free the next one.
  */
-import { allocateAligned, allocateAlignedShared } from './aligned-memory.ts';
+import { allocateAlignedShared } from './aligned-memory.ts';
 import { assert } from './assert.ts';
 import { alignUp, copyOf } from './bytes.ts';
 import { libc, pageBytes } from './libc.ts';
@@ -255,7 +255,7 @@ function allocationBytes(bytes: number): number {
 }
 
 function withBallast(pages: Allocation['pages']): Allocation {
-  const ballast = allocateAligned(pages.byteLength);
+  const ballast = Buffer.allocUnsafeSlow(pages.byteLength);
   // The allocator may have handed out pages that were used before.
   libc?.discard(ballast);
   return { pages, ballast };
