@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { pageOffsetOf } from './aligned-memory.ts';
-import { BlockMemory, hold } from './block-memory.ts';
+import { BlockMemory, give, hold } from './block-memory.ts';
 import { libc } from './libc.ts';
 import { MiB } from './units.ts';
 
@@ -8,7 +8,7 @@ const inMiB = (bytes: number) => Math.floor(bytes / MiB);
 
 test('a returned buffer is reused, whichever view of it was returned', () => {
   const memory = new BlockMemory({ budgetBytes: 8 * MiB, poisons: false });
-  memory.give(memory.take(MiB).fill(7).subarray(100, 200));
+  give(memory.take(MiB).fill(7).subarray(100, 200));
   expect([inMiB(memory.freeBytes), memory.usedBytes]).toEqual([1, 0]);
   const second = memory.take(MiB + 1000);
   expect([second[0], second.byteLength, memory.freeBytes]).toEqual([7, MiB + 1000, 0]);
@@ -19,7 +19,7 @@ test('a buffer stays intact until its last holder is gone, and is poisoned then'
   const memory = new BlockMemory({ budgetBytes: 8 * MiB, poisons: true });
   const taken = memory.take(MiB).fill(7);
   const [disk, peer] = [hold([taken.subarray(5), new Uint8Array(1)]), hold([taken, taken])];
-  memory.give(taken);
+  give(taken);
   disk();
   disk();
   expect([taken.at(-1), memory.freeBytes]).toEqual([7, 0]);
@@ -30,18 +30,18 @@ test('a buffer stays intact until its last holder is gone, and is poisoned then'
 test('a view from an earlier use can neither free nor hold the next one', () => {
   const memory = new BlockMemory({ budgetBytes: 8 * MiB });
   const earlier = memory.take(MiB);
-  memory.give(earlier);
+  give(earlier);
   memory.take(MiB);
-  memory.give(earlier);
+  give(earlier);
   expect(memory.freeBytes).toBe(0);
   expect(() => hold([earlier])).toThrow('held before it is freed');
 });
 
 test('ignores foreign buffers and small ones', () => {
   const memory = new BlockMemory({ budgetBytes: 8 * MiB });
-  memory.give(new Uint8Array(MiB));
-  memory.give(new Uint8Array(new SharedArrayBuffer(MiB)));
-  memory.give(memory.take(1000));
+  give(new Uint8Array(MiB));
+  give(new Uint8Array(new SharedArrayBuffer(MiB)));
+  give(memory.take(1000));
   expect([memory.freeBytes, memory.take(1000).byteLength, memory.take(0).byteLength]).toEqual([0, 1000, 0]);
 });
 
@@ -51,16 +51,16 @@ test('shrinking keeps the start of a buffer, and returns the other pages', ({ sk
   const taken = memory.take(4 * MiB, { leadBytes: 192 }).fill(7);
   memory.shrink(taken, MiB);
   expect([pageOffsetOf(taken), taken[MiB - 1], taken[2 * MiB], inMiB(memory.usedBytes)]).toEqual([192, 7, 0, 1]);
-  memory.give(taken);
+  give(taken);
   expect(memory.usedBytes).toBe(0);
 });
 
 test('trim frees the buffers that were unused since the last call', () => {
   const memory = new BlockMemory({ budgetBytes: 8 * MiB });
-  for (const one of [1, 1, 2, 3].map((size) => memory.take(size * MiB))) memory.give(one);
+  for (const one of [1, 1, 2, 3].map((size) => memory.take(size * MiB))) give(one);
   memory.trim();
   expect(inMiB(memory.freeBytes)).toBe(7);
-  memory.give(memory.take(3 * MiB));
+  give(memory.take(3 * MiB));
   memory.trim();
   expect(inMiB(memory.freeBytes)).toBe(3);
   memory.trim();
@@ -69,7 +69,7 @@ test('trim frees the buffers that were unused since the last call', () => {
 
 test('keeps free memory only while it fits into the budget beside the used memory', () => {
   const memory = new BlockMemory({ budgetBytes: 3.5 * MiB });
-  for (const one of Array.from({ length: 5 }, () => memory.take(MiB))) memory.give(one);
+  for (const one of Array.from({ length: 5 }, () => memory.take(MiB))) give(one);
   expect(inMiB(memory.freeBytes)).toBe(3);
   memory.take(2 * MiB);
   expect(inMiB(memory.freeBytes)).toBe(1);

@@ -116,10 +116,6 @@ export class BlockMemory {
     return new Uint8Array(buffer, pages.byteOffset + leadBytes, bytes);
   }
 
-  give(view: Uint8Array): void {
-    give(view);
-  }
-
   /** Returns the pages after the first `bytes` of this view to the kernel. No holder may use them afterwards. */
   shrink(view: Uint8Array, bytes: number): void {
     const use = uses.get(view.buffer);

@@ -4,6 +4,7 @@
  */
 import { totalmem } from 'node:os';
 import { minHeldBytes, type S3Limits } from '../api/s3/limits.ts';
+import { MiB } from '../base/units.ts';
 
 export type MemoryShares = {
   /**
@@ -18,34 +19,21 @@ export type MemoryShares = {
   readonly s3Api: Pick<S3Limits, 'heldChunkBytes' | 'heldDocumentBytes'>;
 };
 
-const fractions = {
-  incoming: 1 / 8,
-  tier: 1 / 8,
-  heldChunks: 1 / 8,
-  heldDocuments: 1 / 32,
-};
-/** The upper limits of these pools. A single process does not benefit from larger ones. */
-const max = { chunkBytes: 64 * 2 ** 20, documentBytes: 16 * 2 ** 20 };
-
 /** Divides the budget so that at least one chunk and one document of the `largest` size fit. */
 export function divideMemory(
   memoryBytes: number,
   largest: Pick<S3Limits, 'maxChunkBytes' | 'maxDocumentBytes'>,
   { isNode = false } = {},
 ): MemoryShares {
-  const part = (fraction: number, maxBytes: number) => Math.min(Math.floor(memoryBytes * fraction), maxBytes);
-  const tierBytes = part(fractions.tier, Number.POSITIVE_INFINITY);
-  const heldChunkBytes = Math.max(part(fractions.heldChunks, max.chunkBytes), minHeldBytes(largest).chunks);
-  const heldDocumentBytes = Math.max(part(fractions.heldDocuments, max.documentBytes), minHeldBytes(largest).documents);
-  const incomingBytes = isNode ? part(fractions.incoming, Number.POSITIVE_INFINITY) : 0;
-  const poolBytes = heldChunkBytes + heldDocumentBytes;
-  const bodyBytes = memoryBytes - tierBytes - incomingBytes - poolBytes;
-  return {
-    bodyBytes,
-    incomingBytes,
-    tierBytes,
-    s3Api: { heldChunkBytes, heldDocumentBytes },
-  };
+  const eighth = Math.floor(memoryBytes / 8);
+  const min = minHeldBytes(largest);
+  const tierBytes = eighth;
+  const incomingBytes = isNode ? eighth : 0;
+  // A single process does not benefit from more memory for chunks and documents.
+  const heldChunkBytes = Math.max(min.chunks, Math.min(eighth, 64 * MiB));
+  const heldDocumentBytes = Math.max(min.documents, Math.min(Math.floor(memoryBytes / 32), 16 * MiB));
+  const bodyBytes = memoryBytes - tierBytes - incomingBytes - heldChunkBytes - heldDocumentBytes;
+  return { bodyBytes, incomingBytes, tierBytes, s3Api: { heldChunkBytes, heldDocumentBytes } };
 }
 
 /** Returns the bytes of this machine's memory, or the limit of this process's control group if that is lower. */

@@ -155,7 +155,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     blockMemory,
     nodes: new ManifestNodes(),
     keys: { ring: new KeyRing(async () => masterKeys, clock) },
-    readAhead: options.readAhead && new ReadAhead({ clock, blocks, cache, memory, blockMemory, ...options.readAhead }),
+    readAhead: options.readAhead && new ReadAhead({ clock, blocks, cache, memory, ...options.readAhead }),
     checkpointCalls,
     limits,
     bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 16 * 1024, md5Etags: true, ...options.bucketDefaults },

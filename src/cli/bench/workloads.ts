@@ -6,7 +6,7 @@ import { createCipheriv } from 'node:crypto';
 import { cpus } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { eachBounded } from '../../base/async/promises.ts';
-import { BlockMemory } from '../../base/block-memory.ts';
+import { BlockMemory, give } from '../../base/block-memory.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -77,7 +77,7 @@ export async function runWorkloads(run: Run): Promise<readonly Measurement[]> {
     const { path, from, to } = piece;
     const bytes = await folder.client.getBytes(path, { range: { from, to }, maxBytes: to - from, memory, signal });
     expectContent(piece, bytes);
-    memory.give(bytes);
+    give(bytes);
   };
   const readAll = (name: string, objects: readonly Piece[]) => {
     const ranges = objects.flatMap(({ path, to }) => cutParts(to, rangeBytes).map((range) => ({ path, ...range })));

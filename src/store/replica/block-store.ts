@@ -9,6 +9,8 @@
  * - In a coded class, `write` follows the rules of core/write-set.ts instead. A quorum of k+m waits for all fragments.
  * - `read` resolves with verified bytes or rejects. If a copy is damaged, it uses another one and adds the block to
  *   the repair queue. A file range is verified by its reader, and releasing it with `damaged` queues the repair.
+ * - Memory (base/block-memory.ts): `write` borrows the block until it settles, and holds it for the writes that go on.
+ *   The caller then gives it back, but must not overwrite it. The caller also gives back the bytes that it has read.
  * - Errors: `write.not_durable`, `read_only`, `disk.full`, `block.unavailable`.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -41,11 +43,6 @@ export type WrittenBlock = {
   readonly slots?: readonly (VolumeId | undefined)[] | undefined;
   /** Whether a volume already had the block. */
   readonly wasPresent: boolean;
-  /**
-   * Resolves when all writes have ended. If the value is true, the caller can reuse the block's buffers. If it is
-   * false, a write that timed out or was aborted may still be using them.
-   */
-  readonly buffersReleased: Promise<boolean>;
 };
 
 /** Where a block was written. */

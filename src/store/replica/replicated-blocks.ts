@@ -104,14 +104,13 @@ export class ReplicatedBlocks implements BlockStore {
     if (isCodedClass(classId))
       return writeCoded({ write: this.#write, coding: this.#read.coding }, layout, block, options);
     const copyset = copysetOf(layout, name);
-    const { outcome, buffersReleased } = writeCopies(this.#write, block, {
+    const written = await writeCopies(this.#write, block, {
       ...options,
       targets: copyset,
       // The bucket's number of replicas may have been raised above that of this class in the meantime.
       quorum: Math.min(options.quorum, layout.copies),
     });
-    const written = await outcome;
-    return { ...written, ref: { name, bytes: block.payloadBytes }, classId, copyset, buffersReleased };
+    return { ...written, ref: { name, bytes: block.payloadBytes }, classId, copyset };
   }
 
   storedRanges(block: BlockLocation, range: ByteRange): readonly ByteRange[] {
@@ -239,7 +238,6 @@ export class ReplicatedBlocks implements BlockStore {
       slots,
       wasPresent: true,
       missing: () => [],
-      buffersReleased: Promise.resolve(true),
     };
   }
 

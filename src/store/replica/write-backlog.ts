@@ -12,7 +12,7 @@ import type { Volume } from '../volume/volume.ts';
 import { volumeTimeoutMs } from './volume-registry.ts';
 
 export const maxBacklogBytes = 32 * MiB;
-/** A smaller block is counted as this many bytes, because it can keep a whole receive buffer in use. */
+/** A smaller block is counted as this many bytes, which limits the number of writes too. */
 const minWriteBytes = 256 * KiB;
 
 type BackloggedWrite = {

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import type { CallOptions } from '../../base/async/abort.ts';
+import { BlockMemory, giveAtEnd } from '../../base/block-memory.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { settlesWithin, systemClock } from '../../base/clock.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
@@ -28,20 +29,25 @@ async function startStorage(hanging: readonly VolumeId[], clock = systemClock) {
     registry.set(entry, hanging.includes(id) ? faulty : memory);
   }
   const context = { registry, clock, stragglerMs: 10, onFailure: () => undefined };
-  const write = (text: string, { signal }: CallOptions = {}) =>
-    writeCopies(context, sealBlock([utf8(text)], 3, 'blake3'), { targets: ids, quorum: 2, signal });
+  const blockMemory = new BlockMemory({ budgetBytes: 0 });
+  const write = async (text: string, { signal }: CallOptions = {}) => {
+    const bytes = blockMemory.take(text.length, { isShared: true });
+    using _ = giveAtEnd([bytes]);
+    bytes.set(utf8(text));
+    return await writeCopies(context, sealBlock([bytes], 3, 'blake3'), { targets: ids, quorum: 2, signal });
+  };
   for (const nth of hanging.keys()) schedule.force('put', 'hang', nth + 1);
   const stuck = write('stuck');
   await systemClock.sleep(50);
   for (const id of hanging) await expect.poll(() => registry.get(id)?.pendingWrites).toBe(1);
   for (const registered of hanging.map((id) => registry.get(id)))
     if (registered !== undefined) registered.isUnreliable = true;
-  return { schedule, registry, write, stuck };
+  return { schedule, registry, write, stuck, blockMemory };
 }
 
 test('skips an unreliable volume with waiting writes if the others are enough', async () => {
   const { schedule, registry, write } = await startStorage([first]);
-  const { missing } = await write('next').outcome;
+  const { missing } = await write('next');
   expect([missing(), registry.get(first)?.pendingWrites]).toEqual([[first], 1]);
   schedule.release();
 });
@@ -51,21 +57,21 @@ test('writes to it after all if another volume fails', async () => {
   await registry.volume(second)?.close();
   const next = write('next');
   schedule.release();
-  expect((await next.outcome).missing()).toEqual([second]);
+  expect((await next).missing()).toEqual([second]);
 });
 
 test('waits for it if its copy is needed', async () => {
   const { schedule, write, stuck } = await startStorage([first, second]);
   const next = write('next');
   schedule.release();
-  expect((await next.outcome).missing()).toEqual([]);
-  expect((await stuck.outcome).missing()).toEqual([]);
+  expect((await next).missing()).toEqual([]);
+  expect((await stuck).missing()).toEqual([]);
 });
 
 test('writes that need a busy volume all wait for it', async () => {
   const { schedule, write } = await startStorage([first, second]);
   for (let nth = 1; nth <= 400; nth++) schedule.force('put', 'hang', nth);
-  const outcomes = Array.from({ length: 200 }, (_, number) => write(`${number}`).outcome);
+  const outcomes = Array.from({ length: 200 }, (_, number) => write(`${number}`));
   schedule.release();
   expect((await Promise.allSettled(outcomes)).filter(({ status }) => status === 'rejected').length).toBe(0);
 });
@@ -82,7 +88,7 @@ describe('a volume with a full backlog', () => {
     for (let nth = 1; nth <= blocks; nth++) storage.schedule.force('put', 'hang', nth);
     for (let number = 0; number < blocks; number++) {
       hung.isUnreliable = false;
-      await storage.write(`${number}`.padEnd(MiB)).outcome;
+      await storage.write(`${number}`.padEnd(MiB));
     }
     const skip = (ms: number) => {
       skippedMs += ms;
@@ -91,19 +97,20 @@ describe('a volume with a full backlog', () => {
   }
 
   test('gets no further blocks, and their buffers are released', async () => {
-    const { schedule, hung, write } = await fillBacklog();
+    const { schedule, hung, write, blockMemory } = await fillBacklog();
+    const { usedBytes } = blockMemory;
     hung.isUnreliable = false;
     schedule.force('put', 'hang');
-    const { outcome, buffersReleased } = write('next');
+    const outcome = write('next');
     expect([(await outcome).missing(), hung.pendingWrites]).toEqual([[first], 1 + blocks]);
-    expect(await buffersReleased).toBe(true);
+    await expect.poll(() => blockMemory.usedBytes).toBe(usedBytes);
     schedule.release();
   });
 
   test('gets a block that needs it as soon as it makes progress', async () => {
     const { schedule, registry, hung, write } = await fillBacklog();
     await registry.volume(second)?.close();
-    const { outcome } = write('next');
+    const outcome = write('next');
     expect(await settlesWithin(outcome, 50, { clock: systemClock })).toBe(false);
     expect(hung.pendingWrites).toBe(1 + blocks);
     schedule.release();
@@ -115,7 +122,7 @@ describe('a volume with a full backlog', () => {
     await registry.volume(second)?.close();
     skip(volumeTimeoutMs);
     forgetBacklog(hung.volume as Volume);
-    expect((await write('next').outcome).missing()).toEqual([second]);
+    expect((await write('next')).missing()).toEqual([second]);
     schedule.release();
   });
 
@@ -123,34 +130,30 @@ describe('a volume with a full backlog', () => {
     const { schedule, registry, write, skip } = await fillBacklog();
     await registry.volume(second)?.close();
     skip(volumeTimeoutMs);
-    await expect(write('next').outcome).rejects.toThrow(`volume ${first} is stuck`);
+    await expect(write('next')).rejects.toThrow(`volume ${first} is stuck`);
     schedule.release();
   });
 });
 
-test('buffers can be reused when the slowest copy is written, even after its timeout', async () => {
-  const { schedule, stuck } = await startStorage([first]);
-  let isFree: boolean | undefined;
-  void stuck.buffersReleased.then((free) => {
-    isFree = free;
-  });
-  expect((await stuck.outcome).missing()).toEqual([first]);
-  expect(isFree).toBeUndefined();
+test('memory is held until the slowest copy is written, even after its timeout', async () => {
+  const { schedule, stuck, blockMemory } = await startStorage([first]);
+  expect((await stuck).missing()).toEqual([first]);
+  expect(blockMemory.usedBytes).toBeGreaterThan(0);
   schedule.release();
-  expect(await stuck.buffersReleased).toBe(true);
+  await expect.poll(() => blockMemory.usedBytes).toBe(0);
 });
 
-test('buffers cannot be reused if an aborted write continues', async () => {
-  const { schedule, registry, write, stuck } = await startStorage([first]);
+test('aborted writes to a hung volume keep their memory, but no more than its backlog allows', async () => {
+  const { schedule, registry, write, blockMemory } = await startStorage([first]);
+  const blockBytes = maxBacklogBytes / 4;
+  for (let number = 0; number < 6; number++) {
+    (registry.get(first) as RegisteredVolume).isUnreliable = false;
+    schedule.force('put', 'hang');
+    const client = new AbortController();
+    await write(`${number}`.padEnd(blockBytes), client);
+    client.abort();
+  }
+  await expect.poll(() => Math.floor(blockMemory.usedBytes / blockBytes)).toBe(4);
   schedule.release();
-  expect(await stuck.buffersReleased).toBe(true);
-  const registered = registry.get(first);
-  if (registered !== undefined) registered.isUnreliable = false;
-  schedule.force('put', 'hang');
-  const client = new AbortController();
-  const { outcome, buffersReleased } = write('next', { signal: client.signal });
-  expect((await outcome).missing()).toEqual([first]);
-  client.abort();
-  expect(await buffersReleased).toBe(false);
-  schedule.release();
+  await expect.poll(() => blockMemory.usedBytes).toBe(0);
 });

@@ -1,9 +1,10 @@
 /** Writes one block to all members of its copyset at once. The decisions are in core/write-set.ts. */
 
+import { abortedError } from '../../base/async/abort.ts';
 import { holdDuring } from '../../base/block-memory.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { type ErasureCode, fragmentCount } from '../../base/erasure-code.ts';
-import { CopysetError, type ErrorCode, isCopysetError, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, type ErrorCode, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Copyset } from '../layout/layout.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
@@ -53,23 +54,18 @@ export type WriteOutcome = {
 };
 
 /**
- * Starts the writes of all copies. `outcome` rejects if W copies cannot be written. Once W copies are durable, it waits
- * a limited time for the remaining writes and then resolves; unfinished writes continue in the background. The
- * block's memory must not change until `buffersReleased` resolves with true. If the value is false, a write that timed
- * out may still be using the memory.
+ * Writes all copies, and rejects if W copies cannot be written. Once W copies are durable, it waits a limited time for
+ * the remaining writes and then resolves. Unfinished writes continue in the background, and hold the block's memory.
  */
-export function writeCopies(
-  context: WriteContext,
-  block: SealedBlock,
-  request: WriteRequest,
-): { readonly outcome: Promise<WriteOutcome>; readonly buffersReleased: Promise<boolean> } {
+export function writeCopies(context: WriteContext, block: SealedBlock, request: WriteRequest): Promise<WriteOutcome> {
   const { registry, clock } = context;
   const { targets, quorum, signal } = request;
+  if (signal?.aborted) return Promise.reject(abortedError(signal));
   const coded = request.coded && { code: request.coded.code, isOffline: (id: VolumeId) => registry.hasFailed(id) };
   let set = startWriteSet({ targets, quorum, coded, domainOf: (id) => registry.domainOf(id), nodeOf: registry.nodeOf });
   let decision: WriteDecision = targets.length === 0 ? 'failed' : 'pending';
   const decided = Promise.withResolvers<void>();
-  const answered = Promise.withResolvers<boolean>();
+  const answered = Promise.withResolvers<void>();
   const skipped = SkippedVolumes.find(context, set);
   const startedMs = clock.monotonicMs();
   let wasPresent = false;
@@ -84,7 +80,7 @@ export function writeCopies(
     set = onWriteEvent(set, event);
     progress.missing = missingTargets(set);
     decide();
-    if (set.durable.size + set.failures.size === targets.length) answered.resolve(!wasGivenUp(set));
+    if (set.durable.size + set.failures.size === targets.length) answered.resolve();
   };
   const finish = async () => {
     const stepMs = coded === undefined ? volumeTimeoutMs : decideAgainMs;
@@ -99,13 +95,12 @@ export function writeCopies(
       for (const straggler of stragglers()) straggler.isUnreliable = true;
     return outcomeOf(progress, wasPresent);
   };
-  if (targets.length === 0) answered.resolve(true);
   const { promise: movedOn, resolve: moveOn } = Promise.withResolvers<void>();
   for (const id of targets) {
     const copy = request.coded?.fragmentFor(id) ?? block;
     void holdDuring(copy.payload, () => writeCopy(context, copy, { request, id, skipped, movedOn })).then(report);
   }
-  return { outcome: finish().finally(moveOn), buffersReleased: answered.promise };
+  return finish().finally(moveOn);
 }
 
 /** A request keeps its outcomes until it commits. A closure of `writeCopies` would keep the block's bytes as long. */
@@ -123,10 +118,6 @@ function patienceMs(
     remoteStragglerMs({ ...took, pendingBytes: pendingWriteBytes }),
   );
   return Math.max(stragglerMs, ...delaysMs);
-}
-
-function wasGivenUp({ failures }: WriteSet): boolean {
-  return [...failures.values()].some((error) => isCopysetError(error, 'request.aborted', 'timeout'));
 }
 
 /**
@@ -198,7 +189,9 @@ async function writeCopy(context: WriteContext, block: SealedBlock, copy: CopyRe
   const untrack = backlog.track(request.coded?.heldBytes ?? block.payloadBytes, write);
   try {
     const startedMs = context.clock.monotonicMs();
-    const kind = await volume.put(block, request);
+    // An abort would not stop a local write, but only hide it from the backlog.
+    const signal = registered.isOnOtherNode ? request.signal : undefined;
+    const kind = await volume.put(block, { signal, replace: request.replace === true });
     if (kind === 'stored') registered.speed.recordWrite(block.payloadBytes, context.clock.monotonicMs() - startedMs);
     registered.isUnreliable = false;
     return { kind, volume: id };

@@ -168,7 +168,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     nodes: new ManifestNodes(),
     webhooks: options.webhooks,
     checkpointCalls: options.checkpointCalls,
-    readAhead: readAhead && new ReadAhead({ clock, blocks, cache, memory, blockMemory, ...readAhead }),
+    readAhead: readAhead && new ReadAhead({ clock, blocks, cache, memory, ...readAhead }),
     limits,
     bucketDefaults: options.bucketDefaults,
   };

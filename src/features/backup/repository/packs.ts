@@ -2,7 +2,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { InFlight, mapBounded } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
-import { BlockMemory } from '../../../base/block-memory.ts';
+import { BlockMemory, give } from '../../../base/block-memory.ts';
 import type { BlockName } from '../../../base/block-name.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import { emptyBytes, fromUtf8, totalBytes, utf8 } from '../../../base/bytes.ts';
@@ -283,7 +283,7 @@ export class PackWriter {
       await this.#parts.files.put(`packs/${id}`, pieces, this.#options);
       await this.#parts.index.add(id, totalBytes(pieces), index, () => this.#parts.pause(this.#options));
       this.writtenBytes += totalBytes(pieces);
-      for (const piece of pieces) this.#buffers.give(piece);
+      for (const piece of pieces) give(piece);
       for (const { name } of index.entries) this.#unwritten.delete(name);
     };
     const recordFailure = (error: unknown) => {

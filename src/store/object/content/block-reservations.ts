@@ -10,7 +10,7 @@ import { blockPageOffset } from '../../../base/aligned-memory.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { acquireMemory, type BodyPermit } from '../../../base/async/turns.ts';
 import type { ClassId } from '../../../base/block-address.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
+import { type BlockMemory, give } from '../../../base/block-memory.ts';
 import type { ObjectContext } from '../context.ts';
 import { minSharedBytes, spaceBytes } from '../fill/block-space.ts';
 import type { Filled, Filler, FillListener } from '../fill/contract.ts';
@@ -36,7 +36,7 @@ export class ReservedBlock {
   }
 
   release(): void {
-    if (this.memory !== undefined) this.#pool.give(this.memory);
+    if (this.memory !== undefined) give(this.memory);
     this.permit.release();
   }
 }

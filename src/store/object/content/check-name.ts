@@ -4,6 +4,7 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { acquireMemory } from '../../../base/async/turns.ts';
+import { give } from '../../../base/block-memory.ts';
 import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { enqueueRepairs } from '../../catalog/repair-queue.ts';
@@ -33,5 +34,5 @@ export async function checkBlock(
   const range = { from: 0, to: block.bytes, of: block.bytes };
   const bytes = await context.blocks.read(block, { signal, range, skipsTiers: true });
   await checkName(context, block, bytes, { signal });
-  context.blockMemory.give(bytes);
+  give(bytes);
 }

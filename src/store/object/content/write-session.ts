@@ -16,7 +16,7 @@ import type { Content } from '../../catalog/records/version.ts';
 import { enqueueRepairs, findRepair, type RepairEntry } from '../../catalog/repair-queue.ts';
 import { protectBlock } from '../../catalog/trash.ts';
 import type { PlacementGuard } from '../../catalog/versions.ts';
-import type { BlockLocation, BlockStore, BlockToWrite, WrittenBlock } from '../../replica/block-store.ts';
+import type { BlockLocation, BlockToWrite, WrittenBlock } from '../../replica/block-store.ts';
 import type { ObjectContext } from '../context.ts';
 import { decodeNode, walkContent } from './manifest.ts';
 import { SettledBlocks } from './settled-blocks.ts';
@@ -74,26 +74,12 @@ export class WriteSession {
     using _ = isBackground ? await room?.claimBlock(block, quorum, options) : undefined;
     await this.#protect(name, options);
     const found = await blocks.write(block, { ...options, quorum });
+    // The copies of a block that is queued for repair may be damaged, and this upload may have the only good data.
     const isDoubtful = found.wasPresent && (await findRepair(this.#context.kv, block.address, options)) !== undefined;
-    const written = isDoubtful ? await this.#replace(block, found, options) : found;
+    const written = isDoubtful ? await blocks.write(block, { ...options, quorum, replace: true }) : found;
     this.#written.set(name, written);
     if (this.#isFull()) await this.#settle(options);
     return written;
-  }
-
-  /**
-   * Overwrites the existing copies of a block that is queued for repair. Those copies may be damaged, and this upload
-   * may have the only good data.
-   */
-  async #replace(
-    block: ReturnType<BlockStore['seal']>,
-    found: WrittenBlock,
-    options: CallOptions,
-  ): Promise<WrittenBlock> {
-    const { quorum } = this.#placing;
-    const written = await this.#context.blocks.write(block, { ...options, quorum, replace: true });
-    const buffersReleased = Promise.all([found.buffersReleased, written.buffersReleased]);
-    return { ...written, buffersReleased: buffersReleased.then((each) => each.every(Boolean)) };
   }
 
   /**

@@ -4,8 +4,11 @@
  * the piece is only recorded here, without its bytes. The bytes of other pieces are held here rather than in the memory
  * cache, where a scan would evict frequently used data. When the limit is reached, the oldest pieces are dropped.
  */
+
+import { give } from '../../../base/block-memory.ts';
 import type { BlockName } from '../../../base/block-name.ts';
 import type { ByteRange } from '../../../base/byte-range.ts';
+import { copyInto } from '../../../base/bytes.ts';
 import type { Counter } from '../../../base/observe/metrics/metrics.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 
@@ -72,6 +75,7 @@ export class Pieces {
     const key = keyOf(piece.part.block.name, indexOf(piece.part));
     if (this.#pieces.get(key) !== piece) return;
     this.#pieces.delete(key);
+    if (piece.bytes !== undefined) give(piece.bytes);
     this.#bytes -= lengthOf(piece.part);
     if (piece.arriving === undefined) this.#count(0, piece.part.range.to - piece.usedTo);
   }
@@ -98,7 +102,14 @@ export class Pieces {
       at = Math.min(held.range.to, to);
     }
     if (at < to) return undefined;
-    return parts.length === 1 ? parts[0] : Buffer.concat(parts);
+    if (parts.length === 1) return parts[0];
+    const joined = Buffer.allocUnsafe(to - from);
+    let filled = 0;
+    for (const bytes of parts) {
+      copyInto(joined, bytes, filled);
+      filled += bytes.byteLength;
+    }
+    return joined;
   }
 
   /** Records that a reader has received the part, and removes the pieces that have been read to their end. */

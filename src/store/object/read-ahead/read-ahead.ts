@@ -8,7 +8,7 @@
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import type { BodyMemory } from '../../../base/async/memory-budget.ts';
 import { InFlight } from '../../../base/async/promises.ts';
-import type { BlockMemory } from '../../../base/block-memory.ts';
+import { give } from '../../../base/block-memory.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import { asBuffer } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
@@ -27,7 +27,6 @@ export type ReadAheadOptions = {
   readonly blocks: BlockStore;
   readonly cache: MemoryCache;
   readonly memory: BodyMemory;
-  readonly blockMemory: BlockMemory;
   readonly metrics: Metrics;
   readonly limits?: StreamLimits;
 };
@@ -105,7 +104,7 @@ export class ReadAhead {
     return arriving.length === 0 ? undefined : raceAbort(Promise.all(arriving), signal);
   }
 
-  /** Returns the prefetched bytes of the part, if all are available. Callers must not change them. */
+  /** Returns the prefetched bytes of the part, if all are available. To keep them, call `hold` at once. */
   held(part: BlockPart): Uint8Array | undefined {
     return this.#pieces.bytesOf(part);
   }
@@ -215,7 +214,7 @@ export class ReadAhead {
   /** Fetches the data of a piece. Returns false without fetching if the data is already cached. */
   async #fill(piece: Piece): Promise<boolean> {
     const { block, range } = piece.part;
-    const { blocks, cache, blockMemory } = this.#options;
+    const { blocks, cache } = this.#options;
     const { signal } = this.#stopped;
     if (this.#hasFileRange(piece.part)) return false;
     if (range.of <= maxCachedBytes && cache.get(block.name) !== undefined) return false;
@@ -224,7 +223,7 @@ export class ReadAhead {
       : blocks.read(block, { signal, range }));
     this.#fetchedBytes.add(range.to - range.from);
     if (!(read instanceof Uint8Array)) read.release();
-    else if (this.#hasFileRange(piece.part)) blockMemory.give(read);
+    else if (this.#hasFileRange(piece.part)) give(read);
     else piece.bytes = read;
     return true;
   }

@@ -9,6 +9,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { Steps } from '../../../base/async/steps.ts';
 import { acquireMemory } from '../../../base/async/turns.ts';
+import { giveAtEnd } from '../../../base/block-memory.ts';
 import { isCodedClass } from '../../../base/erasure-code.ts';
 import { memoize } from '../../../base/memoize.ts';
 import { GiB } from '../../../base/units.ts';
@@ -116,7 +117,9 @@ async function readSections(context: ObjectContext, file: StoredFile, headerByte
 async function readBeginning(context: ObjectContext, file: StoredFile, bytes: number, options: CallOptions) {
   const range = { from: 0, to: bytes };
   const sources = await Array.fromAsync(walkContent(context, file, { ...options, ...range }));
-  return Buffer.concat(await readRange(context, file.classId, { range, sources }, options));
+  const pieces = await readRange(context, file.classId, { range, sources }, options);
+  using _ = giveAtEnd(pieces);
+  return Buffer.concat(pieces);
 }
 
 /** A range of the file, with the old blocks that hold it. */
@@ -145,11 +148,9 @@ async function writeRange(context: ObjectContext, session: WriteSession, located
   const waitsFor = context.blocks.waitReason(session.classId);
   using _ = await acquireMemory(context, to - from, { waitsFor, isFirst: false, signal });
   const pieces = await readRange(context, session.classId, located, { signal });
+  using _pieces = giveAtEnd(pieces);
   // A file needs its space twice until its old blocks are collected, and uploads need the last space more.
-  const { ref, buffersReleased } = await session.write(pieces, { signal, isBackground: true });
-  void buffersReleased.then((areFree) => {
-    if (areFree) for (const piece of pieces) context.blockMemory.give(piece);
-  });
+  const { ref } = await session.write(pieces, { signal, isBackground: true });
   return ref;
 }
 

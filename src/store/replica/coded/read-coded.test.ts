@@ -9,7 +9,7 @@ import {
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
 import { raceAbort } from '../../../base/async/abort.ts';
-import { BlockMemory } from '../../../base/block-memory.ts';
+import { BlockMemory, give } from '../../../base/block-memory.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { findRepair } from '../../catalog/repair-queue.ts';
@@ -29,7 +29,7 @@ async function storedBlock(size: number) {
   const expectRange = async (from: number, to: number) => {
     const read = await blocks.read(block, { range: { from, to, of: size } });
     expect(equalBytes(read, bytes.subarray(from, to)), `bytes ${from} to ${to}`).toBe(true);
-    blockMemory.give(read);
+    give(read);
   };
   const fragment = (index: number) => fragmentOf(storage, block, index);
   const traffic = { bytes: 0 };

@@ -3,7 +3,7 @@
  * and at last searches all volumes for fragments that hash to the block's name.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { giveAtEnd } from '../../../base/block-memory.ts';
+import { give, giveAtEnd } from '../../../base/block-memory.ts';
 import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
 import type { ByteRange } from '../../../base/byte-range.ts';
 import { copyOf, slicePieces, totalBytes } from '../../../base/bytes.ts';
@@ -145,7 +145,7 @@ async function readWithoutSize(
   if (payload.byteLength !== fragmentBytes(request.code, blockBytes, index)) return 'mismatch';
   if (payload.byteLength === blockBytes) return payload;
   const result = await readRange(context, { ...request, known, range: { from: 0, to: blockBytes, of: blockBytes } });
-  context.coding.buffers.give(payload);
+  give(payload);
   return result;
 }
 

@@ -121,7 +121,7 @@ describe('a coded write', () => {
     const written = await write();
     await writeCodedBlock(storage, storage.context.random.bytes(MiB));
     release();
-    await written.buffersReleased;
+    await expect.poll(written.missing).toEqual([]);
     expect(await checkCodedBlock(storage.repair, block)).toMatchObject({ written: [], unrepaired: [] });
   });
 

@@ -1,6 +1,7 @@
 /** Encodes a block and sends all its fragments at once. core/write-set.ts decides when the block is durable. */
 import { blockPageOffset } from '../../../base/aligned-memory.ts';
 import { assert } from '../../../base/assert.ts';
+import { giveAtEnd } from '../../../base/block-memory.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
 import type { SealedBlock } from '../../volume/stored-form.ts';
 import type { PutOptions } from '../../volume/volume.ts';
@@ -26,12 +27,13 @@ export async function writeCoded(
   const memory =
     block.parity?.memory ??
     coding.buffers.take(parityMemoryBytes(classId, block.payloadBytes), { leadBytes: blockPageOffset });
+  using _memory = giveAtEnd(block.parity === undefined ? [memory] : []);
   const tables = block.parity?.tables ?? (await inTurns(computeParity(classId, block, memory), { signal }));
   const fragments = sealFragments(block.address, block.payload, { memory, tables });
   const slots = wanted(layout, name).map(({ volume }) => volume);
   const copyset = slots.filter((id) => id !== undefined);
   assert(new Set(copyset).size === copyset.length, 'no volume has two slots of one copyset');
-  const { outcome, buffersReleased } = writeCopies(write, block, {
+  const outcome = await writeCopies(write, block, {
     ...options,
     targets: copyset,
     coded: {
@@ -40,9 +42,5 @@ export async function writeCoded(
       heldBytes: block.payloadBytes + allParityBytes,
     },
   });
-  const reuseParity = () => {
-    if (block.parity === undefined) coding.buffers.give(memory);
-  };
-  void buffersReleased.then((areReleased) => areReleased && reuseParity());
-  return { ...(await outcome), ref: { name, bytes: block.payloadBytes }, classId, copyset, slots, buffersReleased };
+  return { ...outcome, ref: { name, bytes: block.payloadBytes }, classId, copyset, slots };
 }
