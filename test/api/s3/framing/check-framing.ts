@@ -2,6 +2,7 @@
  * However an upload is split and paused, the result must be the same as if node:http had parsed it and its body had
  * been decoded in one piece. A failure names its seed, with which these functions repeat it.
  */
+
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -17,6 +18,7 @@ import { parsePayloadMode } from '../../../../src/api/s3/signature/parse-signatu
 import { assert } from '../../../../src/base/assert.ts';
 import { type ByteSource, byteSourceOf } from '../../../../src/base/byte-source.ts';
 import { observed } from '../../../../src/base/byte-stages.ts';
+import { startChecksum } from '../../../../src/base/checksum.ts';
 import { systemClock } from '../../../../src/base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../../src/base/errors.ts';
 import { type Random, seededRandom } from '../../../../src/base/random.ts';
@@ -118,7 +120,9 @@ async function consume(random: Random, payload: Payload, pieces: Buffer[]): Prom
     sink.wantedBytes = 0;
     if (random.integer(4) === 0) await nextTurn();
   }
-  await payload.seal();
+  const checksum = await startChecksum('crc32');
+  checksum.update(Buffer.concat(pieces));
+  await payload.seal(checksum.digest());
 }
 
 /** Checks a real server. With TLS, each piece is one record, or several if it is large. */
