@@ -13,7 +13,7 @@ export function multipartEtag(partEtags: readonly string[]): string {
   return `${hash.digest('hex')}-${partEtags.length}`;
 }
 
-/** An ETag that clients do not mistake for an MD5. */
+/** An ETag that clients do not mistake for the MD5 of the whole content. */
 export function opaqueEtag(identity: string, parts: number): string {
   return `${hex(sha256(utf8(identity))).slice(0, 32)}-${parts}`;
 }
