@@ -54,7 +54,8 @@ export function readContent(
       // A block for the memory cache is always read as a whole.
       for (const range of whole.of <= options.maxCachedBytes ? [whole] : context.blocks.storedRanges(block, whole)) {
         const part = { block, range, isFirst, followsFault };
-        [isFirst, followsFault] = [false, false];
+        isFirst = false;
+        followsFault = false;
         yield {
           bytes: range.to - range.from,
           continuesBlock: range.from > whole.from,
