@@ -27,7 +27,7 @@ function clientOf({ endpoint, credentials }: Server): S3Client {
 
 const urlOf = (path: string) => JSON.stringify(new URL(path, import.meta.url).href);
 
-/** The large objects start an MD5 thread, and the clients keep their connections open. */
+/** The large objects take shared memory, and the clients keep their connections open. */
 const program = `
   import assert from 'node:assert';
   import { startServer } from ${urlOf('./index.ts')};

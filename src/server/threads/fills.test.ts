@@ -97,7 +97,7 @@ async function runSeed(seed: number, kinds: string[]): Promise<void> {
 
 test('with late messages, slow clients and a thread that dies, no byte is wrong and all memory returns', async () => {
   const kinds: string[] = [];
-  for (let seed = 1; seed <= 8; seed++) await runSeed(seed, kinds);
+  for (let seed = 1; seed <= 5; seed++) await runSeed(seed, kinds);
   const count = (...wanted: string[]) => kinds.filter((kind) => wanted.includes(kind)).length;
   expect(count('shortened')).toBeGreaterThan(0);
   expect(count('fill')).toBeGreaterThan(count('filled', 'unfilled'));

@@ -7,6 +7,8 @@
  *    answers `announce` in the same way. For `takeUploadTurn`, that message has a number, and the answer ends the turn.
  * 3. The main thread replies with `done` or `failed`.
  *
+ * The body of an object or part stays in the client's thread, which fills its blocks (fills.ts).
+ *
  * A forwarded request has a stream in each direction, with the id of its call. The receiver grants credit with `draw`,
  * or gives up with `stop`. The sender sends `piece` messages, followed by `end` or `broken`.
  */

@@ -35,6 +35,7 @@ import type { ObjectContext } from './context.ts';
 import { chooseEncryption, openContentKey, wrapContentKey } from './encryption/content-keys.ts';
 import { type CustomerKey, hidesMd5 } from './encryption/encryption.ts';
 import { type Readable, readableOf, readInSteps, storedRange } from './encryption/read-plain.ts';
+import { spaceBytes } from './fill/block-space.ts';
 import { headersOf, resolveRange } from './info.ts';
 import { ListCosts, sharedBlockBytes } from './limits/list-costs.ts';
 import { checkKey } from './names.ts';
@@ -190,7 +191,7 @@ async function copyData(
   const rule = { ...options, blockBytes, md5Etags: false, stream, cutsTensors: stream === undefined };
   // The limit for the body of a request does not apply to a copy.
   const unlimited = { ...context, limits: { ...context.limits, maxBodyBytes: source.bytes } };
-  const reading = { readable, range: { from: 0, to: source.bytes }, blockBytes };
+  const reading = { readable, range: { from: 0, to: source.bytes }, blockBytes, classId: session.classId };
   const { content } = await withBody(
     unlimited,
     reading,
@@ -284,11 +285,11 @@ export async function copyPart(
   const isWhole = range.to - range.from === source.bytes;
   // All parts of an encrypted upload have the upload's content key.
   const isPlain = [source.encryption, upload.record.encryption, customerKey].every((each) => each === undefined);
-  if (isWhole && isPlain && classOf(placedAs(bucket.record, upload.record)) === source.classId)
-    return sharePart(context, source, to, { signal });
+  const classId = classOf(placedAs(bucket.record, upload.record));
+  if (isWhole && isPlain && classId === source.classId) return sharePart(context, source, to, { signal });
   const write = (own: ObjectContext, body: Body) =>
     uploadPart(own, to, body, { signal, customerKey, addsChecksum: true });
-  return withBody(context, { readable, range, blockBytes: bucket.record.blockBytes }, write, { signal });
+  return withBody(context, { readable, range, blockBytes: bucket.record.blockBytes, classId }, write, { signal });
 }
 
 /** The first sentence is that of Amazon S3, because some clients look for it. */
@@ -321,13 +322,15 @@ function sharePart(
 type Rewrite = {
   readonly readable: Readable;
   readonly range: { readonly from: number; readonly to: number };
+  /** The size and the class of the new blocks. */
   readonly blockBytes: number;
+  readonly classId: number;
 };
 
 /** Calls `write` with a body that reads the range, and with a context that has the memory for the write. */
 async function withBody<T>(
   context: ObjectContext,
-  { readable, range, blockBytes }: Rewrite,
+  { readable, range, blockBytes, classId }: Rewrite,
   write: (own: ObjectContext, body: Body) => Promise<T>,
   options: CallOptions,
 ): Promise<T> {
@@ -336,7 +339,8 @@ async function withBody<T>(
   await context.pace?.pay(declaredBytes, options);
   await checkFragments(context, { readable, range }, options);
   const reading = 2 * Math.max(1, await largestBlockBytes(context, { readable, range }, options));
-  const writing = Math.max(1, Math.min(encryptedBytes(declaredBytes), 2 * encryptedBytes(blockBytes)));
+  const spaceFor = (bytes: number) => spaceBytes(classId, encryptedBytes(bytes));
+  const writing = Math.max(1, Math.min(spaceFor(declaredBytes), 2 * spaceFor(blockBytes)));
   using _memory = await context.memory.acquire(Math.min(writing + reading, context.memory.maxBytes), options);
   const paid = { ...context, readPace: undefined };
   const withMemory = (bytes: number) => ({ ...paid, memory: memoryOf(context, bytes), turns: unlimitedTurns });
