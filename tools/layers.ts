@@ -164,7 +164,7 @@ export const modules: Readonly<Record<string, Module>> = {
     purpose: ['Access keys and policies.', 'The module decides whether a request is allowed.'],
   },
   'store/object': {
-    imports: ['clients/hub/format', 'store/kv', 'store/catalog', 'store/replica', 'store/cache'],
+    imports: ['clients/hub/format', 'store/kv', 'store/catalog', 'store/volume', 'store/replica', 'store/cache'],
     purpose: [
       'The object API: buckets, objects, versions and multipart uploads.',
       'It cuts objects into blocks and collects the blocks that are no longer used.',
