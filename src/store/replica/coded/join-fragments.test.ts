@@ -52,14 +52,17 @@ async function storedObject(remote: readonly number[]) {
   for (const { registered, volume } of remote.map(fragment))
     registered.volume = wrapVolume(volume, { pageCache: undefined });
   /** Checks the bytes of a range, and says who had to put them together. */
-  const read = async (from: number, to: number, { mayHoldMemory = true } = {}) => {
+  const read = async (from: number, to: number, { mayHoldMemory = true } = {}): Promise<string> => {
     const piece = await context.blocks.readOrFileRange(block, { from, to, of: size }, { mayHoldMemory });
     const bytes = piece instanceof Uint8Array ? piece : new Uint8Array(to - from);
-    if ('parts' in piece)
-      computeAtOnce(joinFragments(structuredClone({ parts: piece.parts, sources: piece.sources }), bytes));
-    expect('span' in piece || equalBytes(bytes, content.subarray(from, to)), `bytes ${from} to ${to}`).toBe(true);
+    const sent = 'parts' in piece && structuredClone({ parts: piece.parts, sources: piece.sources });
+    const fault = sent && computeAtOnce(joinFragments(sent, bytes));
+    const isRight = 'span' in piece || equalBytes(bytes, content.subarray(from, to));
     if (piece instanceof Uint8Array) give(piece);
     else piece.release();
+    // The kernel may evict pages at any time.
+    if (fault === 'cold') return read(from, to, { mayHoldMemory });
+    expect(isRight, `bytes ${from} to ${to}`).toBe(true);
     return piece instanceof Uint8Array ? 'the store' : 'the reader';
   };
   return { storage, blockMemory, content, block, fragment, read };
