@@ -71,6 +71,8 @@ export const clockFiles: readonly string[] = ['base/clock.ts', 'base/random.ts',
 
 /** Only these folders may read process.env. */
 export const environmentFolders: readonly string[] = [
+  // Tests switch on its poisoning in every process that they start. That is not an option for users.
+  'base/block-memory.ts',
   'base/config',
   'store/startup',
   'store/managed-etcd/etcd-program.ts',
