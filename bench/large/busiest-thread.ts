@@ -27,10 +27,10 @@ type Setup = {
 };
 
 const setups: readonly Setup[] = [
-  { name: 'one node, no S3 threads', flags: ['--volumes', '4', '--threads', '0'] },
-  { name: 'one node, four S3 threads', flags: ['--volumes', '4', '--threads', '4'] },
-  { name: 'four S3 threads, SSE-S3', flags: ['--volumes', '4', '--threads', '4'], bucketKind: 'encrypted' },
-  { name: 'four S3 threads, code 4+2', flags: ['--volumes', '6', '--threads', '4'], bucketKind: 'coded' },
+  { name: 'one node, no data threads', flags: ['--volumes', '4', '--threads', '0'] },
+  { name: 'one node, four data threads', flags: ['--volumes', '4', '--threads', '4'] },
+  { name: 'four data threads, SSE-S3', flags: ['--volumes', '4', '--threads', '4'], bucketKind: 'encrypted' },
+  { name: 'four data threads, code 4+2', flags: ['--volumes', '6', '--threads', '4'], bucketKind: 'coded' },
   { name: 'four nodes', flags: ['--nodes', '4', '--volumes', '1', '--threads', '0'] },
 ];
 

@@ -55,5 +55,5 @@ async function measure({ children, threads }: (typeof setups)[number]): Promise<
 
 const rows: string[][] = [];
 for (const setup of quick ? setups.slice(-1) : setups) rows.push(await measure(setup));
-const table = markdownTable(['child keys', 'S3 threads', ...loads.map(({ title }) => title)], rows);
+const table = markdownTable(['child keys', 'data threads', ...loads.map(({ title }) => title)], rows);
 console.log(`${table}\n\n${machine()}; load average ${loadText()}`);

@@ -29,7 +29,7 @@ const otherReferences = [
   { file: 'bin/copyset.mjs', module: 'src/cli/main' },
   { file: 'src/cli/dev-site/node-process.js', module: './node-main' },
   { file: 'src/store/replica/layout-planner.js', module: './layout-planner-main' },
-  { file: 'src/server/threads/s3-threads.js', module: './thread-main' },
+  { file: 'src/server/threads/data-threads.js', module: './thread-main' },
 ];
 
 /** The fields of package.json that the package takes over unchanged. */

@@ -61,7 +61,7 @@ type OwnOptions = {
   readonly listen: ListenAddress;
   /** Which implementation of the HTTP server serves the S3 API. */
   readonly s3Front: 'auto' | 'fast' | 'portable';
-  /** The number of S3 threads. With 0, the main thread serves the S3 API; `auto` depends on the number of cores. */
+  /** The number of data threads. With 0, the main thread serves the S3 API; `auto` depends on the number of cores. */
   readonly threads: number | 'auto';
   readonly verifyReads: 'window' | 'always';
   /** Whether data is fetched ahead of sequential reads. */

@@ -1,4 +1,4 @@
-/** Serves the S3 API, either in the main thread or in several S3 threads. */
+/** Serves the S3 API, either in the main thread or in several data threads. */
 
 import { availableParallelism } from 'node:os';
 import { platform } from 'node:process';
@@ -22,7 +22,7 @@ import { availableMemory } from './memory-shares.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
 import { apiOnStore, type S3Settings, type ServedAccount, startOnStore } from './start-on-store.ts';
-import { startS3Threads } from './threads/s3-threads.ts';
+import { startDataThreads } from './threads/data-threads.ts';
 
 type RunningS3Server = {
   readonly address: Address;
@@ -151,7 +151,7 @@ async function serveInMainThread(parts: ClientParts, settings: S3Settings): Prom
 
 async function serveInThreads(parts: ClientParts, settings: S3Settings, wanted: number): Promise<ReloadableS3Server> {
   const { monitoring, store, context, limits } = parts;
-  const server = await startS3Threads({
+  const server = await startDataThreads({
     settings,
     threads: wanted,
     blockThreads: parts.blockThreads,
@@ -170,7 +170,7 @@ async function serveInThreads(parts: ClientParts, settings: S3Settings, wanted: 
     setAccount: (account) => server.setAccount(account),
     address: server.address,
     status: () => ({ ...server.status, threads: { serving: server.serving, wanted } }),
-    problem: () => (server.serving === 0 ? 'no S3 thread is running; see the log' : undefined),
+    problem: () => (server.serving === 0 ? 'no data thread is running; see the log' : undefined),
     drain: (deadlineMs) => server.drain(deadlineMs),
   };
 }
@@ -182,7 +182,7 @@ const maxDefaultThreads = 16;
 
 type Machine = { readonly cores: number; readonly memoryBytes: number; readonly platform: string };
 
-/** Returns the default number of S3 threads. See docs/decisions/threads.md. */
+/** Returns the default number of data threads. See docs/decisions/threads.md. */
 export function defaultThreads({ cores, memoryBytes, platform }: Machine): number {
   // Only Linux distributes connections among several sockets that listen on the same port.
   if (platform !== 'linux') return 0;

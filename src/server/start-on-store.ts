@@ -1,6 +1,6 @@
 /**
  * Starts the S3 API over a store, which may be in this thread or in another one, and defines the messages between the
- * main thread and the S3 threads. Calls of the object API use a separate message port.
+ * main thread and the data threads. Calls of the object API use a separate message port.
  */
 import type { MessagePort } from 'node:worker_threads';
 import { bucketRules } from '../api/s3/bucket-rules.ts';

@@ -9,7 +9,7 @@ import { seededRandom } from '../../src/base/random.ts';
 import type { TeamLimits } from '../../src/base/team.ts';
 import { amzDate } from '../../src/clients/s3/sigv4/canonical.ts';
 import { openHub } from '../../src/server/start-on-store.ts';
-import { startS3Threads } from '../../src/server/threads/s3-threads.ts';
+import { startDataThreads } from '../../src/server/threads/data-threads.ts';
 import { type AccessKey, SecretBox, storeCredentials } from '../../src/store/access/credentials.ts';
 import { addAccessKey } from '../../src/store/catalog/access-keys.ts';
 import type { Kv } from '../../src/store/kv/kv.ts';
@@ -210,9 +210,11 @@ function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: T
   });
 }
 
-/** Whether to use an S3 thread, as set by COPYSET_TEST_S3_THREADS. Functions of a test cannot be sent to a thread. */
+/**
+ * Whether to use a data thread, as set by COPYSET_TEST_DATA_THREADS. Functions of a test cannot be sent to a thread.
+ */
 function servesByThreads({ accessOf, corsOf, audit, clock }: TestS3ApiOptions): boolean {
-  return process.env.COPYSET_TEST_S3_THREADS === 'on' && (accessOf ?? corsOf ?? audit ?? clock) === undefined;
+  return process.env.COPYSET_TEST_DATA_THREADS === 'on' && (accessOf ?? corsOf ?? audit ?? clock) === undefined;
 }
 
 function startByThreads(
@@ -222,7 +224,7 @@ function startByThreads(
   const silent = createLog({ level: 'error', clock: parts.clock, write: () => undefined });
   const identity = { key: testKey, accountId: testAccountId, dataKey: undefined, region: defaultRegion };
   const settings = { ...identity, httpServer, domains, signatureV2, ...more };
-  return startS3Threads({ ...parts, settings, limits, threads: 1, record: log, log: silent });
+  return startDataThreads({ ...parts, settings, limits, threads: 1, record: log, log: silent });
 }
 
 /** The error code of a response. */

@@ -1,4 +1,6 @@
-/** Holds back the changes whose room in the audit log is full. Each S3 thread has a copy of the main thread's gate. */
+/**
+ * Holds back the changes whose room in the audit log is full. Each data thread has a copy of the main thread's gate.
+ */
 import { type CallOptions, raceAbort } from '../async/abort.ts';
 import type { Clock } from '../clock.ts';
 import { CopysetError } from '../errors.ts';

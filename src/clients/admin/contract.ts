@@ -137,7 +137,7 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly front: {
     readonly kind: 'fast' | 'portable';
     readonly reason: string;
-    /** The number of S3 threads. If `wanted` is 0, the main thread serves the S3 API. */
+    /** The number of data threads. If `wanted` is 0, the main thread serves the S3 API. */
     readonly threads: { readonly serving: number; readonly wanted: number };
   };
   readonly startedAtMs: number;

@@ -19,7 +19,7 @@ export type TeamUsage = {
   readonly sentBytes: number;
   /** The bytes of request bodies. */
   readonly receivedBytes: number;
-  /** The measured time in the main thread and the S3 threads, including running requests and background work. */
+  /** The measured time in the main thread and the data threads, including running requests and background work. */
   readonly threadMs: number;
   /** The requests that have waited for the team's share or limits. */
   readonly delayed: number;

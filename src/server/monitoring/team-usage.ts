@@ -33,7 +33,7 @@ export class TeamMeter {
     this.#seriesOf = defineCounters(metrics);
     this.#threadSeconds = metrics.counter(
       'copyset_team_thread_seconds_total',
-      'Measured time in the main and S3 threads.',
+      'Measured time in the main and data threads.',
     );
     this.#open(anonymousTeam);
   }

@@ -1,6 +1,6 @@
 /**
- * The protocol between the S3 threads and the main thread. The store runs only in the main thread, so the S3 threads
- * (the clients) call its object API through messages.
+ * The protocol between the data threads and the main thread. The store runs only in the main thread, so the data
+ * threads (the clients) call its object API through messages.
  *
  * 1. The client sends `call` with a new id. It can abort the call with `cancel`.
  * 2. To check a condition on the source of a copy, the main thread sends `ask`, and the client sends `answer`. It

@@ -64,7 +64,7 @@ export type ForwardedReply = {
   readonly body: AsyncIterable<Piece>;
 };
 
-/** The functions that the server adds to the store. S3 threads reach the main thread through them. */
+/** The functions that the server adds to the store. Data threads reach the main thread through them. */
 export type ServerCalls = {
   /** Sends a request to another site. */
   readonly forward?: Forward | undefined;

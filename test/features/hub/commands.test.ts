@@ -232,7 +232,7 @@ test('cp stores nothing that does not match the hash of the hub', async () => {
   expect([await target.objects(), await target.files()]).toEqual([{}, { empty: '' }]);
 });
 
-test('hub-api-buckets reaches the S3 threads and status, and must not exclude a mirror', async () => {
+test('hub-api-buckets reaches the data threads and status, and must not exclude a mirror', async () => {
   await using site = await TestSite.start('limited', { hubApiBuckets: ['models'], threads: 1 });
   const create = async (bucket: string) => {
     await site.admin.createBucket({ bucket });

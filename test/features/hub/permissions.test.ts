@@ -1,4 +1,4 @@
-/** Who may read what in a hub. The server has S3 threads where the platform supports them. */
+/** Who may read what in a hub. The server has data threads where the platform supports them. */
 import { readFile } from 'node:fs/promises';
 import { afterAll, beforeEach, expect, test } from 'vitest';
 import { revisionPrefix } from '../../../src/clients/hub/format/layout.ts';

@@ -1,4 +1,4 @@
-/** Requests that the writers of a multi-primary bucket forward, in S3 threads. */
+/** Requests that the writers of a multi-primary bucket forward, in data threads. */
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { startJoinedSites } from '../../support/joined-sites.ts';

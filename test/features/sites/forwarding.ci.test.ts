@@ -16,7 +16,7 @@ const atHome = [['x-copyset-read', 'home']] as const;
 
 describe.each([
   { name: 'the fast server', usesTls: false, threads: 0 },
-  { name: 'the fast server with TLS in an S3 thread', usesTls: true, threads: 1 },
+  { name: 'the fast server with TLS in a data thread', usesTls: true, threads: 1 },
 ])('a replica with $name', ({ usesTls, threads }) => {
   const running = new AsyncDisposableStack();
   let a: TestSite;

@@ -33,7 +33,7 @@ async function filesWith(directory: string, secret: string): Promise<string[]> {
   return files.filter((_, at) => found[at]).map(({ name }) => name);
 }
 
-test('an empty site with S3 threads joins while it runs, and obeys the commands', async () => {
+test('an empty site with data threads joins while it runs, and obeys the commands', async () => {
   await using a = await TestSite.start('a');
   await using b = await TestSite.start('b', { threads: 1 });
   const [root, oldRoot] = [a.server.credentials, b.server.credentials];

@@ -26,7 +26,7 @@ export async function startWorld(deepKeyCount: number) {
   stack.defer(() => void vi.unstubAllEnvs());
   vi.stubEnv('TEST_PROBE_FOLDER', probes);
   vi.stubEnv('NODE_OPTIONS', `${process.env.NODE_OPTIONS ?? ''} --import=${new URL('probe.ts', import.meta.url).href}`);
-  // Without S3 threads, the main thread does all the work.
+  // Without data threads, the main thread does all the work.
   const site = stack.use(await startSharedSite('--threads', '0', '--webhooks', 'hook=http://127.0.0.1:1/'));
   const { bucket } = site;
   const tenant = await site.addTeam('tenant');

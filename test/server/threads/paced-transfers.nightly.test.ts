@@ -13,7 +13,7 @@ const policy = JSON.stringify({
   Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }],
 });
 
-test('S3 threads send files in slices, and together stay below the limit', async () => {
+test('data threads send files in slices, and together stay below the limit', async () => {
   await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-paced-'));
   await using dev = await startDev(folder.path, '--threads', '2');
   const limits = { maxReadBytes: 8 * MiB, maxWriteBytes: 8 * MiB };

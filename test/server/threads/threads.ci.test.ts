@@ -1,4 +1,4 @@
-/** A server with S3 threads behaves like one without, for clients and operators. */
+/** A server with data threads behaves like one without, for clients and operators. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -41,7 +41,7 @@ test.skipIf(missing !== undefined)(
     toA.close();
     toEtcd.close();
     await expect.poll(() => Promise.all([a, b, c].map(probe)), waiting).toEqual([200, 503, 503]);
-    // The S3 thread of node b learns about it a moment later.
+    // The data thread of node b learns about it a moment later.
     const leaving = { method: 'GET', target: '/', headers: [['x-copyset-if-not-ready', 'close']] } as const;
     await expect.poll(() => b.client.ask(leaving).catch((error) => error.code), waiting).toBe('ECONNRESET');
     for (let count = 0; count < 12; count++) expect((await client.get('models', 'kept'))?.status).toBe(200);

@@ -1,6 +1,6 @@
 /**
  * Worker threads that only compute and answer messages, such as those for layouts. Each gets a new instance of its main
- * file, and runs in events of its process. The S3 threads need more than that.
+ * file, and runs in events of its process. The data threads need more than that.
  */
 import { EventEmitter } from 'node:events';
 import { replaceModule } from '../modules.ts';

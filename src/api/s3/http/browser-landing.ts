@@ -13,7 +13,7 @@ export type ConsoleAddress = {
   /** The address that the operator has configured for browsers. */
   readonly url: string | undefined;
   /**
-   * The admin listener. It starts after the S3 threads, so its port is one Int32 in shared memory, and 0 until then.
+   * The admin listener. It starts after the data threads, so its port is one Int32 in shared memory, and 0 until then.
    */
   readonly scheme: 'http' | 'https';
   readonly host: string;

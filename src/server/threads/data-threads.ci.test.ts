@@ -20,7 +20,13 @@ import { seededRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
 import { amzDate } from '../../clients/s3/sigv4/canonical.ts';
 import { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
-import { divideLimits, type S3Thread, S3Threads, type S3ThreadsOptions, startS3Threads } from './s3-threads.ts';
+import {
+  type DataThread,
+  DataThreads,
+  type DataThreadsOptions,
+  divideLimits,
+  startDataThreads,
+} from './data-threads.ts';
 
 const content = seededRandom(1).bytes(8 * MiB);
 /** More than the socket buffers of a connection can hold. */
@@ -30,11 +36,11 @@ const unsigned = 'UNSIGNED-PAYLOAD';
 
 let root: string;
 let storage: MemoryStorage;
-let server: S3Threads | undefined;
+let server: DataThreads | undefined;
 let lines: string[];
 
 beforeEach(async () => {
-  root = await mkdtemp(join(tmpdir(), 'copyset-s3-threads-'));
+  root = await mkdtemp(join(tmpdir(), 'copyset-data-threads-'));
   lines = [];
   storage = await startMemoryStorage({
     volumes: 1,
@@ -62,12 +68,12 @@ const settings = {
   signatureV2: 'on',
 } as const;
 
-async function start(threads: number, more: Partial<S3ThreadsOptions> = {}): Promise<S3Threads> {
-  server = await startS3Threads(options(threads, more));
+async function start(threads: number, more: Partial<DataThreadsOptions> = {}): Promise<DataThreads> {
+  server = await startDataThreads(options(threads, more));
   return server;
 }
 
-function options(threads: number, more: Partial<S3ThreadsOptions> = {}): S3ThreadsOptions {
+function options(threads: number, more: Partial<DataThreadsOptions> = {}): DataThreadsOptions {
   return {
     threads,
     store: storage.store,
@@ -81,8 +87,8 @@ function options(threads: number, more: Partial<S3ThreadsOptions> = {}): S3Threa
   };
 }
 
-const connect = ({ address }: S3Threads) => RawConnection.open(address.port);
-const onlyThread = ({ threads }: S3Threads) => [...threads][0] as S3Thread;
+const connect = ({ address }: DataThreads) => RawConnection.open(address.port);
+const onlyThread = ({ threads }: DataThreads) => [...threads][0] as DataThread;
 
 function sendHead(connection: RawConnection, method: string, headers: HeaderList = [], payload = emptySha256): void {
   const all: HeaderList = [['host', 'test'], ...headers];
@@ -90,7 +96,7 @@ function sendHead(connection: RawConnection, method: string, headers: HeaderList
   connection.sendHead(method, target, sign(testKey, asked).headers);
 }
 
-async function put(on: S3Threads): Promise<void> {
+async function put(on: DataThreads): Promise<void> {
   const connection = await connect(on);
   sendHead(connection, 'PUT', [['content-length', String(content.byteLength)]], unsigned);
   connection.send(content);
@@ -98,7 +104,7 @@ async function put(on: S3Threads): Promise<void> {
   connection.end();
 }
 
-async function get(on: S3Threads): Promise<Uint8Array> {
+async function get(on: DataThreads): Promise<Uint8Array> {
   const connection = await connect(on);
   sendHead(connection, 'GET');
   const { status, body } = await connection.receive();
@@ -109,7 +115,7 @@ async function get(on: S3Threads): Promise<Uint8Array> {
 
 const inUse = () => storage.context.memory.inUse;
 
-describe('S3 threads', () => {
+describe('data threads', () => {
   test('share the connections, and all serve the same objects', async () => {
     const records: string[] = [];
     const started = await start(2, { record: ({ operation = '' }) => void records.push(operation) });
@@ -151,7 +157,7 @@ describe('S3 threads', () => {
   });
 
   test('that are stopped during their start end afterwards, because they may be loading native code', async () => {
-    server = new S3Threads(options(2), anyPort);
+    server = new DataThreads(options(2), anyPort);
     const opening = server.open();
     await server.abort();
     await opening; // rejects if a thread ended before it was listening

@@ -33,7 +33,7 @@ import {
 import { deserializeError, Outbox, receiveAll } from './messages.ts';
 import { type StoreServer, serveStore } from './serve-store.ts';
 
-export type S3ThreadsOptions = {
+export type DataThreadsOptions = {
   readonly settings: S3Settings;
   readonly threads: number;
   readonly store: ObjectStore;
@@ -59,9 +59,9 @@ const waitingEveryMs = 50;
 /** Additional time for the threads to report that they have stopped. */
 const reportTimeoutMs = 2_000;
 
-export async function startS3Threads(options: S3ThreadsOptions): Promise<S3Threads> {
+export async function startDataThreads(options: DataThreadsOptions): Promise<DataThreads> {
   await using reserved = await reserveAddress(options.listen);
-  const server = new S3Threads(options, reserved.address);
+  const server = new DataThreads(options, reserved.address);
   try {
     await server.open();
   } catch (error) {
@@ -71,13 +71,13 @@ export async function startS3Threads(options: S3ThreadsOptions): Promise<S3Threa
   return server;
 }
 
-export class S3Threads implements HttpServer {
+export class DataThreads implements HttpServer {
   readonly address: Address;
-  readonly #options: S3ThreadsOptions;
+  readonly #options: DataThreadsOptions;
   readonly #waiting = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   readonly #notReady = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   /** The threads that have not ended. */
-  readonly threads = new Set<S3Thread>();
+  readonly threads = new Set<DataThread>();
   readonly #stopping = new AbortController();
   readonly #backgroundTasks: Promise<void>[] = [];
   #status: HttpServerStatus = { kind: 'portable', reason: 'no thread is listening' };
@@ -85,7 +85,7 @@ export class S3Threads implements HttpServer {
   #certificate: Certificate | undefined;
   #account: ServedAccount | undefined;
 
-  constructor(options: S3ThreadsOptions, address: Address) {
+  constructor(options: DataThreadsOptions, address: Address) {
     this.#options = options;
     this.#certificate = options.settings.tls;
     this.address = address;
@@ -134,19 +134,19 @@ export class S3Threads implements HttpServer {
     await Promise.all(this.#backgroundTasks);
   }
 
-  #start(): S3Thread {
+  #start(): DataThread {
     const { store, record, audit, threads, settings } = this.#options;
     const limits = divideLimits({ ...defaultS3Limits, ...this.#options.limits }, threads);
     const shared = { waiting: this.#waiting.buffer, notReady: this.#notReady.buffer };
     const task = { ...settings, ...this.#account, tls: this.#certificate, limits, ...shared, listen: this.address };
-    const thread = new S3Thread(task, { store, audit, log: record });
+    const thread = new DataThread(task, { store, audit, log: record });
     this.threads.add(thread);
     void thread.ended.then(() => this.threads.delete(thread));
     void this.#useWhileRunning(thread);
     return thread;
   }
 
-  async #useWhileRunning(thread: S3Thread): Promise<void> {
+  async #useWhileRunning(thread: DataThread): Promise<void> {
     try {
       await thread.listening;
     } catch {
@@ -160,13 +160,13 @@ export class S3Threads implements HttpServer {
   }
 
   /** Replaces the thread whenever it ends, until the server stops. */
-  async #supervise(first: S3Thread): Promise<void> {
+  async #supervise(first: DataThread): Promise<void> {
     const { clock, log } = this.#options;
     for (let thread = first; ; thread = this.#start()) {
       const startedAtMs = clock.monotonicMs();
       const error = await thread.gone;
       if (this.#isStopping) return;
-      log.error('An S3 thread ended unexpectedly. Its connections were closed, and a new thread replaces it.', {
+      log.error('A data thread ended unexpectedly. Its connections were closed, and a new thread replaces it.', {
         error,
       });
       if (clock.monotonicMs() - startedAtMs < minLifetimeMs) await this.#sleep(restartDelayMs);
@@ -200,8 +200,8 @@ export class S3Threads implements HttpServer {
 
 type Listening = Omit<Extract<ThreadReport, { kind: 'listening' }>, 'kind'>;
 
-/** Controls one S3 thread. When the thread ends for any reason, everything that it used in the store is released. */
-export class S3Thread {
+/** Controls one data thread. When the thread ends for any reason, everything that it used in the store is released. */
+export class DataThread {
   /** The port at which the thread serves block connections. */
   readonly blockPort: MessagePort;
   readonly #log: S3Log;
@@ -214,11 +214,11 @@ export class S3Thread {
   readonly #drained = Promise.withResolvers<void>();
   readonly #gone = Promise.withResolvers<CopysetError>();
   readonly #ended = Promise.withResolvers<void>();
-  #failure = new CopysetError('closed', 'an S3 thread ended');
+  #failure = new CopysetError('closed', 'a data thread ended');
 
   constructor(
     task: ThreadTask,
-    { store, audit, log }: Pick<S3ThreadsOptions, 'store' | 'audit'> & { readonly log: S3Log },
+    { store, audit, log }: Pick<DataThreadsOptions, 'store' | 'audit'> & { readonly log: S3Log },
   ) {
     const { port1, port2 } = new MessageChannel();
     const { port1: blockPort, port2: blocks } = new MessageChannel();
@@ -237,7 +237,7 @@ export class S3Thread {
     void this.gone.then(stopWatching);
     receiveAll<ThreadReport>(this.#worker, (report) => this.#take(report));
     this.#worker.on('error', (cause) => {
-      this.#failure = new CopysetError('bug', 'an S3 thread failed', { cause });
+      this.#failure = new CopysetError('bug', 'a data thread failed', { cause });
     });
     this.#worker.on('exit', () => void this.#onExit());
     this.#listening.promise.catch(() => undefined); // callers of `listening` get the error
