@@ -37,7 +37,7 @@ import { type Row, rows } from './rows.ts';
 import { minioAddress, type Place, type Store, startCopyset, startMinio } from './stores.ts';
 
 type Options = ReturnType<typeof readOptions>;
-type Contender = { readonly name: string; start(row: Row, place: Place): Promise<Store> };
+type Contender = { readonly name: string; readonly start: (row: Row, place: Place) => Promise<Store> };
 
 function readOptions(args: readonly string[]) {
   const { values } = parseArgs({

@@ -67,9 +67,9 @@ export type Outcome = { readonly end: number; readonly fault?: Fault | undefined
 
 type Held = {
   /** Call this exactly once, when nothing reads the bytes any more. Without an outcome, the stream must end. */
-  release(outcome?: Outcome): void;
+  readonly release: (outcome?: Outcome) => void;
   /** Sets the function with which the owner asks for an early release, because it needs the memory. */
-  onRecall?(listener: () => void): void;
+  readonly onRecall?: (listener: () => void) => void;
 };
 
 export type Piece = Description & Held;

@@ -35,7 +35,7 @@ export const s3ApiOptions = {
   threads: option(
     orAuto(integer(0, 64)),
     'auto',
-    'data threads, which serve the S3 API and transfer blocks; 0 uses the main thread, `auto` depends on the number of cores',
+    'data threads for the S3 API and block transfers; 0 uses the main thread, `auto` depends on the number of cores',
   ),
   drainTimeoutMs: option(
     duration(0, 3_600_000),

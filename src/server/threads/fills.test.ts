@@ -84,7 +84,7 @@ async function runSeed(seed: number, kinds: string[]): Promise<void> {
     );
   };
   for (const key of 'abc') void upload(doomed, key);
-  const uploads = Promise.all([...'defg'].map((key) => upload(surviving, key)));
+  const uploads = Promise.all(['d', 'e', 'f', 'g'].map((key) => upload(surviving, key)));
   await run(clock.sleep(300 + random.integer(2000)));
   doomed.clock.stop();
   await run(doomed.server.close(new CopysetError('closed', 'the thread has exited')));

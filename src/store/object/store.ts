@@ -60,7 +60,7 @@ import type { BucketSitesInfo, VersionReplication } from './replication-info.ts'
 import type { WithStandby } from './standby-transfer.ts';
 
 /** A part of a body. The receiver calls `release` once, but only when nothing reads the memory any more. */
-export type PooledBuffer = { readonly bytes: Uint8Array; release(): void };
+export type PooledBuffer = { readonly bytes: Uint8Array; readonly release: () => void };
 
 export type BodySource = AsyncIterable<PooledBuffer>;
 

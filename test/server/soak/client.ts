@@ -71,7 +71,7 @@ export class SoakClient extends Agent {
     } catch (cause) {
       asking.destroy();
       if (!signal.aborted && connectionErrors.includes((cause as NodeJS.ErrnoException).code ?? '')) return undefined;
-      throw new Error(`${method} ${endpoint}${path} ${signal.aborted ? 'hangs' : `fails with ${cause}`}`, { cause });
+      throw new Error(`${method} ${endpoint}${path} ${signal.aborted ? 'hangs' : 'fails'}`, { cause });
     }
   }
 
