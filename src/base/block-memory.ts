@@ -71,7 +71,7 @@ export class BlockMemory {
   /** The free allocations by size. The size that was freed last comes last, and is discarded last. */
   readonly #free = new Map<number, Allocation[]>();
   /** The free allocations whose pages were returned to the kernel. They take only address space. */
-  readonly #empty = new Map<number, Allocation[]>();
+  readonly #empty = new Map<number, Allocation['pages'][]>();
   #usedBytes = 0;
   #freeBytes = 0;
   #forgottenBytes = 0;
@@ -149,7 +149,7 @@ export class BlockMemory {
 
   #allocate(size: number): Allocation {
     const free = this.#free.get(size)?.pop();
-    if (free === undefined) return this.#empty.get(size)?.pop() ?? withBallast(allocateAlignedShared(size));
+    if (free === undefined) return withBallast(this.#empty.get(size)?.pop() ?? allocateAlignedShared(size));
     this.#freeBytes -= size;
     this.#minFreeBytes = Math.min(this.#minFreeBytes, this.#freeBytes);
     return free;
@@ -171,10 +171,12 @@ export class BlockMemory {
   }
 
   /** Without the C library, only the garbage collector can free shared memory. */
-  #discard(allocation: Allocation): void {
+  #discard({ pages, ballast }: Allocation): void {
     if (libc === undefined) return;
-    libc.discard(allocation.pages);
-    getOrCreate(this.#empty, allocation.pages.byteLength, () => []).push(allocation);
+    libc.discard(pages);
+    // The collector tolerates garbage in proportion to the memory that it believes to be in use.
+    freeMemory(ballast.buffer);
+    getOrCreate(this.#empty, pages.byteLength, () => []).push(pages);
   }
 }
 
