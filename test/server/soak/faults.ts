@@ -75,3 +75,13 @@ export function noticedFaults({ log, edges }: Deployment): Record<string, number
     ...(edges.length > 0 && { 'damaged blocks of edges': count(/A cached block cannot be read/g) }),
   };
 }
+
+/**
+ * Returns the lines of the log that no fault explains. A write from freed memory damages only one copy, which the other
+ * copies would hide from the tenants.
+ */
+export function unexplainedLines({ log, volumes }: Deployment): string[] {
+  const isInjected = (line: string) => line.includes(volumes[0]?.id ?? '') || line.includes('A cached block');
+  const lines = log().split('\n');
+  return lines.filter((line) => line.includes('"bug"') || (line.includes('"block.damaged"') && !isInjected(line)));
+}

@@ -11,7 +11,7 @@ import { expect } from 'vitest';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { type Deployment, deploy, memoryBytes, type Shape } from './deployment.ts';
-import { damageCopies, killThread, noticedFaults, pauseServer } from './faults.ts';
+import { damageCopies, killThread, noticedFaults, pauseServer, unexplainedLines } from './faults.ts';
 import { leaksOf, peakResidentBytes } from './leaks.ts';
 import { type Tenant, Traffic } from './traffic.ts';
 
@@ -32,7 +32,7 @@ export async function soak(shape: Shape, run: Run): Promise<void> {
     await runTraffic(deployment, run);
     const peaks = await Promise.all(servers.map(peakResidentBytes));
     console.log(`The peaks of resident memory were ${peaks.map((peak) => Math.round(peak / MiB)).join(', ')} MiB.`);
-    expect(deployment.log().match(/^.*"code":"bug".*$/m)?.[0]).toBeUndefined();
+    expect(unexplainedLines(deployment)).toEqual([]);
     const leaks = async () => (await Promise.all(servers.map(leaksOf))).flat();
     await expect.poll(leaks, { timeout: 20_000, interval: 500 }).toEqual([]);
     expect(Math.max(...peaks)).toBeLessThan(maxResidentBytes);
