@@ -1,7 +1,9 @@
 import { describe, expect, test } from 'vitest';
+import { allocateAligned } from '../../../base/aligned-memory.ts';
 import { concatBytes, totalBytes } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
+import { libc } from '../../../base/libc.ts';
 import { seededRandom } from '../../../base/random.ts';
 import type { DiskFile } from '../../disk/disk.ts';
 import { withDiskFaults } from '../../disk/faults/faulty-disk.ts';
@@ -15,6 +17,7 @@ class Bench {
   readonly memory: MemoryDisk;
   readonly schedule = new FaultSchedule({ seed: 1 });
   readonly disk;
+  nowMs = 0;
 
   constructor(options: { readonly direct: boolean }) {
     this.memory = new MemoryDisk(options);
@@ -23,7 +26,8 @@ class Bench {
 
   async writer(spanBytes = limits.spanBytes): Promise<GroupWriter> {
     await (await this.memory.open('there', 'create')).close();
-    return newGroupWriter(this.disk, 'there', { ...limits, spanBytes });
+    const clock = { ...systemClock, monotonicMs: () => this.nowMs };
+    return newGroupWriter(this.disk, 'there', { ...limits, spanBytes, clock });
   }
 
   async with(work: (file: DiskFile, writer: GroupWriter) => Promise<void>): Promise<Buffer> {
@@ -88,6 +92,22 @@ describe('a group', () => {
       bench.schedule.release();
       await writing;
     });
+  });
+
+  test.runIf(libc !== undefined)('takes short calls while the disk is slow, so that it shows progress', async () => {
+    const bench = new Bench({ direct: true });
+    const areShort: boolean[] = [];
+    await bench.with(async (file, writer) => {
+      for (const { pauseMs = 0, writeMs = 10 } of [{}, { writeMs: 5_000 }, {}, {}, { pauseMs: 3_600_000 }]) {
+        const before = bench.schedule.calls.get('write') ?? 0;
+        bench.nowMs += pauseMs;
+        const writing = writer.write(file, [allocateAligned(8 * limits.spanBytes)], 0);
+        bench.nowMs += writeMs;
+        await writing;
+        areShort.push(bench.schedule.calls.get('write') === before + 8);
+      }
+    });
+    expect(areShort).toEqual([false, false, true, true, false]);
   });
 
   test('that fails writes nothing after it reported the error', async () => {

@@ -7,6 +7,7 @@
 import { pageOffsetOf } from '../../../base/aligned-memory.ts';
 import { allDone } from '../../../base/async/promises.ts';
 import { alignUp, copyInto, totalBytes } from '../../../base/bytes.ts';
+import type { Clock } from '../../../base/clock.ts';
 import { alignedMemory, canDirect } from '../../disk/direct.ts';
 import { type Disk, type DiskFile, directAlignBytes } from '../../disk/disk.ts';
 import { alignBytes } from '../segment/format.ts';
@@ -27,11 +28,21 @@ export type SpanLimits = {
   readonly maxSpansInFlight: number;
 };
 
+type WriterOptions = SpanLimits & { readonly clock: Clock };
+
+/** A block of the usual size takes one call. */
+const longWriteBytes = 9 * 2 ** 20;
+/**
+ * Only the end of a call shows progress (disk/progress.ts), so long calls would make a slow disk seem to hang. After a
+ * slow group, the disk gets one span per call for a while.
+ */
+const slowDisk = { groupMs: 2_000, rememberedMs: 3_600_000 };
+
 /** Creates a direct writer if the disk supports it. `path` is an existing file on which direct I/O is tested. */
-export async function newGroupWriter(disk: Disk, path: string, limits: SpanLimits): Promise<GroupWriter> {
-  const memory = memoryOf(limits);
+export async function newGroupWriter(disk: Disk, path: string, options: WriterOptions): Promise<GroupWriter> {
+  const memory = memoryOf(options);
   if (memory === undefined || !(await canDirect(disk, { path, memory }))) return bufferedWriter;
-  return directWriter(memory, limits);
+  return directWriter(memory, options);
 }
 
 function memoryOf({ spanBytes, maxSpansInFlight }: SpanLimits): Uint8Array | undefined {
@@ -49,7 +60,8 @@ const bufferedWriter: GroupWriter = {
   write: (file, pieces, position) => file.write(pieces, position),
 };
 
-function directWriter(memory: Uint8Array, { spanBytes, maxSpansInFlight }: SpanLimits): GroupWriter {
+function directWriter(memory: Uint8Array, { spanBytes, maxSpansInFlight, clock }: WriterOptions): GroupWriter {
+  let slowUntilMs = Number.NEGATIVE_INFINITY;
   const spans = Array.from({ length: maxSpansInFlight }, (_, at) =>
     memory.subarray(at * spanBytes, (at + 1) * spanBytes),
   );
@@ -63,13 +75,15 @@ function directWriter(memory: Uint8Array, { spanBytes, maxSpansInFlight }: SpanL
         // Most groups are small, and copying them into a single write is faster.
         return await file.write([copyTogether(pieces, span)], position);
       }
-      const group = new DirectGroup(pieces, position);
+      const startedMs = clock.monotonicMs();
+      const group = new DirectGroup(pieces, position, startedMs < slowUntilMs ? spanBytes : longWriteBytes);
       const writes: Promise<void>[] = [];
       for (const span of spans) {
         if (group.isDone) break;
         writes.push(writeParts(file, group, span));
       }
       await allDone(writes);
+      if (clock.monotonicMs() - startedMs > slowDisk.groupMs) slowUntilMs = startedMs + slowDisk.rememberedMs;
     },
   };
 }
@@ -102,22 +116,21 @@ async function writeParts(file: DiskFile, group: DirectGroup, span: Uint8Array):
 /** Smaller pieces are always copied, which is faster than checking their alignment. */
 const minUncopiedBytes = 32 * 1024;
 
-/** A block of the usual size takes one call. Much longer calls would make a slow disk seem to hang. */
-const maxWriteBytes = 9 * 2 ** 20;
-
 /** One direct write: consecutive pieces, each of which consists of whole device blocks. */
 export type DirectWrite = { readonly pieces: readonly Uint8Array[]; readonly position: number };
 
 /** Splits a group into direct writes, and tracks the bytes that remain to be written. */
 export class DirectGroup {
   readonly #pieces: Uint8Array[];
+  readonly #maxWriteBytes: number;
   /** The remaining part of the next piece. */
   #rest: Uint8Array | undefined;
   /** The position in the file at which `#rest` belongs. */
   #position: number;
 
-  /** `position` must be a multiple of the device block size. */
-  constructor(pieces: readonly Uint8Array[], position: number) {
+  /** Both numbers must be multiples of the device block size. */
+  constructor(pieces: readonly Uint8Array[], position: number, maxWriteBytes = longWriteBytes) {
+    this.#maxWriteBytes = maxWriteBytes;
     this.#pieces = pieces.filter(({ byteLength }) => byteLength > 0).reverse();
     this.#rest = this.#pieces.pop();
     this.#position = position;
@@ -136,8 +149,8 @@ export class DirectGroup {
     const position = this.#position;
     const pieces: Uint8Array[] = [];
     let [bytes, copiedBytes] = [0, 0];
-    while (bytes < maxWriteBytes && copiedBytes < span.byteLength && this.#rest !== undefined) {
-      const room = maxWriteBytes - bytes;
+    while (bytes < this.#maxWriteBytes && copiedBytes < span.byteLength && this.#rest !== undefined) {
+      const room = this.#maxWriteBytes - bytes;
       const uncopied = this.#takeUncopied(room);
       const piece = uncopied ?? this.#copyInto(span.subarray(copiedBytes, copiedBytes + room));
       if (uncopied === undefined) copiedBytes += piece.byteLength;

@@ -151,7 +151,7 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
   const limits = { ...defaultLimits(await options.disk.space(), options.limits), ...options.limits };
   const [logDisk, compactionDisk, disk] = splitDiskCalls(options.disk, limits);
   const guard = await VolumeGuard.open(logDisk, clock);
-  const writer = await newGroupWriter(logDisk, identityPath, limits);
+  const writer = await newGroupWriter(logDisk, identityPath, { ...limits, clock });
   const positionFile = await PositionFile.open(compactionDisk, guard);
   const loader = new LedgerLoader(clock, options.onOpening);
   const { ledger, damaged, ...started } = await loadSegments({
