@@ -1,4 +1,9 @@
-import { expect, test } from 'vitest';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { forgetPages } from '../../../test/support/forget-pages.ts';
+import { readsAtOnce } from '../../../test/support/reads-at-once.ts';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import { BlockMemory, give } from '../../base/block-memory.ts';
 import { type BlockName, nameBlock } from '../../base/block-name.ts';
@@ -8,6 +13,7 @@ import { createLog } from '../../base/observe/log.ts';
 import type { Disk } from '../../store/disk/disk.ts';
 import { withDiskFaults } from '../../store/disk/faults/faulty-disk.ts';
 import { MemoryDisk } from '../../store/disk/memory/memory-disk.ts';
+import { openOsDisk } from '../../store/disk/os/os-disk.ts';
 import { VerifiedPlaces } from '../../store/replica/cached-copies.ts';
 import { BlockCache, spaceFor } from './block-cache.ts';
 
@@ -21,7 +27,7 @@ function open(disk: Disk, blocks: number, clock = systemClock, maxBlocks = 100):
   const log = createLog({ level: 'error', clock, write: () => undefined });
   const parts = {
     memory: new BlockMemory({ budgetBytes: 0 }),
-    verified: new VerifiedPlaces({ clock, lifetimeMs: 0 }),
+    verified: new VerifiedPlaces({ clock, lifetimeMs: 60_000 }),
   };
   return BlockCache.open({ ...parts, disk, clock, log, maxBlocks, budgetBytes: blocks * spaceFor(bytes) });
 }
@@ -86,4 +92,29 @@ test('the number of blocks has a limit, even if the budget has room', async () =
   const cache = await open(new MemoryDisk(), 10, systemClock, 3);
   for (const number of [1, 2, 3, 4, 5]) await put(cache, number);
   expect(held(cache)).toEqual([3, 4, 5]);
+});
+
+test.runIf(readsAtOnce())('a member gets no unverified bytes from pages that were evicted', async () => {
+  const root = await mkdtemp(join(tmpdir(), 'copyset-cache-'));
+  const disk = openOsDisk(root);
+  const openFile = disk.open.bind(disk);
+  let isRotten = false;
+  disk.open = async (path, ...rest) => {
+    const file = await openFile(path, ...rest);
+    const read = file.read.bind(file);
+    file.read = async (into, ...where) => {
+      if (isRotten) forgetPages(join(root, path));
+      const count = await read(into, ...where);
+      if (isRotten) into.fill(0, 1_000, 2_000);
+      return count;
+    };
+    return file;
+  };
+  const cache = await open(disk, 3);
+  onTestFinished(() => cache.close().then(() => rm(root, { recursive: true })));
+  await put(cache, 1);
+  const readByte = async () => (await cache.readForMember(nameOf(1), { from: 0, to: bytes, of: bytes }, {}))?.[1_000];
+  expect([await readByte(), await readByte()]).toEqual([1, 1]);
+  isRotten = true;
+  expect([await readByte(), held(cache)]).toEqual([undefined, []]);
 });

@@ -30,7 +30,14 @@ import {
   readBlockRange,
   readWholeBlock,
 } from '../../store/volume/read-block.ts';
-import { payloadSpan, type SealedBlock, sealAt, storedBytesOf, toStoredForm } from '../../store/volume/stored-form.ts';
+import {
+  chunkRange,
+  payloadSpan,
+  type SealedBlock,
+  sealAt,
+  storedBytesOf,
+  toStoredForm,
+} from '../../store/volume/stored-form.ts';
 import { EvictionOrder } from './eviction-order.ts';
 
 export type BlockCacheOptions = {
@@ -251,11 +258,17 @@ export class BlockCache {
   }
 
   /** Works like `read`, but trusts a recent verification as `sendfile` does. The other member checks what it uses. */
-  readForMember(name: BlockName, range: ByteRange, options: CallOptions): Promise<Uint8Array | undefined> {
-    const verified = this.fileRange(name, range, { sendsFiles: true, onlyVerified: true });
-    if (verified === undefined) return this.read(name, range, options);
-    verified.release();
-    return this.#withFile(name, options, () => this.#source.read(addressOf(name), payloadSpan(range), options));
+  async readForMember(name: BlockName, range: ByteRange, options: CallOptions): Promise<Uint8Array | undefined> {
+    const address = addressOf(name);
+    const placeNow = () => this.#source.pageCache?.placeOf(address);
+    const place = placeNow();
+    if (place !== undefined && this.#options.verified.covers(volumeId + place, chunkRange(range))) {
+      const bytes = await this.#withFile(name, options, () => this.#source.read(address, payloadSpan(range), options));
+      // The place changes if pages had to come from the disk again, and those are not verified.
+      if (bytes === undefined || placeNow() === place) return bytes;
+      give(bytes);
+    }
+    return await this.read(name, range, options);
   }
 
   /** Opens the block's file, and loads the range into the page cache. If this resolves with undefined, call `read`. */
