@@ -148,7 +148,7 @@ function unverifiedRange(
   const [place, nowMs] = [volume.pageCache?.placeOf(address), context.clock.monotonicMs()];
   const release = ({ end, fault }: Outcome = { end: 0 }) => {
     open.release();
-    if (fault === 'damaged')
+    if (fault === 'damaged' && open.isObsolete?.() !== true)
       context.onBadCopy(volume.id, address, damaged(volume, address, 'a chunk does not match its checksum'));
     else if (fault === undefined && end > 0 && place !== undefined)
       context.verified.mark(volume.id + place, chunkRange({ ...range, to: range.from + end }), nowMs);

@@ -155,6 +155,18 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
     await expect(read()).rejects.toMatchObject({ code: 'block.unavailable' });
   });
 
+  test('and its damage is not blamed on the copy that has replaced it', async () => {
+    await read();
+    const address = await blockOf();
+    const range = { from: 0, to: content.byteLength, of: content.byteLength };
+    const [fast, slow] = [1, 2].map(() => present(storage.context.blocks.fileRange(address, range), 'a file range'));
+    fast?.release({ end: 0, fault: 'damaged' });
+    expect(await volume().stat(address)).toHaveProperty('isDamaged');
+    await volume().put(sealNamed(address.name, [content], address.classId));
+    slow?.release({ end: 0, fault: 'damaged' });
+    expect(await volume().stat(address)).not.toHaveProperty('isDamaged');
+  });
+
   test('and stays readable if its block is deleted', async () => {
     await read();
     const piece = await verifiedPiece();

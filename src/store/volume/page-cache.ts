@@ -5,7 +5,12 @@ import type { FileSpan } from '../../base/libc.ts';
 import type { StoredRange } from './stored-form.ts';
 
 /** A range of a stored block in its file. The file stays open and unchanged until `release` is called, exactly once. */
-export type OpenFileRange = { readonly span: FileSpan; release(): void };
+export type OpenFileRange = {
+  readonly span: FileSpan;
+  /** Whether the volume has deleted this copy, or written the block again, since the range was opened. */
+  isObsolete?(): boolean;
+  release(): void;
+};
 
 /**
  * Identifies a stored copy and the state of its file. The value changes when the copy is moved or rewritten, and when

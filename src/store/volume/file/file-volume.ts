@@ -160,7 +160,9 @@ export class FileVolume implements Volume, PageCache {
   fileRange(address: BlockAddress, { from, to }: StoredRange): OpenFileRange | undefined {
     const frame = this.#closing === undefined ? this.#find(address) : undefined;
     if (frame === undefined || to > frame.storedBytes) return undefined;
-    return this.#parts.segments.fileRange(frame.segment, frame.position + frameHeaderBytes + from, to - from);
+    const open = this.#parts.segments.fileRange(frame.segment, frame.position + frameHeaderBytes + from, to - from);
+    // A compaction keeps the sequence number, and any damage.
+    return open && { ...open, isObsolete: () => this.#find(address)?.sequence !== frame.sequence };
   }
 
   readNow(address: BlockAddress, from: number, into: Uint8Array): boolean {
