@@ -10,15 +10,7 @@ import { libc, pageBytes } from './libc.ts';
  */
 export const blockPageOffset = 192;
 
-/** Allocates memory that is not zeroed. The memory is page-aligned, provided that its address can be determined. */
-export function allocateAligned(bytes: number): Uint8Array<ArrayBuffer> {
-  if (libc === undefined) return new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer);
-  const { buffer } = Buffer.allocUnsafeSlow(bytes + pageBytes);
-  const offset = pageOffsetOf(new Uint8Array(buffer)) ?? 0;
-  return new Uint8Array(buffer, (pageBytes - offset) % pageBytes, bytes);
-}
-
-/** Like `allocateAligned`, for memory that other threads can use. */
+/** Allocates memory that other threads can use. It is page-aligned, provided that its address can be determined. */
 export function allocateAlignedShared(bytes: number): Uint8Array<SharedArrayBuffer> {
   const buffer = new SharedArrayBuffer(bytes + pageBytes);
   const offset = pageOffsetOf(new Uint8Array(buffer)) ?? 0;

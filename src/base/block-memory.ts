@@ -268,3 +268,11 @@ export function poison(bytes: Uint8Array): void {
 export function freeMemory(memory: ArrayBufferLike): void {
   if (memory instanceof ArrayBuffer) memory.transfer(0);
 }
+
+/**
+ * Frees a buffer that Node.js has allocated for one result, unless it is a part of a larger one. The next result then
+ * gets the same memory, which is faster and takes less memory than waiting for the garbage collector.
+ */
+export function freeIfWhole({ buffer, byteLength }: Uint8Array): void {
+  if (byteLength > 0 && byteLength === buffer.byteLength) freeMemory(buffer);
+}

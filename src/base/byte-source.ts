@@ -23,19 +23,25 @@ export type ByteSource = {
   close?(): Promise<void> | void;
 };
 
-type SourceBuffer = { readonly bytes: Uint8Array; release(): void };
+/** A part of a body. The receiver calls `release` once, but only when nothing reads the memory any more. */
+export type PooledBuffer = { readonly bytes: Uint8Array; readonly release: () => void };
+
+/** Wraps bytes that need no release. */
+export function unpooled(bytes: Uint8Array): PooledBuffer {
+  return { bytes, release: () => undefined };
+}
 
 /** Reads buffers as a source, and releases each one after its last byte. */
-export function byteSourceOf(buffers: AsyncIterable<SourceBuffer> | ByteSource): ByteSource {
+export function byteSourceOf(buffers: AsyncIterable<PooledBuffer> | ByteSource): ByteSource {
   return 'receive' in buffers ? buffers : new BufferSource(buffers);
 }
 
 class BufferSource implements ByteSource {
-  readonly #buffers: AsyncIterator<SourceBuffer>;
-  #current: SourceBuffer | undefined;
+  readonly #buffers: AsyncIterator<PooledBuffer>;
+  #current: PooledBuffer | undefined;
   #offset = 0;
 
-  constructor(buffers: AsyncIterable<SourceBuffer>) {
+  constructor(buffers: AsyncIterable<PooledBuffer>) {
     this.#buffers = buffers[Symbol.asyncIterator]();
   }
 

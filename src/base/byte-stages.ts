@@ -1,6 +1,6 @@
 /** Stages that can stand between a source of bytes and its consumer. */
 import { type CallOptions, raceAbort } from './async/abort.ts';
-import type { ByteSink, ByteSource } from './byte-source.ts';
+import { type ByteSink, type ByteSource, type PooledBuffer, unpooled } from './byte-source.ts';
 import { KiB } from './units.ts';
 
 /**
@@ -62,13 +62,13 @@ const maxCopyBytes = 64 * KiB;
 const tiny = { bytes: KiB, maxPieces: 64 };
 
 /** Yields copies of the bytes as they arrive, and closes the source. It is for consumers that keep what they get. */
-export async function* copiesOf(source: ByteSource): AsyncGenerator<{ readonly bytes: Uint8Array; release(): void }> {
+export async function* copiesOf(source: ByteSource): AsyncGenerator<PooledBuffer> {
   const sink = new Copier();
   try {
     for (let hasEnded = false; !hasEnded; ) {
       hasEnded = (await source.receive(sink)) === 'ended';
       const bytes = sink.take();
-      if (bytes !== undefined) yield { bytes, release: () => undefined };
+      if (bytes !== undefined) yield unpooled(bytes);
     }
   } finally {
     await source.close?.();

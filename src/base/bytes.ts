@@ -144,18 +144,6 @@ export function slicePieces(parts: readonly Uint8Array[], from: number, to: numb
   return cut;
 }
 
-/** Appends a piece to the list. If it directly follows the last piece in memory, the two are merged. */
-export function addPiece(pieces: Uint8Array[], piece: Uint8Array): void {
-  const last = pieces.at(-1);
-  const isAdjacent = last?.buffer === piece.buffer && last.byteOffset + last.byteLength === piece.byteOffset;
-  if (!isAdjacent) pieces.push(piece);
-  else pieces[pieces.length - 1] = joined(last, piece);
-}
-
-function joined({ buffer, byteOffset, byteLength }: Uint8Array, next: Uint8Array): Uint8Array {
-  return new Uint8Array(buffer, byteOffset, byteLength + next.byteLength);
-}
-
 /** The smallest key that is greater than `key`. */
 export function successor(key: Uint8Array): Uint8Array {
   return concatBytes(key, Uint8Array.of(0));

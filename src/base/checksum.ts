@@ -7,7 +7,7 @@ import { createXXHash3, createXXHash64, createXXHash128, type IHasher } from 'ha
 import { unreachable } from './assert.ts';
 import { startCrc64 } from './crc64.ts';
 import { CopysetError } from './errors.ts';
-import { type Crc, crc32, crc32c, startHash, startOnInstance } from './hash.ts';
+import { type Crc, crc32, crc32c, type Hasher, startHash, startOnInstance } from './hash.ts';
 import { memoize } from './memoize.ts';
 
 /** Digest size of each kind in bytes. */
@@ -47,9 +47,7 @@ export type ChecksumValue = { readonly kind: ChecksumKind; readonly digest: Uint
 
 export type ObjectChecksum = ChecksumValue & { readonly type: (typeof checksumTypes)[number] };
 
-export type ChecksumHasher = { update(bytes: Uint8Array): void; digest(): Uint8Array };
-
-export async function startChecksum(kind: ChecksumKind): Promise<ChecksumHasher> {
+export async function startChecksum(kind: ChecksumKind): Promise<Hasher> {
   switch (kind) {
     case 'crc32':
       return startCrc32(crc32);
@@ -73,7 +71,7 @@ export async function startChecksum(kind: ChecksumKind): Promise<ChecksumHasher>
   }
 }
 
-function startCrc32(next: Crc): ChecksumHasher {
+function startCrc32(next: Crc): Hasher {
   let crc = 0;
   const update = (bytes: Uint8Array) => {
     crc = next(bytes, crc);

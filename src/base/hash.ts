@@ -50,26 +50,26 @@ function concatenateShort(pieces: readonly Uint8Array[]): Uint8Array | undefined
   return totalBytes(pieces) <= maxConcatenatedBytes ? Buffer.concat(pieces) : undefined;
 }
 
-export type NameHasher = { update(bytes: Uint8Array): void; digest(): Uint8Array };
+export type Hasher = { update(bytes: Uint8Array): void; digest(): Uint8Array };
 
 /** A BLAKE3 digest of 32 bytes, as `b3sum` prints it. `start` is for content that arrives over time. */
-export type Blake3 = { (pieces: readonly Uint8Array[]): Uint8Array; start(): NameHasher };
+export type Blake3 = { (pieces: readonly Uint8Array[]): Uint8Array; start(): Hasher };
 
 /** Loads the native BLAKE3. Returns undefined if there is no prebuilt binary for this machine. */
 export function nativeBlake3(): Blake3 | undefined {
-  type Hasher = { update(bytes: Uint8Array): Hasher; digest(format: 'hex'): string; reset(): void };
+  type Native = { update(bytes: Uint8Array): Native; digest(format: 'hex'): string; reset(): void };
   try {
     const { Blake3Hasher } = createRequire(import.meta.url)('@napi-rs/blake-hash') as {
-      Blake3Hasher: new () => Hasher;
+      Blake3Hasher: new () => Native;
     };
     const hasher = new Blake3Hasher();
-    const digestOf = (used: Hasher) => writeHex(used.digest('hex'), new Uint8Array(digestBytes));
+    const digestOf = (used: Native) => writeHex(used.digest('hex'), new Uint8Array(digestBytes));
     const atOnce = (pieces: readonly Uint8Array[]) => {
       hasher.reset();
       for (const piece of pieces) hasher.update(piece);
       return digestOf(hasher);
     };
-    const start = (): NameHasher => {
+    const start = (): Hasher => {
       const own = new Blake3Hasher();
       return { update: (bytes) => own.update(bytes), digest: () => digestOf(own) };
     };
@@ -90,7 +90,7 @@ export async function wasmBlake3(): Promise<Blake3> {
 }
 
 /** Starts a hash that keeps only its state. Thousands of uploads could not each have a WebAssembly instance. */
-export function startOnInstance(shared: IHasher): NameHasher {
+export function startOnInstance(shared: IHasher): Hasher {
   let state = shared.init().save();
   const update = (bytes: Uint8Array) => {
     state = shared.load(state).update(bytes).save();
@@ -108,7 +108,7 @@ export function nameDigest(by: NameHash, pieces: readonly Uint8Array[]): Uint8Ar
 }
 
 /** Works like `nameDigest`, for content that arrives over time. */
-export function startNameHash(by: NameHash): NameHasher {
+export function startNameHash(by: NameHash): Hasher {
   return by === 'blake3' ? blake3.start() : createHash('sha256');
 }
 

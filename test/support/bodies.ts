@@ -1,5 +1,7 @@
 /** Request bodies for tests, and reading responses completely. */
-import type { Body, ObjectReader, PooledBuffer } from '../../src/store/object/store.ts';
+
+import type { PooledBuffer } from '../../src/base/byte-source.ts';
+import type { Body, ObjectReader } from '../../src/store/object/store.ts';
 
 /** A body in pieces of an odd size, so that cutting blocks is tested. */
 export function bodyOf(

@@ -11,14 +11,14 @@
  */
 
 import { currentTeam } from '../../base/async/current-team.ts';
-import type { ByteSource } from '../../base/byte-source.ts';
+import type { ByteSource, PooledBuffer } from '../../base/byte-source.ts';
 import { copiesOf } from '../../base/byte-stages.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { isHeaderName, isHeaderValue } from '../../base/header-syntax.ts';
 import { KiB } from '../../base/units.ts';
 import type { ForwardedRequest, ForwardOptions } from '../../store/object/forwarded-request.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
-import type { ObjectStore, PooledBuffer } from '../../store/object/store.ts';
+import type { ObjectStore } from '../../store/object/store.ts';
 import type { Policies } from './bucket-policies.ts';
 import { s3Error } from './errors.ts';
 import { writeConditions } from './fields/conditions.ts';

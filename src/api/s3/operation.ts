@@ -8,11 +8,12 @@
 import type { Requester } from '../../base/async/fair-shares.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
 import { encodeInSteps } from '../../base/async/steps.ts';
+import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { WriteOrigin } from '../../base/notifications.ts';
 import type { Action, ConditionValues, Resource } from '../../store/access/action.ts';
 import type { Identity } from '../../store/access/credentials.ts';
-import type { ObjectReader, ObjectStore, PooledBuffer } from '../../store/object/store.ts';
+import type { ObjectReader, ObjectStore } from '../../store/object/store.ts';
 import type { Payload } from './body.ts';
 import type { S3Failure } from './errors.ts';
 import { LateHeaders } from './late-headers.ts';

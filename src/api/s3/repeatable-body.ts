@@ -1,8 +1,7 @@
 /** Keeps a request body available for another site, in case this site turns out to be the wrong one for the request. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { type ByteSink, type ByteSource, byteSourceOf } from '../../base/byte-source.ts';
+import { type ByteSink, type ByteSource, byteSourceOf, type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { observed } from '../../base/byte-stages.ts';
-import type { PooledBuffer } from '../../store/object/store.ts';
 
 export class RepeatableBody implements ByteSource {
   readonly #source: ByteSource;
@@ -61,5 +60,5 @@ export class RepeatableBody implements ByteSource {
 }
 
 async function* only(bytes: Uint8Array): AsyncGenerator<PooledBuffer> {
-  if (bytes.byteLength > 0) yield { bytes, release: () => undefined };
+  if (bytes.byteLength > 0) yield unpooled(bytes);
 }

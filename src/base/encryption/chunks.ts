@@ -11,7 +11,7 @@
  * needs no second read for a header. docs/formats/encryption.md describes the format.
  */
 import { type CipherGCM, createCipheriv, createDecipheriv, createSecretKey } from 'node:crypto';
-import { freeMemory } from '../block-memory.ts';
+import { freeIfWhole } from '../block-memory.ts';
 import { CopysetError } from '../errors.ts';
 import { memoize } from '../memoize.ts';
 import type { Random } from '../random.ts';
@@ -61,7 +61,7 @@ export class ChunkEncryptor {
       const encrypted = this.#cipher.update(piece);
       if (beginsChunk) yield this.#salt;
       yield encrypted;
-      freeChunk(encrypted);
+      freeIfWhole(encrypted);
       if (this.#bytes % chunkBytes === 0) yield* this.finish();
     }
   }
@@ -90,14 +90,6 @@ export function decryptChunk(stream: ChunkStream, index: number, stored: Uint8Ar
     throw new CopysetError('format.damaged', `encrypted chunk ${index} is not authentic`, { cause });
   }
   return plain;
-}
-
-/**
- * Frees the result of a cipher, which Node.js allocates anew for each call. The next chunk then gets the same memory,
- * which is several times faster than leaving it to the garbage collector.
- */
-export function freeChunk({ buffer, byteLength }: Uint8Array): void {
-  if (buffer.byteLength === byteLength) freeMemory(buffer);
 }
 
 const keyObjectOf = memoize((key: Uint8Array) => createSecretKey(key));

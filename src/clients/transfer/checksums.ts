@@ -6,8 +6,9 @@
 import { createReadStream } from 'node:fs';
 import { mapBounded } from '../../base/async/promises.ts';
 import { equalBytes } from '../../base/bytes.ts';
-import { type ChecksumHasher, type ChecksumKind, compositeChecksum, startChecksum } from '../../base/checksum.ts';
+import { type ChecksumKind, compositeChecksum, startChecksum } from '../../base/checksum.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import type { Hasher } from '../../base/hash.ts';
 import type { S3Checksum, S3Client, S3ObjectInfo, S3Path, S3VersionOptions } from '../s3/client.ts';
 import type { ByteRange } from './transfer.ts';
 
@@ -65,7 +66,7 @@ async function fileMatches(file: string, fingerprint: Fingerprint): Promise<bool
 export class Verifier {
   readonly #fingerprint: Fingerprint;
   readonly #partDigests: Uint8Array[] = [];
-  #hasher: ChecksumHasher | undefined;
+  #hasher: Hasher | undefined;
   #bytes = 0;
 
   constructor(fingerprint: Fingerprint) {

@@ -5,6 +5,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { give } from '../../base/block-memory.ts';
+import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { type CopyResult, type CopyTurn, copyInOrder } from '../../base/checkpoints/copy-order.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
@@ -29,7 +30,6 @@ import { chooseEncryption, wrapContentKey } from '../../store/object/encryption/
 import { encryptionInfo } from '../../store/object/encryption/encryption.ts';
 import { headersOf } from '../../store/object/info.ts';
 import { tryCommitVersion } from '../../store/object/objects.ts';
-import type { PooledBuffer } from '../../store/object/store.ts';
 import { type FindSaved, joinsOtherSave, keepsDate } from './checkpoint-dates.ts';
 import { KeyCheck } from './needed-keys.ts';
 import { blocksOf, DamageList, type NeededBlock, type ReadBlock } from './records.ts';
@@ -417,7 +417,7 @@ async function storeEncrypted(
       const bytes = block.isManifest ? block.content : await read(block.name);
       isWhole = bytes !== undefined;
       if (bytes === undefined) return;
-      if (!block.isManifest) yield { bytes, release: () => undefined };
+      if (!block.isManifest) yield unpooled(bytes);
       onBytes(block.bytes);
     }
   }

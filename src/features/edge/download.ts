@@ -8,10 +8,11 @@
  */
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { Piece, PieceOptions } from '../../base/piece.ts';
 import { ContentReader } from '../../store/object/content-reader.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import type { ObjectBody, ObjectPath, ObjectReader, PooledBuffer } from '../../store/object/store.ts';
+import type { ObjectBody, ObjectPath, ObjectReader } from '../../store/object/store.ts';
 import type { BlockStore } from '../../store/replica/block-store.ts';
 import { blocksPerPage, type DataBlock, type Fetcher, type Located, thrashing } from './fetcher.ts';
 import { ReadAhead } from './read-ahead.ts';

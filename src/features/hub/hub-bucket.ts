@@ -3,6 +3,7 @@
 import type { Requester } from '../../base/async/fair-shares.ts';
 import type { BodyMemory } from '../../base/async/memory-budget.ts';
 import { computeInSteps, encodeInSteps, Steps } from '../../base/async/steps.ts';
+import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import type { Computation } from '../../base/computation.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { objectPieces } from '../../base/json.ts';
@@ -18,7 +19,7 @@ import {
   type RepositoryDocument,
 } from '../../clients/hub/format/documents.ts';
 import { commitKey, type RepositoryPlace, repositoryKey } from '../../clients/hub/format/layout.ts';
-import type { Body, ObjectInfo, ObjectStore, PooledBuffer, WriteCondition } from '../../store/object/store.ts';
+import type { Body, ObjectInfo, ObjectStore, WriteCondition } from '../../store/object/store.ts';
 import { type DocumentCache, parsedOrDamaged } from './document-cache.ts';
 import { hubError } from './errors.ts';
 
@@ -159,7 +160,7 @@ export function unlessDamaged(error: unknown): undefined {
 
 export function bodyOf(bytes: Uint8Array): Body & { readonly buffers: AsyncIterable<PooledBuffer> } {
   async function* buffers() {
-    yield { bytes, release: () => undefined };
+    yield unpooled(bytes);
   }
   const seal = async () => ({ checksum: undefined });
   return { buffers: buffers(), declaredBytes: bytes.byteLength, md5: undefined, seal };

@@ -1,9 +1,9 @@
 /** Keeps the connection of a slow request busy, because proxies close one that is silent for a minute. */
 
 import type { Reply } from '../../api/s3/operation.ts';
+import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { settlesWithin } from '../../base/clock.ts';
-import type { PooledBuffer } from '../../store/object/store.ts';
 import { jsonReply } from './replies.ts';
 import type { HubCall } from './route.ts';
 
@@ -22,7 +22,7 @@ export async function slowJsonReply(
   if (received !== undefined) await Promise.race([received, work]);
   call.stopCountingAsLoad();
   if (await settlesWithin(work, patienceMs, call)) return jsonReply(await work);
-  const bufferOf = (text: string): PooledBuffer => ({ bytes: utf8(text), release: () => undefined });
+  const bufferOf = (text: string): PooledBuffer => unpooled(utf8(text));
   async function* buffers() {
     do yield bufferOf(' ');
     while (!(await settlesWithin(work, call.limits.lateReplyMs, call)));

@@ -13,6 +13,7 @@
 import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import { shareOf } from '../../base/async/fair-shares.ts';
 import { TeamPlaces } from '../../base/async/team-places.ts';
+import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { concatBytes } from '../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
@@ -27,7 +28,6 @@ import {
   isRepeatable,
 } from '../../store/object/forwarded-request.ts';
 import { readPlanField } from '../../store/object/read-plan.ts';
-import type { PooledBuffer } from '../../store/object/store.ts';
 import { decodeMessage, maxMessageBytes, type PeerMethod, type Peers } from './peers.ts';
 import type { Replication } from './replication.ts';
 
@@ -205,17 +205,13 @@ function replyBody(pieces: AsyncIterator<Uint8Array>, held: DisposableStack): Fo
   const next = async () => {
     try {
       const piece = await pieces.next();
-      return piece.done === true ? await end() : { value: borrowed(piece.value) };
+      return piece.done === true ? await end() : { value: unpooled(piece.value) };
     } catch (error) {
       held.dispose();
       throw error;
     }
   };
   return { [Symbol.asyncIterator]: () => ({ next, return: end }) };
-}
-
-function borrowed(bytes: Uint8Array): PooledBuffer {
-  return { bytes, release: () => undefined };
 }
 
 /** Creates the home's end. `serve` is the S3 API of this site. */
@@ -228,7 +224,7 @@ export function answerForwarded(serve: Forward, clock: Clock): PeerMethod {
       const progress = new Progress(request, clock);
       const body = async function* () {
         progress.askForBody();
-        for await (const bytes of upload ?? []) yield borrowed(bytes);
+        for await (const bytes of upload ?? []) yield unpooled(bytes);
       };
       const noteTeam = (team: string) => {
         progress.noteTeam(team);

@@ -3,8 +3,8 @@
  * grants more credit as it reads, so unread data is limited to about one window.
  */
 import { freeMemory } from '../../base/block-memory.ts';
+import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import type { PooledBuffer } from '../../store/object/store.ts';
 import { costOf, type Sender, type StreamMessage, serializeError, windowBytes } from './messages.ts';
 
 type SourceParts = {

@@ -2,9 +2,10 @@ import { MessageChannel } from 'node:worker_threads';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import type { PooledBuffer } from '../../base/byte-source.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
-import type { Body, ObjectStore, PooledBuffer } from '../../store/object/store.ts';
+import type { Body, ObjectStore } from '../../store/object/store.ts';
 import { type StoreServer, serveStore } from './serve-store.ts';
 import { connectStore, type ThreadStore } from './thread-store.ts';
 

@@ -5,6 +5,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { currentParty, runForTeam } from '../../base/async/current-team.ts';
+import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { Announced } from '../../store/object/announcement.ts';
@@ -17,7 +18,6 @@ import type {
   ObjectBody,
   ObjectReader,
   ObjectStore,
-  PooledBuffer,
   ReadCondition,
 } from '../../store/object/store.ts';
 import { BufferReceiver, BufferSender } from './buffers.ts';
@@ -125,7 +125,7 @@ class StoreClient {
       if (whole !== undefined) {
         const buffers = wholeBuffers(whole, broken && deserializeError(broken));
         const only = broken === undefined && whole.length === 1 ? whole[0] : undefined;
-        return { info, range, buffers, pieces: () => buffers, whole: () => only && bufferOf(only) };
+        return { info, range, buffers, pieces: () => buffers, whole: () => only && unpooled(only) };
       }
       isRead = true;
       return { info, range, ...this.#borrow(id) };
@@ -307,10 +307,6 @@ async function* wholeBuffers(
   pieces: readonly Uint8Array[],
   broken: CopysetError | undefined,
 ): AsyncGenerator<PooledBuffer> {
-  for (const bytes of pieces) yield bufferOf(bytes);
+  for (const bytes of pieces) yield unpooled(bytes);
   if (broken !== undefined) throw broken;
-}
-
-function bufferOf(bytes: Uint8Array): PooledBuffer {
-  return { bytes, release: () => undefined };
 }

@@ -10,6 +10,7 @@ import { MemoryBudget } from '../../base/async/memory-budget.ts';
 import { unlimitedTurns } from '../../base/async/turns.ts';
 import { giveAtEnd } from '../../base/block-memory.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
+import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { hex } from '../../base/bytes.ts';
 import { encryptedBytes } from '../../base/encryption/chunks.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
@@ -51,16 +52,7 @@ import {
   tryCommitVersion,
   withSession,
 } from './objects.ts';
-import type {
-  Body,
-  CopyOptions,
-  CopySource,
-  ObjectInfo,
-  ObjectPath,
-  PartInfo,
-  PooledBuffer,
-  RangeRequest,
-} from './store.ts';
+import type { Body, CopyOptions, CopySource, ObjectInfo, ObjectPath, PartInfo, RangeRequest } from './store.ts';
 import { cutNewVersion } from './tensors/cut-new-version.ts';
 import { findOpenUpload, type PartPath, placedAs, recordPart, uploadPart } from './uploads.ts';
 
@@ -388,5 +380,5 @@ async function largestBlockBytes(
 
 async function* asBuffers(slices: AsyncIterable<Uint8Array>): AsyncGenerator<PooledBuffer> {
   // The filler has copied a slice before it asks for the next one.
-  for await (const bytes of slices) yield { bytes, release: () => undefined };
+  for await (const bytes of slices) yield unpooled(bytes);
 }

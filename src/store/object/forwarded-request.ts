@@ -4,11 +4,9 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { BucketIds } from '../../base/ids.ts';
 import type { ReadPlan } from './read-plan.ts';
-
-/** A piece of a body. The receiver calls `release` once, but only when nothing reads the memory any more. */
-type Piece = { readonly bytes: Uint8Array; release(): void };
 
 export type ForwardedRequest = {
   /** The site at the other end: the home if the request is sent, and the replica if it is received. */
@@ -61,7 +59,7 @@ export type ForwardedReply = {
   /** The request was not started, because its team is one of `fullTeams`. The reply is a `SlowDown`. */
   readonly isDeferred?: boolean | undefined;
   /** Rejects if the reply is cut off. The caller must read it to its end, or end the iteration. */
-  readonly body: AsyncIterable<Piece>;
+  readonly body: AsyncIterable<PooledBuffer>;
 };
 
 /** The functions that the server adds to the store. Data threads reach the main thread through them. */
@@ -75,7 +73,7 @@ export type ServerCalls = {
 /** Resolves when the head of the reply has arrived. The request may have had its effect although this rejects. */
 export type Forward = (
   request: ForwardedRequest,
-  body: AsyncIterable<Piece>,
+  body: AsyncIterable<PooledBuffer>,
   options?: ForwardOptions,
 ) => Promise<ForwardedReply>;
 

@@ -38,7 +38,7 @@ import type { CannedAcl, ObjectOwnership } from '../../base/acl.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Requester } from '../../base/async/fair-shares.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
-import type { ByteSource } from '../../base/byte-source.ts';
+import type { ByteSource, PooledBuffer } from '../../base/byte-source.ts';
 import type { CheckpointCalls, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
 import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../../base/checksum.ts';
 import type { BucketId, UploadId } from '../../base/ids.ts';
@@ -58,9 +58,6 @@ import type { LimitCalls } from './limits/contract.ts';
 import type { ReadPlan } from './read-plan.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 import type { WithStandby } from './standby-transfer.ts';
-
-/** A part of a body. The receiver calls `release` once, but only when nothing reads the memory any more. */
-export type PooledBuffer = { readonly bytes: Uint8Array; readonly release: () => void };
 
 export type BodySource = AsyncIterable<PooledBuffer>;
 

@@ -102,7 +102,7 @@ export function sealAt(
     blockBytes,
     storedBytes: storedBytesOf(payloadBytes),
     header,
-    table: known?.table ?? checksumTable(payload, payloadBytes),
+    table: known?.table ?? checksumTable(payload),
   };
 }
 
@@ -124,27 +124,23 @@ export function sealStored(
   };
 }
 
-/** Computes the checksum of every chunk in a single pass over the pieces, which may have any size. */
-export function checksumTable(payload: readonly Uint8Array[], payloadBytes: number): Uint8Array {
-  const table = shortLivedBuffer(tableBytesOf(payloadBytes));
+/**
+ * Computes the checksum of every chunk in a single pass over the pieces, which may have any size. The first chunks are
+ * not read if their checksums are `known`.
+ */
+export function checksumTable(payload: readonly Uint8Array[], known: readonly number[] = []): Uint8Array {
+  const table = shortLivedBuffer(tableBytesOf(totalBytes(payload)));
   let [at, crc] = [0, 0];
   for (const piece of payload) {
     for (let from = 0; from < piece.byteLength; ) {
       const part = piece.subarray(from, from + chunkBytes - (at % chunkBytes));
-      crc = crc32(part, at % chunkBytes === 0 ? 0 : crc);
-      table.writeUInt32LE(crc, Math.floor(at / chunkBytes) * 4);
+      const chunk = Math.floor(at / chunkBytes);
+      crc = known[chunk] ?? crc32(part, at % chunkBytes === 0 ? 0 : crc);
+      table.writeUInt32LE(crc, chunk * 4);
       from += part.byteLength;
       at += part.byteLength;
     }
   }
-  return table;
-}
-
-/** Works like `checksumTable` for a payload of whose first chunks the checksums are known. */
-export function completeTable(payload: Uint8Array, known: readonly number[]): Uint8Array {
-  const table = shortLivedBuffer(tableBytesOf(payload.byteLength));
-  for (let chunk = 0, at = 0; at < payload.byteLength; chunk++, at += chunkBytes)
-    table.writeUInt32LE(known[chunk] ?? crc32(payload.subarray(at, at + chunkBytes)), 4 * chunk);
   return table;
 }
 
@@ -333,11 +329,8 @@ type Span = { readonly from: number; readonly to: number };
  * again if their checksums were `computed` when they arrived from another node.
  */
 export function chunksMatch(data: Uint8Array, table: Uint8Array, computed = takeArrival(data, 0).checksums): boolean {
-  const chunks = Math.min(computed.length, Math.floor(data.byteLength / chunkBytes), Math.floor(table.byteLength / 4));
-  if (chunks === 0) return equalBytes(checksumTable([data], data.byteLength), table);
-  const expected = asBuffer(table);
-  for (let at = 0; at < chunks; at++) if (computed[at] !== expected.readUInt32LE(4 * at)) return false;
-  return chunksMatch(data.subarray(chunks * chunkBytes), table.subarray(4 * chunks));
+  const wholeChunks = Math.floor(data.byteLength / chunkBytes);
+  return equalBytes(checksumTable([data], computed.slice(0, wholeChunks)), table);
 }
 
 /** Bytes [from, to) of the stored form. */

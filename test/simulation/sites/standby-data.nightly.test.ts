@@ -1,10 +1,11 @@
 /** Large writes to a bucket with a standby, over a link that needs half a minute for each of them. */
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
+import type { PooledBuffer } from '../../../src/base/byte-source.ts';
 import { KiB } from '../../../src/base/units.ts';
 import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
 import { stagedBlockCodec } from '../../../src/store/catalog/records/link.ts';
-import type { CompletedPart, PooledBuffer, UploadPath } from '../../../src/store/object/store.ts';
+import type { CompletedPart, UploadPath } from '../../../src/store/object/store.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import { safetensorsOf } from '../../support/safetensors.ts';
 import { countBlocks, countRecords } from './checks.ts';

@@ -1,8 +1,7 @@
 import { expect, test } from 'vitest';
-import { byteSourceOf } from '../../../base/byte-source.ts';
+import { byteSourceOf, type PooledBuffer } from '../../../base/byte-source.ts';
 import { copiesOf } from '../../../base/byte-stages.ts';
 import { KiB } from '../../../base/units.ts';
-import type { PooledBuffer } from '../../../store/object/store.ts';
 import { FormReader } from './form-reader.ts';
 
 const type = 'multipart/form-data; boundary=bound';

@@ -5,12 +5,11 @@
 
 import type { Readable } from 'node:stream';
 import { Busboy } from '@fastify/busboy';
-import { type ByteSource, byteSourceOf } from '../../../base/byte-source.ts';
+import { type ByteSource, byteSourceOf, type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
 import { copiesOf } from '../../../base/byte-stages.ts';
 import { concatBytes, fromUtf8 } from '../../../base/bytes.ts';
 import { afterTurn } from '../../../base/clock.ts';
 import { KiB } from '../../../base/units.ts';
-import type { PooledBuffer } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';
 
 /** A field's name, in lower case, and its value. */
@@ -87,7 +86,7 @@ export class FormReader {
   }
 
   async *#replay(pieces: readonly Uint8Array[]): AsyncGenerator<PooledBuffer> {
-    for (const bytes of pieces) if (bytes.byteLength > 0) yield { bytes, release: () => undefined };
+    for (const bytes of pieces) if (bytes.byteLength > 0) yield unpooled(bytes);
     yield* { [Symbol.asyncIterator]: () => this.#source };
   }
 

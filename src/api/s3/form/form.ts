@@ -7,10 +7,9 @@
  * 3. `putHead` turns the fields into headers.
  * 4. The file is stored. It is committed only if the rest of the form is in order.
  */
-import { type ByteSource, byteSourceOf } from '../../../base/byte-source.ts';
+import { type ByteSource, byteSourceOf, type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { maxKeyBytes } from '../../../store/object/names.ts';
-import type { PooledBuffer } from '../../../store/object/store.ts';
 import { s3Error } from '../errors.ts';
 import { keyFromBytes, type ObjectTarget, type RequestHead } from '../request.ts';
 import { hasMeaning } from './field-names.ts';
@@ -80,7 +79,7 @@ async function* checkedFile(reader: FormReader, range: SizeRange | undefined): A
   for (; next.done !== true; next = await pieces.next()) {
     total += next.value.byteLength;
     if (total > maxBytes) throw s3Error('EntityTooLarge', `The policy allows files of at most ${maxBytes} bytes`);
-    yield { bytes: next.value, release: () => undefined };
+    yield unpooled(next.value);
   }
   if (total < minBytes) throw s3Error('EntityTooSmall', `The policy requires files of at least ${minBytes} bytes`);
   // S3 ignores all fields after the file, such as the submit button. Here, none that has a meaning is ignored.

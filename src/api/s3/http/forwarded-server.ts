@@ -2,13 +2,12 @@
 
 import { PassThrough } from 'node:stream';
 import { abortedError, LinkedAbort, raceAbort } from '../../../base/async/abort.ts';
-import { type ByteSource, byteSourceOf } from '../../../base/byte-source.ts';
+import { type ByteSource, byteSourceOf, type PooledBuffer } from '../../../base/byte-source.ts';
 import { hex } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { idBytes, type RequestId } from '../../../base/ids.ts';
 import { systemRandom } from '../../../base/random.ts';
 import type { Forward, ForwardedRequest } from '../../../store/object/forwarded-request.ts';
-import type { PooledBuffer } from '../../../store/object/store.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
 import { type Client, validAddress } from '../trusted-proxies.ts';
 import { newQueues } from './admission.ts';

@@ -4,7 +4,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream';
 import { raceAbort } from '../../../base/async/abort.ts';
-import { freeMemory } from '../../../base/block-memory.ts';
+import { freeIfWhole } from '../../../base/block-memory.ts';
 import type { ByteSource } from '../../../base/byte-source.ts';
 import { type Clock, deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -125,7 +125,7 @@ export class PortableTransport implements Transport {
     const [request, body] = [this.#request, this.#body];
     request.on('data', (bytes: Buffer) => {
       body.push(bytes);
-      freeChunk(bytes);
+      freeIfWhole(bytes);
       if (body.isFull) request.pause();
     });
     finished(request, (cause) => {
@@ -191,12 +191,4 @@ export class PortableTransport implements Transport {
     this.#body.discard();
     await settlesWithin(ended, limits.lingerMs, { clock });
   }
-}
-
-/**
- * Frees a chunk of a request body, for which node:http allocates a buffer of its own. The garbage collector would free
- * it much later, so that garbage would need more memory than the bodies themselves.
- */
-function freeChunk({ buffer, byteLength }: Uint8Array): void {
-  if (byteLength > 0 && byteLength === buffer.byteLength) freeMemory(buffer);
 }

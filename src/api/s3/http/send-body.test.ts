@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { BlockMemory, give } from '../../../base/block-memory.ts';
+import type { PooledBuffer } from '../../../base/byte-source.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { bodyFromPieces } from '../../../store/object/send/read-pieces.ts';
-import type { PooledBuffer } from '../../../store/object/store.ts';
 import { sendBuffers } from './send-body.ts';
 import type { BodySink } from './transport.ts';
 

@@ -21,7 +21,7 @@ import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { takeArrival } from '../../../store/rpc/blocks/arrival-checksums.ts';
-import { completeTable } from '../../../store/volume/stored-form.ts';
+import { checksumTable } from '../../../store/volume/stored-form.ts';
 import { maxManifestBytes } from '../../sites/link/download.ts';
 import type { BlockCache } from '../block-cache.ts';
 import { fetchQueue, RunningFetches } from '../running-fetches.ts';
@@ -190,7 +190,7 @@ export class SharedCache {
       member.skip('wrong-bytes');
       return undefined;
     }
-    const isStored = await cache.put(name, content, { isCopy, table: completeTable(content, checksums) });
+    const isStored = await cache.put(name, content, { isCopy, table: checksumTable([content], checksums) });
     this.#noteStored(isStored);
     return { unstored: isStored ? undefined : moveOut(content) };
   }

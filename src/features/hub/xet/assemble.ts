@@ -1,8 +1,8 @@
 /** Turns the terms of a shard back into the bytes of its files. */
 
 import { Steps } from '../../../base/async/steps.ts';
+import { type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
 import { MiB } from '../../../base/units.ts';
-import type { PooledBuffer } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';
 import { ExactReader } from './exact-reader.ts';
 import type { XetSession } from './session.ts';
@@ -50,7 +50,7 @@ export async function* assemble(session: XetSession, file: ShardFile): AsyncGene
       leftBytes -= header.plainBytes;
       if (leftBytes < 0) break;
       if (filled + header.plainBytes > batch.byteLength) {
-        yield { bytes: batch.subarray(0, filled), release: () => undefined };
+        yield unpooled(batch.subarray(0, filled));
         batch = newBatch();
         filled = 0;
       }
@@ -62,5 +62,5 @@ export async function* assemble(session: XetSession, file: ShardFile): AsyncGene
     }
     if (leftBytes !== 0) throw hubError('BadRequest', `The shard has a wrong size for chunks of xorb ${term.xorb}`);
   }
-  if (filled > 0) yield { bytes: batch.subarray(0, filled), release: () => undefined };
+  if (filled > 0) yield unpooled(batch.subarray(0, filled));
 }

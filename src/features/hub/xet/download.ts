@@ -11,13 +11,14 @@
 import type { Reply } from '../../../api/s3/operation.ts';
 import { contentRange, parseRange } from '../../../api/s3/operations/objects.ts';
 import { computeInSteps, Steps } from '../../../base/async/steps.ts';
+import { type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';
 import { filtering } from '../../../base/computation.ts';
 import { sha256 } from '../../../base/hash.ts';
 import { GiB, KiB } from '../../../base/units.ts';
 import { revisionPrefix } from '../../../clients/hub/format/layout.ts';
 import { resolveRange } from '../../../store/object/info.ts';
-import type { BodySource, PooledBuffer } from '../../../store/object/store.ts';
+import type { BodySource } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';
 import { findRevision } from '../lookup.ts';
 import { jsonReply } from '../replies.ts';
@@ -119,7 +120,7 @@ async function* frameChunks(source: BodySource, bytes: number): AsyncGenerator<P
   while (reader.position < bytes) {
     const chunk = newRawChunk(Math.min(chunkBytes, bytes - reader.position));
     await reader.fill(chunk.subarray(chunkHeaderBytes));
-    yield { bytes: chunk, release: () => undefined };
+    yield unpooled(chunk);
   }
 }
 

@@ -1,4 +1,5 @@
-import type { BodySource, PooledBuffer } from '../../../store/object/store.ts';
+import type { PooledBuffer } from '../../../base/byte-source.ts';
+import type { BodySource } from '../../../store/object/store.ts';
 import { hubError } from '../errors.ts';
 
 const maxPieceBytes = 128 * 1024;

@@ -14,6 +14,7 @@ import type { Reply } from '../../../api/s3/operation.ts';
 import { charged } from '../../../api/s3/transfer-memory.ts';
 import { MemoryBudget } from '../../../base/async/memory-budget.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
+import { type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
 import { copiesOf } from '../../../base/byte-stages.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
@@ -21,7 +22,6 @@ import { throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { newId, parseId } from '../../../base/ids.ts';
 import { memoize } from '../../../base/memoize.ts';
 import { perThread } from '../../../base/per-thread.ts';
-import type { PooledBuffer } from '../../../store/object/store.ts';
 import { errorReply, hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import { findContents, storeIncoming } from '../incoming.ts';
@@ -114,7 +114,7 @@ function eventsReply(call: HubCall, work: Promise<void>, progress: Progress): Re
 }
 
 function eventLine(event: object): PooledBuffer {
-  return { bytes: utf8(`${JSON.stringify(event)}\n`), release: () => undefined };
+  return unpooled(utf8(`${JSON.stringify(event)}\n`));
 }
 
 /** Skips the files that the repository has, so a shard can be repeated even after its xorbs were discarded. */

@@ -7,9 +7,9 @@
  */
 import { present } from '../../../base/assert.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';
-import { type ChecksumHasher, combineChecksums, startChecksum } from '../../../base/checksum.ts';
+import { combineChecksums, startChecksum } from '../../../base/checksum.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { BodyHasher, sha256 } from '../../../base/hash.ts';
+import { BodyHasher, type Hasher, sha256 } from '../../../base/hash.ts';
 import { chunkBytes } from '../../volume/stored-form.ts';
 import { opaqueEtag } from '../content/etags.ts';
 import type { Body } from '../store.ts';
@@ -25,11 +25,11 @@ export class BodyDigests {
   /** A larger body gets an opaque ETag. */
   readonly #maxMd5Bytes: number;
   #md5: BodyHasher | undefined;
-  #crc64: ChecksumHasher | undefined;
+  #crc64: Hasher | undefined;
   /** The CRC32 of the blocks so far, if the client's checksum can be combined from their tables. */
   #crc32: Uint8Array | undefined;
   /** Computes the client's checksum if none of the above does. */
-  #other: ChecksumHasher | undefined;
+  #other: Hasher | undefined;
   #bytes = 0;
   /** The names of the blocks. A long list is replaced by its hash. */
   #names = '';

@@ -1,7 +1,7 @@
 /** A block that is being filled. Its memory may have another tenant's bytes, so nothing reads beyond `filledBytes`. */
 import { nameBlock, nameOfDigest } from '../../../base/block-name.ts';
 import { copyInto } from '../../../base/bytes.ts';
-import { hashAlgorithms, type NameHash, type NameHasher, startNameHash } from '../../../base/hash.ts';
+import { type Hasher, hashAlgorithms, type NameHash, startNameHash } from '../../../base/hash.ts';
 import { checksumTable, chunkBytes, tableBytesOf } from '../../volume/stored-form.ts';
 import type { BlockSpace } from './block-space.ts';
 import type { FilledBlock } from './contract.ts';
@@ -17,7 +17,7 @@ export class OpenBlock {
   readonly #ownsMemory: boolean;
   readonly #nameHash: NameHash;
   /** A block of less than a slice needs neither of these. */
-  #slices: { readonly hasher: NameHasher; readonly table: Uint8Array } | undefined;
+  #slices: { readonly hasher: Hasher; readonly table: Uint8Array } | undefined;
   #hashedBytes = 0;
 
   constructor({ maxBytes, memory }: BlockSpace, nameHash: NameHash) {
@@ -55,7 +55,7 @@ export class OpenBlock {
     const slice = this.nextSlice();
     this.#slices ??= { hasher: startNameHash(this.#nameHash), table: new Uint8Array(tableBytesOf(this.maxBytes)) };
     this.#slices.hasher.update(slice);
-    this.#slices.table.set(checksumTable([slice], slice.byteLength), tableBytesOf(this.#hashedBytes));
+    this.#slices.table.set(checksumTable([slice]), tableBytesOf(this.#hashedBytes));
     this.#hashedBytes += slice.byteLength;
   }
 
@@ -65,7 +65,7 @@ export class OpenBlock {
     const filled = this.#memory.subarray(0, bytes);
     const payload = this.#ownsMemory ? filled : undefined;
     if (this.#slices === undefined)
-      return { bytes, name: nameBlock([filled], this.#nameHash), table: checksumTable([filled], bytes), payload };
+      return { bytes, name: nameBlock([filled], this.#nameHash), table: checksumTable([filled]), payload };
     while (this.unhashedBytes > 0) this.hashSlice();
     const name = nameOfDigest(this.#slices.hasher.digest(), hashAlgorithms[this.#nameHash]);
     return { bytes, name, table: this.#slices.table.subarray(0, tableBytesOf(bytes)), payload };

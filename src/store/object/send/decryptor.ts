@@ -1,8 +1,9 @@
 /** Decrypts the slices of one download. Encrypted chunks straddle both slices and blocks. */
 import { present } from '../../../base/assert.ts';
-import { chunkBytes, decryptChunk, encryptedBytes, freeChunk } from '../../../base/encryption/chunks.ts';
+import { freeIfWhole } from '../../../base/block-memory.ts';
+import type { PooledBuffer } from '../../../base/byte-source.ts';
+import { chunkBytes, decryptChunk, encryptedBytes } from '../../../base/encryption/chunks.ts';
 import type { CipherSection } from '../../../base/piece.ts';
-import type { PooledBuffer } from '../store.ts';
 import { takeScratch } from './scratch.ts';
 
 export class Decryptor {
@@ -39,7 +40,7 @@ export class Decryptor {
       const wanted = chunk.subarray(section.from - start, section.to - start);
       plain.bytes.set(wanted, filled);
       filled += wanted.byteLength;
-      freeChunk(chunk);
+      freeIfWhole(chunk);
       this.#continueWith({ ...section, from: start + chunkBytes });
     }
     slice.release();

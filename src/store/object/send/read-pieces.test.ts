@@ -8,11 +8,11 @@ import { forgetPages } from '../../../../test/support/forget-pages.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { readsAtOnce } from '../../../../test/support/reads-at-once.ts';
 import { BlockMemory } from '../../../base/block-memory.ts';
+import type { PooledBuffer } from '../../../base/byte-source.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { scanRepairQueue } from '../../catalog/repair-queue.ts';
 import { maxSliceBytes, minSliceBytes } from '../content/block-sizes.ts';
-import type { PooledBuffer } from '../store.ts';
 
 const blockBytes = 8 * maxSliceBytes;
 const buffers = 16;

@@ -5,6 +5,7 @@
 import { assert, present } from '../../../base/assert.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import { Steps } from '../../../base/async/steps.ts';
+import type { PooledBuffer } from '../../../base/byte-source.ts';
 import { copyInto } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import type { FileSpan } from '../../../base/libc.ts';
@@ -20,7 +21,7 @@ import {
 } from '../../../base/piece.ts';
 import { readFragments } from '../../replica/coded/join-fragments.ts';
 import { maxSliceBytes } from '../content/block-sizes.ts';
-import type { ObjectBody, PooledBuffer } from '../store.ts';
+import type { ObjectBody } from '../store.ts';
 import { Decryptor } from './decryptor.ts';
 import { takeScratch } from './scratch.ts';
 

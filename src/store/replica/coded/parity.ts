@@ -84,7 +84,7 @@ export function* computeParity(
 function* tablesOf(fragments: readonly Pieces[]): Computation<Uint8Array> {
   const tables: Uint8Array[] = [];
   for (const pieces of fragments) {
-    tables.push(checksumTable(pieces, totalBytes(pieces)));
+    tables.push(checksumTable(pieces));
     yield;
   }
   return Buffer.concat(tables);

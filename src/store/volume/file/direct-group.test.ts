@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { allocateAligned, pageOffsetOf } from '../../../base/aligned-memory.ts';
+import { allocateAlignedShared, pageOffsetOf } from '../../../base/aligned-memory.ts';
 import { BlockMemory } from '../../../base/block-memory.ts';
 import { concatBytes, totalBytes } from '../../../base/bytes.ts';
 import type { VolumeId } from '../../../base/ids.ts';
@@ -16,7 +16,7 @@ const span = alignedMemory(spanBytes).subarray(0, spanBytes);
 
 /** Bytes that begin so far behind the beginning of a page. */
 function bytesAt(place: number, bytes: number): Uint8Array {
-  const memory = allocateAligned(place + bytes).subarray(place);
+  const memory = allocateAlignedShared(place + bytes).subarray(place);
   memory.set(seededRandom(bytes).bytes(bytes));
   return memory;
 }
