@@ -199,6 +199,7 @@ tests:
       - { series: 'copyset_memory_low{job="copyset", instance="a", node="c"}', values: "1x120" }
       - { series: 'copyset_memory_low{job="copyset", instance="b", node="c"}', values: "1x120" }
       - { series: 'copyset_long_steps_total{job="copyset", instance="a"}', values: "0+1x120" }
+      - { series: 'copyset_data_thread_failures_total{job="copyset", instance="a"}', values: "0x90 1x30" }
       - { series: 'copyset_system_disk_low{job="copyset", instance="a"}', values: "1x120" }
       - { series: 'copyset_volume_failing{job="copyset", instance="a", volume="v1"}', values: "1x120" }
       - { series: 'copyset_volume_failing{job="copyset", instance="b", volume="v1"}', values: "1x120" }
@@ -214,6 +215,7 @@ tests:
           - { labels: '{alertname="CopysetDiskFailing"}', value: 1 }
           - { labels: '{alertname="CopysetMemoryLow"}', value: 1 }
           - { labels: '{alertname="CopysetLongSteps"}', value: 1 }
+          - { labels: '{alertname="CopysetThreadFailed"}', value: 1 }
           - { labels: '{alertname="CopysetSystemDisk"}', value: 1 }
           - { labels: '{alertname="CopysetSlow"}', value: 2 }
 

@@ -468,6 +468,13 @@ groups:
           summary: "The main thread of {{ $labels.instance }} is often held for over a second"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetlongsteps
 
+      - alert: CopysetThreadFailed
+        expr: increase(copyset_data_thread_failures_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A data thread of {{ $labels.instance }} has ended unexpectedly"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetthreadfailed
+
       - alert: CopysetSlow
         expr: max by (job, volume, node) (copyset_volume_slow or copyset_node_slow) > 0
         for: 15m

@@ -178,6 +178,7 @@ describe('status', () => {
     expect(out).toContain('New buckets: 3 copies, write quorum 2. Under-replicated blocks: 17');
     expect(out).toContain('Stored: 10 GiB in all replicas, which take 20 GiB with the copies of the storage engines');
     expect(out).toContain('HTTP server: fast (selected automatically)');
+    expect(out).toMatch(/Memory for transfers: 0 B of 256(\.0)? MiB used/);
     expect(out).toContain('Unfinished uploads: 16 MiB in 2 parts\n');
     expect(out).toMatch(/^a +active {2}disk {3}1,234 {2}5\.0 GiB/m);
     expect(out).toContain('/disks/b (its path leads nowhere)');

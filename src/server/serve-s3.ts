@@ -8,7 +8,7 @@ import { defaultS3Limits, minHeldBytes, type S3Limits } from '../api/s3/limits.t
 import { type ForwardedOptions, forwardedByEdges, forwardedS3 } from '../api/s3/server.ts';
 import { systemClock } from '../base/clock.ts';
 import { GiB } from '../base/units.ts';
-import type { StoreStatus } from '../clients/admin/contract.ts';
+import type { FrontStatus } from '../clients/admin/front-status.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
 import { hubBucketsOf } from '../features/hub/settings.ts';
 import type { Sites } from '../features/sites/start-sites.ts';
@@ -19,6 +19,7 @@ import type { ObjectStore } from '../store/object/store.ts';
 import type { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import { availableMemory } from './memory-shares.ts';
+import { threadFailureCounter } from './monitoring/data-path-metrics.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
 import { apiOnStore, type S3Settings, type ServedAccount, startOnStore } from './start-on-store.ts';
@@ -26,7 +27,7 @@ import { startDataThreads } from './threads/data-threads.ts';
 
 type RunningS3Server = {
   readonly address: Address;
-  status(): StoreStatus['front'];
+  status(): FrontStatus;
   /** Why no requests are served; undefined if they are. */
   problem(): string | undefined;
   setAccount(account: ServedAccount): void;
@@ -91,7 +92,8 @@ function serve(parts: ClientParts, settings: S3Settings): Promise<ReloadableS3Se
     threads === 'auto'
       ? defaultThreads({ cores: availableParallelism(), memoryBytes: availableMemory(), platform })
       : threads;
-  return wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, wanted);
+  const onFailure = threadFailureCounter(parts.monitoring.metrics);
+  return wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, { wanted, onFailure });
 }
 
 type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror'>;
@@ -143,17 +145,22 @@ async function serveInMainThread(parts: ClientParts, settings: S3Settings): Prom
     setCertificate: server.setCertificate,
     setAccount: (account) => server.setAccount(account),
     address: server.address,
-    status: () => ({ ...server.status, threads: { serving: 0, wanted: 0 } }),
+    status: () => ({ ...server.status, threads: { serving: 0, wanted: 0 }, memory: memoryOf(context) }),
     problem: () => undefined,
     drain: (deadlineMs) => server.drain(deadlineMs),
   };
 }
 
-async function serveInThreads(parts: ClientParts, settings: S3Settings, wanted: number): Promise<ReloadableS3Server> {
+async function serveInThreads(
+  parts: ClientParts,
+  settings: S3Settings,
+  { wanted, onFailure }: { readonly wanted: number; readonly onFailure: () => void },
+): Promise<ReloadableS3Server> {
   const { monitoring, store, context, limits } = parts;
   const server = await startDataThreads({
     settings,
     threads: wanted,
+    onFailure,
     blockThreads: parts.blockThreads,
     store,
     listen: parts.options.listen,
@@ -169,10 +176,14 @@ async function serveInThreads(parts: ClientParts, settings: S3Settings, wanted: 
     setCertificate: (certificate) => server.setCertificate(certificate),
     setAccount: (account) => server.setAccount(account),
     address: server.address,
-    status: () => ({ ...server.status, threads: { serving: server.serving, wanted } }),
+    status: () => ({ ...server.status, threads: { serving: server.serving, wanted }, memory: memoryOf(context) }),
     problem: () => (server.serving === 0 ? 'no data thread is running; see the log' : undefined),
     drain: (deadlineMs) => server.drain(deadlineMs),
   };
+}
+
+function memoryOf({ memory }: ObjectContext): FrontStatus['memory'] {
+  return { usedBytes: memory.inUse, limitBytes: memory.capacity };
 }
 
 /** With fewer cores, extra threads only cost memory and CPU time. */

@@ -35,7 +35,7 @@ import { databasePath, openVerified, removeDatabase } from '../store/startup/cat
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
 import { assembleStorage } from '../store/startup/storage.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
-import { memoryMetrics } from './monitoring/memory-metrics.ts';
+import { lentCounter, memoryMetrics } from './monitoring/data-path-metrics.ts';
 import { type Monitoring, startMonitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
 import { serveClients } from './serve-s3.ts';
@@ -108,7 +108,7 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   const status = () => {
     const ofEdge = edge.status();
     const issues = [...ofEdge.issues, ...unreadLogIssues(audit.trouble)];
-    return { ...ofEdge, issues, version, endpoint, metrics: monitoring.url };
+    return { ...ofEdge, issues, version, endpoint, metrics: monitoring.url, front: s3.status() };
   };
   const admin = await startLocalAdmin({ service: serviceOf(status, edge.warmEdge), directory, log, audit });
   stack.defer(() => admin.close());
@@ -178,6 +178,7 @@ async function openContext(
     cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics: monitoring.metrics }),
     memoryBytes: shares.bodyBytes,
     blockMemory: new BlockMemory({ budgetBytes: shares.bodyBytes }),
+    countLent: lentCounter(monitoring.metrics),
     // An edge has no volumes and writes no objects, so the remaining options have no effect.
     hash: 'sha256',
     verifiedForMs,

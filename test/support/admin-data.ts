@@ -44,7 +44,12 @@ export const status: StoreStatus = {
   classes: [],
   cacheTiers: [],
   endpoint: 'http://127.0.0.1:9000',
-  front: { kind: 'fast', reason: 'selected automatically', threads: { serving: 0, wanted: 0 } },
+  front: {
+    kind: 'fast',
+    reason: 'selected automatically',
+    threads: { serving: 0, wanted: 0 },
+    memory: { usedBytes: 0, limitBytes: 2 ** 28 },
+  },
   startedAtMs: 0,
   copies: 3,
   writeQuorum: 2,

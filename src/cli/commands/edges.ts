@@ -13,6 +13,7 @@ import {
   exitCodes,
 } from '../../clients/terminal/command.ts';
 import { describeFleets } from '../../clients/terminal/describe-fleet.ts';
+import { describeFront } from '../../clients/terminal/describe-front.ts';
 import { describeSaved } from '../../clients/terminal/describe-links.ts';
 import { type Column, printBytes, printDuration, printTable } from '../../clients/terminal/print.ts';
 import { tlsOf } from '../../server/server-options.ts';
@@ -183,6 +184,7 @@ function printAtEdge(status: StatusAtEdge & { readonly warnings?: readonly strin
   ];
   return [
     `${summary}\nCopyset ${version} is serving at ${endpoint}; the upstream is ${upstream.join(', ')}\n`,
+    describeFront(status.front),
     `Cache: ${printBytes(usedBytes)} of ${printBytes(budgetBytes)} used\n`,
     ...describeSaved([status]).map((saved) => `Link: ${saved}\n`),
     printFleetAtMember(status),

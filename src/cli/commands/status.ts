@@ -17,6 +17,7 @@ import type { WebhookStatus } from '../../clients/admin/webhook-status.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { describeCheckpointRules } from '../../clients/terminal/describe-checkpoint-rules.ts';
 import { describeFleets } from '../../clients/terminal/describe-fleet.ts';
+import { describeFront } from '../../clients/terminal/describe-front.ts';
 import { describeProgress } from '../../clients/terminal/describe-job.ts';
 import {
   type Column,
@@ -87,11 +88,6 @@ const tierColumns: readonly Column<CacheTierStatus>[] = [
   { head: 'MISSES', cell: ({ misses }) => printCount(misses), right: true },
   { head: 'STATE', cell: (tier) => describeTierTrouble(tier) ?? 'ok' },
 ];
-
-function printThreads({ serving, wanted }: StoreStatus['front']['threads']): string {
-  if (wanted === 0) return '';
-  return `, ${serving === wanted ? '' : `${serving} of `}${wanted} thread${wanted === 1 ? '' : 's'}`;
-}
 
 function printStatus(store: StoreStatus, showsDetails: boolean): string {
   const { summary, state, endpoint, version, volumes, problems, lost, jobs } = store;
@@ -180,7 +176,7 @@ function printDetails(store: StoreStatus): string {
   const journals = store.catalog.journals.map((each) => ({ ...each, volume: withVolumeNames(each.volume, volumes) }));
   return [
     `Store ${storeId}, account ${accountId}\n`,
-    `HTTP server: ${front.kind}${printThreads(front.threads)} (${front.reason})\n`,
+    describeFront(front),
     `New buckets: ${counted(copies, 'copy', 'copies')}, write quorum ${writeQuorum}. `,
     `Under-replicated blocks: ${printCount(underReplicatedBlocks)}\n`,
     `${describeStored(volumes)}\n\n`,

@@ -26,6 +26,7 @@ import type { DateService, UnconfirmedDate } from './date-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
 import type { EdgeService, EdgeStatus } from './edge-service.ts';
 import type { EncryptionService, EncryptionStatus } from './encryption-service.ts';
+import type { FrontStatus } from './front-status.ts';
 import type { GroupService, GroupStatus } from './group-service.ts';
 import type { HubService } from './hub-service.ts';
 import type { Issue } from './issues.ts';
@@ -133,13 +134,7 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly metrics?: string;
   /** How a load balancer reaches the server that was asked. */
   readonly backend?: Backend;
-  /** The HTTP server of the S3 API, and why it was chosen. */
-  readonly front: {
-    readonly kind: 'fast' | 'portable';
-    readonly reason: string;
-    /** The number of data threads. If `wanted` is 0, the main thread serves the S3 API. */
-    readonly threads: { readonly serving: number; readonly wanted: number };
-  };
+  readonly front: FrontStatus;
   readonly startedAtMs: number;
   /** Defaults for new buckets: number of copies (M) and write quorum (W). */
   readonly copies: number;

@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
+import type { FrontStatus } from './front-status.ts';
 import type { Issue } from './issues.ts';
 
 export type EdgeUsage = {
@@ -109,6 +110,7 @@ export type StatusAtEdge = EdgeUsage & {
   readonly version: string;
   readonly endpoint: string;
   readonly metrics: string;
+  readonly front: FrontStatus;
   /** The addresses at which the edge calls its upstream. */
   readonly upstream: readonly string[];
   readonly state: 'connected' | 'disconnected' | 'removed';

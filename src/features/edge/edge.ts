@@ -43,7 +43,7 @@ export type EdgeOptions = UpstreamOptions & {
 export type Edge = Pick<EdgeService, 'warmEdge'> & {
   readonly store: ObjectStore;
   readonly view: Pick<View, 'served' | 'onServed'>;
-  status(): Omit<StatusAtEdge, 'version' | 'endpoint' | 'metrics'>;
+  status(): Omit<StatusAtEdge, 'version' | 'endpoint' | 'metrics' | 'front'>;
   readonly evictedBytes: () => number;
 };
 

@@ -3,7 +3,6 @@ import type { Clock } from '../../base/clock.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import { type CounterSeries, fineLatencyBounds, type Metrics } from '../../base/observe/metrics/metrics.ts';
 import { type Kv, withCommit } from '../../store/kv/kv.ts';
-import type { ObjectContext } from '../../store/object/context.ts';
 import type { PageCache } from '../../store/volume/page-cache.ts';
 import type { Volume } from '../../store/volume/volume.ts';
 import { wrapVolume } from '../../store/volume/wrap-volume.ts';
@@ -91,12 +90,4 @@ function meteredPageCache(cache: PageCache, fileRangeBytes: CounterSeries, readB
       return isRead;
     },
   };
-}
-
-export function lentCounter(metrics: Metrics): ObjectContext['countLent'] {
-  const counter = metrics.counter(
-    'copyset_download_bytes_total',
-    'Stored bytes that were read in pieces, by the kind of thread that did so and by their source.',
-  );
-  return (thread, source, bytes) => counter.add(bytes, { thread, source });
 }

@@ -32,7 +32,7 @@ import { defineTargets } from '../../features/targets/metrics.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { capacityOf } from '../../store/volume/volume.ts';
-import { memoryMetrics } from './memory-metrics.ts';
+import { memoryMetrics } from './data-path-metrics.ts';
 import { defineObjectLock } from './object-lock-metrics.ts';
 
 const statusTimeoutMs = 5_000;

@@ -194,7 +194,8 @@ describe('data threads', () => {
 
 describe('a thread that fails', () => {
   test('during an upload leaves no object and no used memory, and is replaced', async () => {
-    const started = await start(1);
+    let failures = 0;
+    const started = await start(1, { onFailure: () => failures++ });
     const connection = await connect(started);
     sendHead(connection, 'PUT', [['content-length', String(content.byteLength)]], unsigned);
     connection.send(content.subarray(0, 3 * MiB));
@@ -207,6 +208,8 @@ describe('a thread that fails', () => {
     expect(lines.join()).toContain('a new thread replaces it');
     await put(started);
     expect(Buffer.compare(await get(started), content)).toBe(0);
+    await started.abort();
+    expect(failures).toBe(1);
   });
 
   test('during a download releases its file ranges', async () => {

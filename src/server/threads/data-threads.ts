@@ -49,6 +49,8 @@ export type DataThreadsOptions = {
   /** The number of requests in all threads that wait for memory. */
   readonly waiting: () => number;
   readonly isReady?: () => boolean;
+  /** Called when a thread has ended unexpectedly. */
+  readonly onFailure?: () => void;
 };
 
 /** A thread that ended sooner than this will probably fail again, so its replacement is delayed. */
@@ -166,6 +168,7 @@ export class DataThreads implements HttpServer {
       const startedAtMs = clock.monotonicMs();
       const error = await thread.gone;
       if (this.#isStopping) return;
+      this.#options.onFailure?.();
       log.error('A data thread ended unexpectedly. Its connections were closed, and a new thread replaces it.', {
         error,
       });

@@ -25,4 +25,8 @@ test.for([0, 2])('an edge with TLS and %i threads forwards a write, and serves i
   const { disk } = edge.status.bytesFrom;
   expect((await writer.get('models', 'key'))?.body.equals(body)).toBe(true);
   expect(edge.status.bytesFrom.disk).toBe(disk + body.byteLength);
+  expect(edge.status.front.threads).toEqual({ serving: threads, wanted: threads });
+  expect(edge.status.front.memory.limitBytes).toBeGreaterThan(0);
+  const metrics = await (await fetch(new URL('/metrics', edge.status.metrics))).text();
+  expect(metrics).toMatch(new RegExp(`^copyset_download_bytes_total.*thread="${threads ? 'data' : 'main'}"`, 'm'));
 });

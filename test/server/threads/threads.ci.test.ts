@@ -34,6 +34,8 @@ test('the status shows the number of threads, and metrics and audit log include 
   await expect
     .poll(metrics)
     .toMatch(/copyset_s3_requests_total\{(op="PutObject",code="200"|code="200",op="PutObject")\} 20/);
+  expect(await metrics()).toContain('\ncopyset_filled_bytes_total{thread="data"} 2000000\n');
+  expect(await metrics()).toContain('\ncopyset_data_thread_failures_total 0\n');
   await expect.poll(() => dev.err).toContain('"kind":"audit"');
 });
 

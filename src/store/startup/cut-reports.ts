@@ -1,8 +1,8 @@
-/** Counts the bytes that are put into blocks, and the safetensors files that are cut at their tensors. */
+/** Counts the safetensors files that are cut at the boundaries of their tensors, and logs the failures. */
 
 import type { Log } from '../../base/observe/log.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
-import type { ObjectContext, OnCut } from '../object/context.ts';
+import type { OnCut } from '../object/context.ts';
 
 export function cutReporter(metrics: Metrics, log: Log): OnCut {
   const cuts = metrics.counter(
@@ -14,13 +14,4 @@ export function cutReporter(metrics: Metrics, log: Log): OnCut {
     if (error !== undefined)
       log.warn('An object could not be cut at its tensors. It is intact, but may need more space.', { ...path, error });
   };
-}
-
-export function fillCounter(metrics: Metrics): ObjectContext['countFilled'] {
-  const counter = metrics.counter(
-    'copyset_filled_bytes_total',
-    'Bytes of bodies that were put into blocks, by the kind of thread that did so: `main` or `data`.',
-  );
-  const series = { main: counter.with({ thread: 'main' }), data: counter.with({ thread: 'data' }) };
-  return (thread, bytes) => series[thread].add(bytes);
 }

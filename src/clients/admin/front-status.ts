@@ -1,0 +1,9 @@
+/** The HTTP server of the S3 API of a store or an edge, and why it was chosen. */
+export type FrontStatus = {
+  readonly kind: 'fast' | 'portable';
+  readonly reason: string;
+  /** The number of data threads. If `wanted` is 0, the main thread serves the S3 API. */
+  readonly threads: { readonly serving: number; readonly wanted: number };
+  /** The part of `memory-bytes` that is for the transfers of clients. */
+  readonly memory: { readonly usedBytes: number; readonly limitBytes: number };
+};
