@@ -415,7 +415,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'features/targets',
       'features/checkpoints',
     ],
-    purpose: ['Starts and stops one process.', 'It owns the listeners, the request threads and monitoring.'],
+    purpose: ['Starts and stops one process.', 'It owns the listeners, the data threads and monitoring.'],
   },
   'server/library': {
     imports: ['clients/admin', 'store/startup', 'server'],

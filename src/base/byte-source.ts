@@ -1,6 +1,6 @@
 /**
  * Passes incoming bytes to their consumer synchronously. TLS delivers at most 16 KiB at a time, and a promise or a
- * buffer for each such piece would cost more than decrypting it.
+ * buffer for each such record would cost more than decrypting it.
  */
 import { type CallOptions, throwIfAborted } from './async/abort.ts';
 

@@ -220,9 +220,9 @@ describe('a thread that fails', () => {
     connection.pause();
     sendHead(connection, 'GET');
     const thread = onlyThread(started);
-    await expect.poll(() => thread.shares).toBeGreaterThan(0);
+    await expect.poll(() => thread.lentPieces).toBeGreaterThan(0);
     await thread.stop();
-    expect([thread.shares, inUse()]).toEqual([0, 0]);
+    expect([thread.lentPieces, inUse()]).toEqual([0, 0]);
     await expect.poll(() => started.serving).toBe(1);
     await put(started);
     expect(Buffer.compare(await get(started), content)).toBe(0);

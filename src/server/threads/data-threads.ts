@@ -261,9 +261,9 @@ export class DataThread {
     return this.#ended.promise;
   }
 
-  /** The number of buffers and file ranges that the thread is using. */
-  get shares(): number {
-    return this.#calls.shares;
+  /** The number of pieces that the thread has not released yet. */
+  get lentPieces(): number {
+    return this.#calls.lentPieces;
   }
 
   setCertificate(certificate: Certificate): void {

@@ -32,7 +32,7 @@ export type StoreServer = {
   /** Number of running calls and open readers. */
   readonly running: number;
   /** Number of pieces that the client has not released yet. */
-  readonly shares: number;
+  readonly lentPieces: number;
   /** Call this when the client has ended. Cancels its calls and resolves when all have stopped. */
   close(reason: CopysetError): Promise<void>;
 };
@@ -75,7 +75,7 @@ class StoreListener implements StoreServer {
     return this.#running.size;
   }
 
-  get shares(): number {
+  get lentPieces(): number {
     return [...this.#running.values()].filter(({ lender }) => lender?.isLending).length;
   }
 

@@ -47,11 +47,11 @@ describe.runIf(libc !== undefined)('shared file ranges', () => {
 
   const pieces = async () => (await remote.store.get('bucket', 'key')).pieces({ sendsFiles: true });
   const everythingIsBack = () =>
-    expect.poll(() => [server.running, server.shares, storage.context.memory.inUse]).toEqual([0, 0, 0]);
+    expect.poll(() => [server.running, server.lentPieces, storage.context.memory.inUse]).toEqual([0, 0, 0]);
 
   test('are sent to readers of pieces, have the right content, and are released', async () => {
     const reader = await remote.store.get('bucket', 'key');
-    const { bytes, kinds } = await sentParts(reader, () => expect(server.shares).toBe(1));
+    const { bytes, kinds } = await sentParts(reader, () => expect(server.lentPieces).toBe(1));
     expect([Buffer.compare(bytes, content), ...kinds]).toEqual([0, 'file', 'file', 'file', 'file']);
     await everythingIsBack();
   });
@@ -73,16 +73,16 @@ describe.runIf(libc !== undefined)('shared file ranges', () => {
     const { value } = await drawn.next();
     await drawn.return?.();
     await remote.store.listBuckets(); // Earlier messages have arrived now.
-    expect(server.shares).toBe(1);
+    expect(server.lentPieces).toBe(1);
     value.release();
     await everythingIsBack();
   });
 
   test('are released when the client ends, so that the volume can close', async () => {
     await (await pieces())[Symbol.asyncIterator]().next();
-    await expect.poll(() => server.shares).toBeGreaterThan(0);
+    await expect.poll(() => server.lentPieces).toBeGreaterThan(0);
     await server.close(new CopysetError('closed', 'the thread ended'));
-    expect([server.running, server.shares]).toEqual([0, 0]);
+    expect([server.running, server.lentPieces]).toEqual([0, 0]);
     await storage.registry.all()[0]?.volume?.close();
   });
 });

@@ -1,6 +1,6 @@
 /**
- * The entry point of a data thread. HTTP, signatures, checksums and XML are processed here; objects are read and
- * written by the main thread.
+ * The entry point of a data thread. It serves the S3 API and block connections, and does all work on their bytes. The
+ * store runs in the main thread.
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import type { S3Server } from '../../api/s3/server.ts';

@@ -139,7 +139,7 @@ describe('data', () => {
       const bytes = seededRandom(length).bytes(length);
       await put(bodyOf(bytes));
       expect(Buffer.compare(await readAll(await remote.store.get('models', 'key')), bytes)).toBe(0);
-      await expect.poll(() => [server.running, server.shares, storage.context.memory.inUse]).toEqual([0, 0, 0]);
+      await expect.poll(() => [server.running, server.lentPieces, storage.context.memory.inUse]).toEqual([0, 0, 0]);
     },
   );
 
@@ -149,11 +149,11 @@ describe('data', () => {
     expect(server.running).toBe(1);
     await unread.buffers[Symbol.asyncIterator]().return?.();
     for await (const buffer of (await remote.store.get('models', 'key')).buffers) {
-      await expect.poll(() => server.shares).toBe(1);
+      await expect.poll(() => server.lentPieces).toBe(1);
       buffer.release();
       break;
     }
-    await expect.poll(() => [server.running, server.shares, storage.context.memory.inUse]).toEqual([0, 0, 0]);
+    await expect.poll(() => [server.running, server.lentPieces, storage.context.memory.inUse]).toEqual([0, 0, 0]);
   });
 
   test('that is never read is closed at its source', async () => {
@@ -215,7 +215,7 @@ describe('a call', () => {
       }
     };
     await expect(read()).rejects.toMatchObject({ code: 'request.aborted' });
-    await expect.poll(() => [server.running, server.shares, storage.context.memory.inUse]).toEqual([0, 0, 0]);
+    await expect.poll(() => [server.running, server.lentPieces, storage.context.memory.inUse]).toEqual([0, 0, 0]);
   });
 
   test('sends its options and nothing else', async () => {
@@ -235,7 +235,7 @@ describe('when one side ends', () => {
     open.catch(() => undefined); // the client is as good as gone
     await expect.poll(() => asked).toHaveBeenCalled();
     await server.close(new CopysetError('closed', 'the thread ended'));
-    await expect.poll(() => [server.running, server.shares, storage.context.memory.inUse]).toEqual([0, 0, 0]);
+    await expect.poll(() => [server.running, server.lentPieces, storage.context.memory.inUse]).toEqual([0, 0, 0]);
   });
 
   test('running and new calls of clients are rejected', async () => {

@@ -1,4 +1,4 @@
-/** Sessions with TLS, request threads, several nodes and several sites. */
+/** Sessions with TLS, data threads, several nodes and several sites. */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -18,7 +18,7 @@ const consoleOf = async ({ admin }: { admin: { status(): Promise<{ admin?: strin
   (await admin.status()).admin as string;
 const tokenOf = (url: string) => ({ link: url.replace(/.*#link=/, '') });
 
-test('with TLS and request threads, every node accepts the link and the session', async () => {
+test('with TLS and data threads, every node accepts the link and the session', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'copyset-console-'));
   onTestFinished(() => rm(folder, { recursive: true }));
   const [cert, key] = [join(folder, 'cert.pem'), join(folder, 'key.pem')];

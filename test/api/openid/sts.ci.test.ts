@@ -1,4 +1,4 @@
-/** Roles and STS in a group of two sites, with a real OpenID provider. Site `b` serves S3 in a request thread. */
+/** Roles and STS in a group of two sites, with a real OpenID provider. Site `b` serves S3 in a data thread. */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';

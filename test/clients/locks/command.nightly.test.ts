@@ -1,4 +1,4 @@
-/** `copyset lock`, and the examples of docs/locks.md, against a server with request threads. */
+/** `copyset lock`, and the examples of docs/locks.md, against a server with data threads. */
 
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,4 @@
-/** Two servers with request threads, and clients that write to the home faster than the link to its standby. */
+/** Two servers with data threads, and clients that write to the home faster than the link to its standby. */
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,6 +1,6 @@
 /**
  * The filler of a body that arrives in this thread; contract.ts describes it. It is the sink of the body's source, so
- * it copies each piece straight into the block, and hashes a slice as soon as that is complete.
+ * it copies arriving bytes straight into the block, and hashes a slice as soon as that is complete.
  */
 import { assert, present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';

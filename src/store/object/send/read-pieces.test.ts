@@ -55,7 +55,7 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     storage.store.get('bucket', 'key', { range: { kind: 'from', first, last } });
 
   /** Their sizes, each given back before the next is drawn. */
-  async function slabsOf(pieces: AsyncIterable<PooledBuffer>, first = 0): Promise<number[]> {
+  async function sliceSizesOf(pieces: AsyncIterable<PooledBuffer>, first = 0): Promise<number[]> {
     const sizes: number[] = [];
     let at = first;
     for await (const piece of pieces) {
@@ -90,9 +90,9 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
   test('is returned in small verified buffers', async () => {
     await start(1);
     const full = new Array<number>(buffers - 1).fill(maxSliceBytes);
-    expect(await slabsOf((await get()).buffers)).toEqual([...full, maxSliceBytes - 12_345]);
+    expect(await sliceSizesOf((await get()).buffers)).toEqual([...full, maxSliceBytes - 12_345]);
     const ranged = [maxSliceBytes - 100, maxSliceBytes, 100];
-    expect(await slabsOf((await get(100, 2 * maxSliceBytes + 99)).buffers, 100)).toEqual(ranged);
+    expect(await sliceSizesOf((await get(100, 2 * maxSliceBytes + 99)).buffers, 100)).toEqual(ranged);
   });
 
   test('is followed by data that must be read from disk', async () => {
@@ -100,7 +100,7 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     const pieces = (await get()).buffers[Symbol.asyncIterator]();
     ((await pieces.next()).value as PooledBuffer).release();
     for (const { entry } of storage.registry.all()) (await segmentPaths(entry.id)).forEach(forgetPages);
-    expect(await slabsOf({ [Symbol.asyncIterator]: () => pieces }, maxSliceBytes)).toHaveLength(buffers - 1);
+    expect(await sliceSizesOf({ [Symbol.asyncIterator]: () => pieces }, maxSliceBytes)).toHaveLength(buffers - 1);
   });
 
   test('is never sent directly from its file', async () => {
@@ -120,7 +120,7 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     await start(1);
     const { memory } = storage.context;
     const all = memory.tryAcquire(memory.maxBytes);
-    const sizes = slabsOf((await get()).buffers);
+    const sizes = sliceSizesOf((await get()).buffers);
     await expect.poll(() => memory.waiting).toBe(1);
     all?.release();
     expect((await sizes)[0]).toBe(minSliceBytes);
@@ -132,7 +132,7 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     await damage(one, maxSliceBytes + 300_000);
     await damage(other, 100_000);
     await readEachCopy();
-    await slabsOf((await get()).buffers);
+    await sliceSizesOf((await get()).buffers);
     await storage.settle();
     const queued = await Array.fromAsync(scanRepairQueue(storage.kv), ({ record }) => record.volumes);
     // The rest of the block may be asked of both copies, which finds the damage in both.
@@ -143,7 +143,7 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     await start(2);
     for (const { entry } of storage.registry.all()) await damage(entry.id, maxSliceBytes + 300_000);
     await readEachCopy();
-    await expect(slabsOf((await get()).buffers)).rejects.toMatchObject({ code: 'block.unavailable' });
+    await expect(sliceSizesOf((await get()).buffers)).rejects.toMatchObject({ code: 'block.unavailable' });
     expect(storage.context.memory.inUse).toBe(0);
   });
 

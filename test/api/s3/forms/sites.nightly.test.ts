@@ -1,4 +1,4 @@
-/** Form uploads together with sites, request threads, versioning and events. */
+/** Form uploads together with sites, data threads, versioning and events. */
 import { randomBytes } from 'node:crypto';
 import { expect, test, vi } from 'vitest';
 import { MiB } from '../../../../src/base/units.ts';

@@ -1,4 +1,4 @@
-/** Follows the page on lifecycle rules with the AWS CLI, on a server with request threads. */
+/** Follows the page on lifecycle rules with the AWS CLI, on a server with data threads. */
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
