@@ -54,7 +54,9 @@ export class XetSession {
     const upload = await this.#create(`xorbs/${hash}`);
     try {
       const indexer = new XorbIndexer();
-      const scanned = observed(source, (bytes) => indexer.scan(bytes));
+      const scanned = observed(source, (bytes) => {
+        indexer.scan(bytes);
+      });
       await store.putPart(upload, 1, streamedBody(scanned, declaredBytes), options);
       await store.putPart(upload, 2, bodyOf(indexer.index()), options);
     } catch (error) {
