@@ -54,7 +54,7 @@ export type FrameHead = {
   readonly bodyBytes: number;
 };
 
-/** The memory for the body of a frame. After `done` or `abandon`, nothing writes to it any more. */
+/** The memory for the body of a frame. After `done` or `abandon`, its owner may give it back. */
 export type BodySink = {
   readonly into: Uint8Array;
   /** Asks a block connection for the checksums of the whole chunks from this offset on. */

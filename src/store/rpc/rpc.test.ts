@@ -1,10 +1,11 @@
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { hurriedClock } from '../../../test/support/hurried-clock.ts';
 import { startTestRpc, type TestRpc, testSecret } from '../../../test/support/rpc.ts';
 import { TcpProxy } from '../../../test/support/tcp-proxy.ts';
 import { blockPageOffset, pageOffsetOf } from '../../base/aligned-memory.ts';
 import { raceAbort } from '../../base/async/abort.ts';
 import { BlockMemory, give } from '../../base/block-memory.ts';
-import { equalBytes } from '../../base/bytes.ts';
+import { equalBytes, totalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { libc } from '../../base/libc.ts';
 import { systemRandom } from '../../base/random.ts';
@@ -179,6 +180,21 @@ test('the memory of an aborted request is not reused while it is being sent', as
   await expect(call).rejects.toMatchObject({ code: 'request.aborted' });
   expect(memory.usedBytes).toBeGreaterThan(0);
   await expect.poll(() => memory.usedBytes).toBe(0);
+});
+
+test('a block connection opens however long its ticket waits on the control connection', async () => {
+  const clock = hurriedClock();
+  const rpc = await start({}, { clock });
+  const proxy = await startProxy(rpc);
+  const connection = rpc.connect({ address: proxy.address, clock });
+  await ping.call(connection, 1);
+  const proceed = proxy.holdAnswers();
+  const echoed = connection.call('echo', [new Uint8Array(MiB)], asBlock);
+  await expect.poll(() => rpc.listener.load.calls).toBe(1);
+  await clock.expiring(30_000, new Promise<void>((resolve) => clock.timer(30_000, resolve)));
+  proceed();
+  await echoed;
+  expect(proxy.recorded.map((chunks) => totalBytes(chunks) > MiB)).toEqual([false, true]);
 });
 
 test('a listener that closes finishes running calls, refuses new ones, and gives up on hung ones', async () => {

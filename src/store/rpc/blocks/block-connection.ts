@@ -1,6 +1,7 @@
 /**
  * One end of a block connection, as its session sees it. The socket is in block-sockets.ts, usually in another thread.
  * Memory that this thread was given stays held until it reports that it is done, however early the connection closes.
+ * The calls do not wait for that report, because those of a hung thread would keep their repetitions out of the budget.
  *
  *   waiting for its socket -> opening -> open -> closed -> (the thread's last report) -> all memory released
  */
@@ -27,47 +28,44 @@ type BlockConnectionOptions = SocketTiming & {
   readonly onClose: (reason: CopysetError) => void;
 };
 
-type Outgoing = { readonly bytes: number; readonly done: () => void };
+type Outgoing = { readonly bytes: number; readonly release: () => void; readonly onDone: (() => void) | undefined };
 
 export class BlockConnection {
   readonly #options: BlockConnectionOptions;
-  readonly #stopTimer: () => void;
   readonly #waiting = new Map<Frame, Outgoing>();
   /** The frames that the thread has, oldest first. */
   readonly #handed: Outgoing[] = [];
   #handedBytes = 0;
   #command: ((command: Command) => void) | undefined;
+  #stopTimer: (() => void) | undefined;
   #sink: BodySink | undefined;
+  #releaseSink: (() => void) | undefined;
   #hasOpened = false;
   #isClosed = false;
 
   constructor(options: BlockConnectionOptions) {
     this.#options = options;
-    const timeoutMs = handshakeTimeoutMs(options);
-    this.#stopTimer = options.clock.timer(timeoutMs, () =>
-      this.close(new CopysetError('timeout', `no block connection within ${timeoutMs} ms`)),
-    );
   }
 
   get hasOpened(): boolean {
     return this.#hasOpened;
   }
 
+  /** The time limit begins only now, because a ticket can wait behind many blocks on a slow control connection. */
   open(origin: Opening['origin'], secret: Uint8Array | undefined): void {
     if (this.#command !== undefined) throw violation('a block connection was opened twice');
-    const { threads, silenceMs } = this.#options;
+    const { threads, silenceMs, clock } = this.#options;
+    const timeoutMs = handshakeTimeoutMs(this.#options);
+    this.#stopTimer = clock.timer(timeoutMs, () =>
+      this.close(new CopysetError('timeout', `no block connection within ${timeoutMs} ms`)),
+    );
     this.#command = threads.open({ origin, secret, silenceMs }, (report) => this.#onReport(report));
   }
 
-  /** Queues a frame, even before the connection is open. `onDone` is called when the body is no longer read. */
+  /** Queues a frame, even before the connection is open. `onDone` is called when it is sent or given up. */
   send(frame: Frame, onDone?: () => void): void {
     const { body = [] } = frame;
-    const release = hold(body);
-    const done = () => {
-      release();
-      onDone?.();
-    };
-    this.#waiting.set(frame, { bytes: totalBytes(body), done });
+    this.#waiting.set(frame, { bytes: totalBytes(body), release: hold(body), onDone });
     if (this.#isClosed) this.withdraw(frame);
     else this.#handOver();
   }
@@ -76,16 +74,19 @@ export class BlockConnection {
   withdraw(frame: Frame): void {
     const outgoing = this.#waiting.get(frame);
     this.#waiting.delete(frame);
-    outgoing?.done();
+    outgoing?.release();
+    outgoing?.onDone?.();
   }
 
   /** No body is delivered afterwards, not even one that the thread has already received. */
   close(reason: CopysetError): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#stopTimer();
+    this.#stopTimer?.();
     this.#command?.({ kind: 'close' });
     for (const frame of this.#waiting.keys()) this.withdraw(frame);
+    for (const { onDone } of this.#handed) onDone?.();
+    this.#sink?.abandon?.();
     this.#options.onClose(reason);
   }
 
@@ -104,12 +105,11 @@ export class BlockConnection {
     switch (report.kind) {
       case 'opened':
         this.#hasOpened = true;
-        this.#stopTimer();
+        this.#stopTimer?.();
         this.#handOver();
         break;
       case 'sent':
-        this.#release(1);
-        this.#handOver();
+        this.#onSent();
         break;
       case 'head':
         this.#onHead(report.head);
@@ -119,8 +119,8 @@ export class BlockConnection {
         break;
       case 'closed':
         this.close(fromWire(report.reason));
-        this.#release(this.#handed.length);
-        this.#sink?.abandon?.();
+        for (const { release } of this.#handed) release();
+        this.#releaseSink?.();
         break;
     }
   }
@@ -130,6 +130,7 @@ export class BlockConnection {
       if (head.bodyBytes <= maxInlineBytes) throw violation('a block connection carries a small message');
       const sink = this.#options.onFrame(head);
       this.#sink = sink;
+      this.#releaseSink = sink && hold([sink.into]);
       assert(sink === undefined || sink.into.buffer instanceof SharedArrayBuffer, 'a thread fills shared memory');
       this.#command?.({
         kind: 'receive',
@@ -143,14 +144,17 @@ export class BlockConnection {
   #onReceived({ checksums, name }: Arrival): void {
     const { into, chunksFrom, done } = this.#sink as BodySink;
     this.#sink = undefined;
+    this.#releaseSink?.();
+    this.#releaseSink = undefined;
     noteArrivalChecksums(into, { chunksFrom, checksums, name });
     done();
   }
 
-  #release(frames: number): void {
-    for (const { bytes, done } of this.#handed.splice(0, frames)) {
-      this.#handedBytes -= bytes;
-      done();
-    }
+  #onSent(): void {
+    const { bytes, release, onDone } = this.#handed.shift() as Outgoing;
+    this.#handedBytes -= bytes;
+    release();
+    onDone?.();
+    this.#handOver();
   }
 }

@@ -50,7 +50,9 @@ async function start({ encryptsBlocks = true, silenceMs = 30_000 } = {}) {
     return [request];
   };
   const mayConnect = async () => ++counts.sessions > 0;
-  const rpc = await startTestRpc({ echo: handler }, { ...callee, encryptsBlocks, silenceMs, mayConnect });
+  // A large call fills its queue's share of this budget, so a lost attempt must make room for the next one.
+  const options = { encryptsBlocks, silenceMs, mayConnect, budgetBytes: MiB };
+  const rpc = await startTestRpc({ echo: handler }, { ...callee, ...options });
   const proxy = await TcpProxy.start(rpc.address.port);
   const connection = rpc.connect({ ...caller, address: proxy.address, silenceMs });
   const close = () => rpc.close().then(() => proxy.close());
