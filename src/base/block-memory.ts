@@ -259,6 +259,21 @@ function withBallast(pages: Allocation['pages']): Allocation {
   return { pages, ballast };
 }
 
+const borrowedBallast = new WeakMap<ArrayBufferLike, Uint8Array>();
+
+/**
+ * A data thread calls this for each message that may contain block memory. Without the C library, a discarded buffer
+ * stays resident until every thread has collected its views, so these need ballast too.
+ */
+export function addBallast(message: unknown): void {
+  if (libc !== undefined || typeof message !== 'object' || message === null) return;
+  if (!(message instanceof Uint8Array)) {
+    for (const part of message instanceof Map ? message.values() : Object.values(message)) addBallast(part);
+  } else if (message.buffer instanceof SharedArrayBuffer && !borrowedBallast.has(message.buffer)) {
+    borrowedBallast.set(message.buffer, Buffer.allocUnsafeSlow(message.buffer.byteLength));
+  }
+}
+
 /** Call this for other memory that is about to be reused. It has an effect only in tests. */
 export function poison(bytes: Uint8Array): void {
   if (poisonsByDefault()) bytes.fill(poisonByte);

@@ -9,8 +9,10 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { libc } from '../../src/base/libc.ts';
 import { seededRandom } from '../../src/base/random.ts';
+import { MiB } from '../../src/base/units.ts';
 import { S3Client } from '../support/client.ts';
 import { type DevProcess, launchDev, whenReady } from '../support/dev-process.ts';
+import { peakResidentBytes } from './soak/leaks.ts';
 
 const withoutNative = new URL('../support/without-native.mjs', import.meta.url).href;
 const under = ['env', `NODE_OPTIONS=--import=${withoutNative}`];
@@ -65,6 +67,21 @@ test.each(['auto', 'portable'])('without native packages, in memory, with the HT
   await check(dev);
   const { nameHash, front: serving } = await dev.status();
   expect([nameHash.engine, serving.reason.includes('koffi')]).toEqual(['WASM', front === 'auto']);
+});
+
+test.runIf(process.platform === 'linux')('without them, a data thread does not keep discarded blocks', async () => {
+  const options = ['--threads', '1', '--memory-bytes', '64MiB', '--block-bytes', '32MiB', '--volumes', '1'];
+  await using dev = await start([...options, '--replicas', '1'], { under });
+  using client = new S3Client(dev.ready);
+  await client.createBucket('bucket');
+  await client.put('bucket', 'large', new Uint8Array(32 * MiB));
+  const before = await peakResidentBytes(dev.ready);
+  // The sizes alternate, so that each buffer displaces the one before it.
+  for (let turn = 0; turn < 40; turn++) {
+    const headers = [['range', `bytes=0-${(20 + 4 * (turn % 3)) * MiB}`]] as const;
+    expect((await client.ask({ method: 'GET', target: '/bucket/large', headers })).status).toBe(206);
+  }
+  expect((await peakResidentBytes(dev.ready)) - before).toBeLessThan(500 * MiB);
 });
 
 test('a store can be moved to a machine without them and back', async () => {

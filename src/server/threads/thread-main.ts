@@ -5,6 +5,7 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import type { S3Server } from '../../api/s3/server.ts';
 import { reportThreadTime } from '../../base/async/thread-time.ts';
+import { addBallast } from '../../base/block-memory.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { AuditLog } from '../../base/observe/audit.ts';
 import { AuditGate } from '../../base/observe/audit-gate.ts';
@@ -53,6 +54,7 @@ function open({
   auditsWrites,
   ...settings
 }: ThreadData): Promise<StoreS3Server> {
+  for (const each of [port, blocks]) each.on('message', addBallast);
   serveBlockSockets(blocks);
   const waitingHere = new Int32Array(waiting);
   return startOnStore(connectStore(port).store, settings, {

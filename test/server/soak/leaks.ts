@@ -22,7 +22,7 @@ export async function leaksOf(server: Server): Promise<string[]> {
   return [...memory, ...(await leakedDescriptors(server))].map((leak) => `${server.name}: ${leak}`);
 }
 
-export async function peakResidentBytes({ pid }: Server): Promise<number> {
+export async function peakResidentBytes({ pid }: Pick<Server, 'pid'>): Promise<number> {
   return 1024 * Number(/^VmHWM:\s+(\d+)/m.exec(await readFile(`/proc/${pid}/status`, 'utf8'))?.[1]);
 }
 
