@@ -12,6 +12,8 @@ export const etcdFileBytesPerObject = 300;
 export const etcdMemoryPerFileByte = 3;
 /** The program with its heap and the caches of the catalog. */
 const programBytes = 512 * MiB;
+/** Each data thread has its own heap. `programBytes` includes the first two. */
+const threadMemory = { bytes: 96 * MiB, included: 2 };
 /** The repair queue and the moves of partitions each take this share of the budget on top of it, or their minimum. */
 export const repairMemory = { share: 0.25, minQueueBytes: 64 * MiB, minMoveBytes: 128 * MiB };
 /** Memory is enough while the store can still grow by this factor. */
@@ -24,6 +26,8 @@ const minAdvisedBudgetBytes = 128 * MiB;
 export type MemoryNeeds = {
   /** The option `memory-bytes`. */
   readonly budgetBytes: number;
+  /** The number of data threads, if it is known. */
+  readonly threads?: number;
   /** The indexes of the server's volumes. */
   readonly indexBytes: number;
   /** A member of managed etcd. Every node counts one, because any node can be chosen to run it. */
@@ -34,19 +38,20 @@ export type MemoryNeeds = {
 export type ServerMemory = MemoryNeeds & { readonly node?: string | undefined; readonly availableBytes: number };
 
 /** The memory that does not depend on the size of the store. */
-function fixedBytes(budgetBytes: number): number {
+export function fixedBytes({ budgetBytes, threads = 0 }: Pick<MemoryNeeds, 'budgetBytes' | 'threads'>): number {
   const { share, minQueueBytes, minMoveBytes } = repairMemory;
   const shareBytes = Math.floor(share * budgetBytes);
-  return programBytes + budgetBytes + Math.max(minQueueBytes, shareBytes) + Math.max(minMoveBytes, shareBytes);
+  const repairBytes = Math.max(minQueueBytes, shareBytes) + Math.max(minMoveBytes, shareBytes);
+  return programBytes + Math.max(0, threads - threadMemory.included) * threadMemory.bytes + budgetBytes + repairBytes;
 }
 
-export function neededBytes({ budgetBytes, indexBytes, etcdBytes }: MemoryNeeds): number {
-  return fixedBytes(budgetBytes) + indexBytes + etcdBytes;
+export function neededBytes({ indexBytes, etcdBytes, ...fixed }: MemoryNeeds): number {
+  return fixedBytes(fixed) + indexBytes + etcdBytes;
 }
 
 /** Includes room to grow while the operator gets more memory or moves the catalog. */
-export function advisedBytes({ budgetBytes, indexBytes, etcdBytes }: MemoryNeeds): number {
-  return fixedBytes(budgetBytes) + growthFactor * (indexBytes + etcdBytes);
+export function advisedBytes({ indexBytes, etcdBytes, ...fixed }: MemoryNeeds): number {
+  return fixedBytes(fixed) + growthFactor * (indexBytes + etcdBytes);
 }
 
 export function isOutgrowingMemory(memory: ServerMemory): boolean {

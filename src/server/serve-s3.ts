@@ -7,6 +7,7 @@ import type { Address, Certificate, HttpServer } from '../api/s3/http/http-serve
 import { defaultS3Limits, minHeldBytes, type S3Limits } from '../api/s3/limits.ts';
 import { type ForwardedOptions, forwardedByEdges, forwardedS3 } from '../api/s3/server.ts';
 import { systemClock } from '../base/clock.ts';
+import { fixedBytes } from '../base/memory-needs.ts';
 import { GiB } from '../base/units.ts';
 import type { FrontStatus } from '../clients/admin/front-status.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
@@ -54,7 +55,7 @@ type ServeS3Options = {
 type ClientParts = Pick<ServeS3Options, 'monitoring' | 'limits' | 'blockThreads'> & {
   readonly store: ObjectStore;
   readonly context: ObjectContext;
-  readonly options: Pick<ServerOptions, 'listen' | 'tls' | 'threads'>;
+  readonly options: Pick<ServerOptions, 'listen' | 'tls' | 'threads' | 'memoryBytes'>;
 };
 
 /** Serves the clients of a site, and the requests that its replicas and edges forward. */
@@ -87,11 +88,7 @@ export async function serveClients(parts: ClientParts, settings: Omit<S3Settings
 }
 
 function serve(parts: ClientParts, settings: S3Settings): Promise<ReloadableS3Server> {
-  const { threads } = parts.options;
-  const wanted =
-    threads === 'auto'
-      ? defaultThreads({ cores: availableParallelism(), memoryBytes: availableMemory(), platform })
-      : threads;
+  const wanted = threadsFor(parts.options);
   const onFailure = threadFailureCounter(parts.monitoring.metrics);
   return wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, { wanted, onFailure });
 }
@@ -190,15 +187,22 @@ function memoryOf({ memory }: ObjectContext): FrontStatus['memory'] {
 const minCoresForThreads = 4;
 /** One main thread cannot keep more than these busy. */
 const maxDefaultThreads = 16;
+/** A thread needs much less, but most of the spare memory is for indexes and the page cache. */
+const spareBytesPerThread = GiB / 2;
 
 type Machine = { readonly cores: number; readonly memoryBytes: number; readonly platform: string };
 
+export function threadsFor({ threads, memoryBytes }: ClientParts['options']): number {
+  if (threads !== 'auto') return threads;
+  return defaultThreads({ cores: availableParallelism(), memoryBytes: availableMemory(), platform }, memoryBytes);
+}
+
 /** Returns the default number of data threads. See docs/decisions/threads.md. */
-export function defaultThreads({ cores, memoryBytes, platform }: Machine): number {
+export function defaultThreads({ cores, memoryBytes, platform }: Machine, budgetBytes: number): number {
   // Only Linux distributes connections among several sockets that listen on the same port.
   if (platform !== 'linux') return 0;
   if (cores < minCoresForThreads) return 0;
   // Each thread has its own heap, and a small container may see all the cores of a large machine.
-  const fitting = Math.max(2, memoryBytes / GiB);
+  const fitting = Math.max(2, (memoryBytes - fixedBytes({ budgetBytes })) / spareBytesPerThread);
   return Math.floor(Math.min(cores / 2, fitting, maxDefaultThreads));
 }

@@ -71,7 +71,7 @@ import { storeMetrics } from './monitoring/status-metrics.ts';
 import { reportReadiness } from './report-readiness.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from './running-server.ts';
 import { serveAdmin } from './serve-admin.ts';
-import { serveS3, storeOf } from './serve-s3.ts';
+import { serveS3, storeOf, threadsFor } from './serve-s3.ts';
 import { startDate } from './start-date.ts';
 import { urlOf } from './url.ts';
 import { version } from './version.ts';
@@ -172,7 +172,11 @@ async function startInto(
     voters: await startVoters(host),
     console: consoleService(consoleHost),
     signOn: options.signOn,
-    memory: () => ({ availableBytes: availableMemory(), budgetBytes: options.memoryBytes }),
+    memory: () => ({
+      availableBytes: availableMemory(),
+      budgetBytes: options.memoryBytes,
+      threads: threadsFor(options),
+    }),
     history: opened.history,
     date: started.date,
     directory: opened.directory,

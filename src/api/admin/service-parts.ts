@@ -52,7 +52,7 @@ export type ServiceParts = {
   readonly garbageObstacle: () => string | undefined;
   readonly observations: () => Observations;
   /** The memory of the machine, and the option `memory-bytes`. A simulated server has neither. */
-  readonly memory?: () => { readonly availableBytes: number; readonly budgetBytes: number };
+  readonly memory?: () => { readonly availableBytes: number; readonly budgetBytes: number; readonly threads: number };
   /** A store in memory has none. */
   readonly systemDisk?: SystemDiskGauge | undefined;
   /** Says why the audit log cannot be written, if that is so. */

@@ -58,7 +58,7 @@ export type NodeReport = {
   readonly unreadable?: readonly string[] | undefined;
   /** Slow disks and nodes, and the errors of the node's own disks. */
   readonly observed?: Observations | undefined;
-  readonly memory?: Pick<ServerMemory, 'node' | 'availableBytes' | 'budgetBytes'> | undefined;
+  readonly memory?: Pick<ServerMemory, 'node' | 'availableBytes' | 'budgetBytes' | 'threads'> | undefined;
   readonly systemDisk?: SystemDiskStatus | undefined;
   /** Why the node cannot write its audit log. */
   readonly auditTrouble?: string | undefined;
