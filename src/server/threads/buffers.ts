@@ -2,6 +2,7 @@
  * Copies the body of a forwarded request or of its reply to another thread. Flow control is credit-based: the receiver
  * grants more credit as it reads, so unread data is limited to about one window.
  */
+import type { Permit } from '../../base/async/semaphore.ts';
 import { freeMemory } from '../../base/block-memory.ts';
 import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { CopysetError } from '../../base/errors.ts';
@@ -87,6 +88,8 @@ const ended: NextPiece = { done: true, value: undefined };
 type ReceiverOptions = {
   readonly id: number;
   readonly outbox: Sender<StreamMessage>;
+  /** It is released when all data is read. Without a window, each piece is requested when the reader waits for it. */
+  readonly window: Permit | undefined;
   /** Called when nothing more will arrive. */
   readonly onOver?: () => void;
 };
@@ -95,13 +98,14 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
   readonly #parts: ReceiverOptions;
   readonly #pieces: PooledBuffer[] = [];
   /** The credit that has not been granted to the sender yet. */
-  #newCredit = windowBytes;
+  #newCredit: number;
   #failure: CopysetError | undefined;
   #isOver = false;
   #waiting: PromiseWithResolvers<NextPiece> | undefined;
 
   constructor(parts: ReceiverOptions) {
     this.#parts = parts;
+    this.#newCredit = parts.window === undefined ? 1 : windowBytes;
   }
 
   [Symbol.asyncIterator](): AsyncIterator<PooledBuffer, undefined> {
@@ -113,7 +117,7 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
     if (piece !== undefined) return this.#deliver(piece);
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#isOver) return ended;
-    this.#giveCredit();
+    if (this.#parts.window === undefined || this.#isCreditDue) this.#giveCredit();
     this.#waiting = Promise.withResolvers();
     return await this.#waiting.promise;
   }
@@ -146,13 +150,17 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
 
   #deliver(piece: PooledBuffer): NextPiece {
     this.#newCredit += costOf(piece.bytes.byteLength);
-    this.#giveCredit();
+    if (this.#isOver) this.#finish();
+    else if (this.#isCreditDue) this.#giveCredit();
     return { done: false, value: piece };
   }
 
-  /** Grants credit in portions of at least half a window, to send few messages. */
+  /** Credit is granted in portions of at least half a window, to send few messages. */
+  get #isCreditDue(): boolean {
+    return this.#parts.window !== undefined && this.#newCredit >= windowBytes / 2;
+  }
+
   #giveCredit(): void {
-    if (this.#newCredit < windowBytes / 2 || this.#isOver) return;
     const { id, outbox } = this.#parts;
     outbox.add({ kind: 'draw', id, credit: this.#newCredit });
     this.#newCredit = 0;
@@ -163,6 +171,7 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
   }
 
   #finish(): void {
+    if (this.#pieces.length === 0) this.#parts.window?.release();
     if (this.#isOver) return;
     this.#isOver = true;
     this.#settle(({ resolve }) => resolve(ended));

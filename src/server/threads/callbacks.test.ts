@@ -9,7 +9,7 @@ import type { Forward, ForwardedRequest } from '../../store/object/forwarded-req
 import type { ObjectStore } from '../../store/object/store.ts';
 import { receiveAll, type ServerMessage } from './messages.ts';
 import { serveStore } from './serve-store.ts';
-import { connectStore } from './thread-store.ts';
+import { connectStore, maxWindows } from './thread-store.ts';
 
 async function connect(more: Partial<ObjectStore> = {}) {
   const storage = await startMemoryStorage({ volumes: 3 });
@@ -47,4 +47,24 @@ test('a forwarded request gets the team that the other site has found', async ()
     await store.forward?.({} as ForwardedRequest, bodyOf(Buffer.of()).buffers, { onTeam: assignRequestTo });
     expect(currentTeam()).toBe('vision');
   });
+});
+
+test('only a few forwarded replies are read ahead of their clients at a time', async () => {
+  let ended = 0;
+  async function* reply() {
+    for (const byte of [1, 2, 3]) yield* bodyOf(Buffer.of(byte)).buffers;
+    ended += 1;
+  }
+  const { store } = await connect({ forward: async () => ({ status: 200, headers: {}, body: reply() }) });
+  const readFirstPiece = async () => {
+    const { body } = await (store.forward as Forward)({} as ForwardedRequest, bodyOf(Buffer.of()).buffers);
+    await body[Symbol.asyncIterator]().next();
+    return body;
+  };
+  for (const round of ['first', 'second']) {
+    ended = 0;
+    const stalled = await Promise.all(Array.from({ length: 2 * maxWindows }, readFirstPiece));
+    expect(ended, round).toBe(maxWindows);
+    for (const body of stalled) expect(await Array.fromAsync(body, ({ bytes }) => bytes[0])).toEqual([2, 3]);
+  }
 });

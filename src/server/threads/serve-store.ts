@@ -6,6 +6,7 @@
 import { throwIfAborted } from '../../base/async/abort.ts';
 import { runForTeam } from '../../base/async/current-team.ts';
 import { InFlight } from '../../base/async/promises.ts';
+import { noPermit } from '../../base/async/semaphore.ts';
 import { threadTime } from '../../base/async/thread-time.ts';
 import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { CopysetError } from '../../base/errors.ts';
@@ -214,7 +215,7 @@ class StoreListener implements StoreServer {
   }
 
   #forwardedBody({ id }: CallMessage, running: Running): AsyncIterable<PooledBuffer> {
-    running.body = new BufferReceiver({ id, outbox: this.#outbox });
+    running.body = new BufferReceiver({ id, outbox: this.#outbox, window: noPermit });
     return running.body;
   }
 
