@@ -13,7 +13,7 @@
  */
 import { allocateAlignedShared } from './aligned-memory.ts';
 import { assert } from './assert.ts';
-import { alignUp, copyOf } from './bytes.ts';
+import { alignUp, copyInto, copyOf } from './bytes.ts';
 import { libc, pageBytes } from './libc.ts';
 import { getOrCreate } from './memoize.ts';
 
@@ -114,6 +114,14 @@ export class BlockMemory {
     this.#usedBytes += size;
     this.#discardFree(this.#usedBytes + this.#freeBytes - this.#budgetBytes);
     return new Uint8Array(buffer, pages.byteOffset + leadBytes, bytes);
+  }
+
+  /** Returns a copy that `give` frees, even if references to it remain. Block memory is returned as it is. */
+  moveIn(view: Uint8Array): Uint8Array {
+    if (isCounted(view)) return view;
+    const copy = this.take(view.byteLength);
+    copyInto(copy, view);
+    return copy;
   }
 
   /** Returns the pages after the first `bytes` of this view to the kernel. No holder may use them afterwards. */

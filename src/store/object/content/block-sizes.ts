@@ -9,3 +9,5 @@ export const minFileRangeBytes = 64 * KiB;
 export const maxSliceBytes = 256 * KiB;
 /** The size of slices while memory is short. Nothing smaller can be verified. */
 export const minSliceBytes = 64 * KiB;
+/** While memory is short, a slow client loses larger pieces, and gets ranges of this size. */
+export const smallRangeBytes = 512 * KiB;

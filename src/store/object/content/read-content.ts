@@ -16,7 +16,7 @@ import type { Content } from '../../catalog/records/version.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 import type { ObjectContext } from '../context.ts';
 import type { BlockPart } from '../read-ahead/pieces.ts';
-import { maxCachedBytes, minFileRangeBytes } from './block-sizes.ts';
+import { maxCachedBytes, minFileRangeBytes, smallRangeBytes } from './block-sizes.ts';
 import { onlyReference, type PlacedRef, type WalkOptions, walkContent } from './manifest.ts';
 import { inWindow, type WindowPart } from './read-window.ts';
 
@@ -171,7 +171,7 @@ async function loadPiece(
     permit.release();
     throw error;
   });
-  if (read instanceof Uint8Array) return ownedBuffer(read, permit);
+  if (read instanceof Uint8Array) return ownedBuffer(context, read, permit);
   if ('parts' in read && read.holdsMemory) {
     permit.waitFor('client');
     return { ...read, ...releasing(permit, () => read.release()) };
@@ -180,8 +180,12 @@ async function loadPiece(
   return read;
 }
 
-/** Wraps bytes from a volume, which nobody else uses. */
-function ownedBuffer(bytes: Uint8Array, permit: BodyPermit): PooledBuffer & Reserved {
+/**
+ * Wraps bytes that nobody else gives back. A stalled download still refers to a large piece that it has lost, so only
+ * block memory is really freed then.
+ */
+function ownedBuffer({ blockMemory }: ObjectContext, read: Uint8Array, permit: BodyPermit): PooledBuffer & Reserved {
+  const bytes = read.byteLength > smallRangeBytes ? blockMemory.moveIn(read) : read;
   permit.waitFor('client');
   return { bytes, ...releasing(permit, () => give(bytes)) };
 }
@@ -241,15 +245,16 @@ async function fetchBuffer(
   try {
     if (of <= cached && !skipsCaches) {
       const bytes = (await readCached(context, { block, of }, { signal })).subarray(from, to);
-      return { bytes, ...releasing(permit) };
+      return ownedBuffer(context, bytes, permit);
     }
     const ahead = skipsCaches ? undefined : context.readAhead?.held({ block, range });
     if (ahead !== undefined) {
       context.countRead?.('memory', to - from, block.bucket);
-      return { bytes: ahead, ...releasing(permit, hold([ahead])) };
+      const isShared = ahead.buffer instanceof SharedArrayBuffer;
+      return isShared ? { bytes: ahead, ...releasing(permit, hold([ahead])) } : ownedBuffer(context, ahead, permit);
     }
     const bytes = await context.blocks.read(block, { signal, range, skipsTiers: skipsCaches });
-    return ownedBuffer(bytes, permit);
+    return ownedBuffer(context, bytes, permit);
   } catch (error) {
     permit.release();
     throw error;

@@ -27,3 +27,16 @@ test.each([
     expect([Buffer.compare(Buffer.concat(received), content), context.memory.inUse]).toEqual([0, 0]);
   },
 );
+
+test('a large piece from a cache is lent in block memory, which its release frees', async () => {
+  const bucketDefaults = { copies: 1, writeQuorum: 1, blockBytes: MiB };
+  const { store, context } = await startMemoryStorage({ volumes: 1, bucketDefaults });
+  await store.createBucket('bucket');
+  await store.put('bucket', 'key', { body: bodyOf(content.subarray(0, MiB)), headers: { metadata: {} } });
+  const usedMiB: number[] = [];
+  for await (const piece of (await store.get('bucket', 'key')).pieces()) {
+    usedMiB.push(Math.floor(context.blockMemory.usedBytes / MiB));
+    piece.release({ end: MiB });
+  }
+  expect([...usedMiB, context.blockMemory.usedBytes]).toEqual([1, 0]);
+});

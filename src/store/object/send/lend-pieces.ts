@@ -13,7 +13,7 @@ import { noPermit, type Permit } from '../../../base/async/semaphore.ts';
 import { storedChunkBytes } from '../../../base/encryption/chunks.ts';
 import { lengthOf, type Outcome, type Piece, type PieceOptions } from '../../../base/piece.ts';
 import { KiB } from '../../../base/units.ts';
-import { maxSliceBytes, minSliceBytes } from '../content/block-sizes.ts';
+import { maxSliceBytes, minSliceBytes, smallRangeBytes } from '../content/block-sizes.ts';
 import type { FetchedPiece, Window } from '../content/read-content.ts';
 import type { ObjectContext } from '../context.ts';
 
@@ -30,8 +30,6 @@ export type LendOptions = CallOptions &
 
 type Read = (part: Window) => AsyncGenerator<FetchedPiece>;
 
-/** A slow client gets ranges of this size. */
-const smallRangeBytes = 512 * KiB;
 const slowBytesPerMs = KiB;
 export const checkEveryMs = 250;
 
@@ -43,6 +41,11 @@ export function lendPieces(
   options: LendOptions,
 ): AsyncGenerator<Piece> {
   return new Lender(context, window, options).run(read);
+}
+
+/** A slice exists as plaintext and as TLS records. Decryption can add a chunk to it, and keeps a part of the next. */
+export function costOfSlice(bytes: number, { isEncrypted }: Pick<LendOptions, 'isEncrypted'>): number {
+  return 2 * bytes + (isEncrypted ? 2 * Math.min(storedChunkBytes, bytes) : 0);
 }
 
 class Lender {
@@ -106,10 +109,8 @@ class Lender {
     this.#upcoming = undefined;
   }
 
-  /** A slice exists as plaintext and as TLS records. Decryption can add a chunk to it, and keeps a part of the next. */
   #costOf(loan: Loan, sliceBytes: number): number {
-    const extraBytes = this.#options.isEncrypted ? 2 * Math.min(storedChunkBytes, loan.bytes) : 0;
-    return Math.min(2 * Math.min(sliceBytes, loan.bytes) + extraBytes, this.#context.memory.maxBytes);
+    return Math.min(costOfSlice(Math.min(sliceBytes, loan.bytes), this.#options), this.#context.memory.maxBytes);
   }
 
   /** Returns the size of the slices, or undefined if the reader has to wait for memory. */
