@@ -8,10 +8,12 @@
  */
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { PooledBuffer } from '../../base/byte-source.ts';
+import { give } from '../../base/block-memory.ts';
 import type { Piece, PieceOptions } from '../../base/piece.ts';
+import { maxSliceBytes } from '../../store/object/content/block-sizes.ts';
 import { ContentReader } from '../../store/object/content-reader.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
+import { costOfSlice } from '../../store/object/send/lend-pieces.ts';
 import type { ObjectBody, ObjectPath, ObjectReader } from '../../store/object/store.ts';
 import type { BlockStore } from '../../store/replica/block-store.ts';
 import { blocksPerPage, type DataBlock, type Fetcher, type Located, thrashing } from './fetcher.ts';
@@ -65,8 +67,8 @@ export class Download {
           cold.add(this);
           ahead.advance(upcoming, aheadBytes());
           const block = upcoming.shift() as DataBlock;
-          const unstored = await this.#load(block);
-          yield* unstored === undefined ? this.readerOf([block]).pieces(options) : [unstored];
+          using unstored = await this.#load(block);
+          yield* unstored === undefined ? this.readerOf([block]).pieces(options) : [unstored.piece];
         }
       }
     } finally {
@@ -126,14 +128,18 @@ export class Download {
 
   /**
    * Resolves with undefined when the cache has the block. Otherwise it is sent from the memory of the client's team.
+   * Disposing of the result ends the reservation, which must outlast the piece until its last slice is sent.
    */
-  async #load(block: DataBlock): Promise<PooledBuffer | undefined> {
-    const { fetcher } = this.#parts;
-    const { memory, signal } = this.#read;
+  async #load(block: DataBlock): Promise<(Disposable & { readonly piece: Piece }) | undefined> {
+    const { context, fetcher } = this.#parts;
+    const { memory, signal, version } = this.#read;
     const load = () => (this.#isFirst(block) ? fetcher.loadNow(block, { signal }) : fetcher.load(block, { signal }));
     let content = await load();
     if (content === undefined) return undefined;
-    const bytes = Math.min(block.bytes, memory.maxBytes);
+    const { from, to } = this.#rangeIn([block]);
+    const isEncrypted = version.encryption !== undefined;
+    const sliceCost = costOfSlice(Math.min(maxSliceBytes, to - from), { isEncrypted });
+    const bytes = Math.min(to - from + sliceCost, memory.maxBytes);
     const free = memory.tryAcquire(bytes);
     // A download that waits for memory must hold none, so it fetches the block again afterwards.
     if (free === undefined) content = undefined;
@@ -142,8 +148,8 @@ export class Download {
     content ??= await load();
     if (content === undefined) return undefined;
     held.move();
-    const { from, to } = this.#rangeIn([block]);
-    return { bytes: content.subarray(from, to), release: permit.release };
+    const copy = context.blockMemory.moveIn(content.subarray(from, to));
+    return { piece: { bytes: copy, release: () => give(copy) }, [Symbol.dispose]: permit.release };
   }
 
   #isFirst({ of }: DataBlock): boolean {

@@ -64,7 +64,9 @@ export class ContentReader implements ObjectReader {
     };
     const from = this.range.from + (skippedBytes ?? 0);
     const window = { ...this.#window, from, hasBegun: this.#hasBegun || followsFault };
-    return piecesOf(this.#context, readable, window, { ...options, signal: this.#signal, recover });
+    // An edge adds the cipher itself, but its reader needs the same memory.
+    const isEncrypted = this.#record.encryption !== undefined;
+    return piecesOf(this.#context, readable, window, { ...options, isEncrypted, signal: this.#signal, recover });
   }
 
   whole(): ReturnType<ObjectReader['whole']> {

@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
+import { connect } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { GetObjectCommand } from '@aws-sdk/client-s3';
@@ -10,6 +11,7 @@ import { afterAll, expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { threadTime } from '../../../src/base/async/thread-time.ts';
 import { systemClock as clock } from '../../../src/base/clock.ts';
+import { storedChunkBytes } from '../../../src/base/encryption/chunks.ts';
 import { systemRandom } from '../../../src/base/random.ts';
 import { KiB, MiB } from '../../../src/base/units.ts';
 import { openS3Client } from '../../../src/clients/s3/open-s3-client.ts';
@@ -85,6 +87,29 @@ test('an edge that can store no block sends them from memory', async () => {
   });
   const body = await download(edge.client(), Bucket, Key, `bytes=3-${20 * MiB}`);
   expect(body.equals(Buffer.alloc(20 * MiB + 1, seed).subarray(3))).toBe(true);
+});
+
+test.each([
+  { name: 'unstored', budgetBytes: MiB / 2, encryption: undefined, heldBytes: 3 * 256 * KiB },
+  { name: 'encrypted', budgetBytes: 64 * MiB, encryption: 'AES256', heldBytes: 2 * (256 * KiB + storedChunkBytes) },
+] as const)('a client that stalls in an $name range pays for it', async ({ name, budgetBytes, ...wanted }) => {
+  const object = { Bucket: name, Key: 'key' };
+  await site.admin.createBucket({ bucket: name });
+  await using edge = await TestEdge.start(site.admin, name, [name], { budgetBytes });
+  const client = edge.client(key);
+  await client.putObject({ ...object, Body: seed.subarray(0, 2 * MiB), ServerSideEncryption: wanted.encryption });
+  const { host, hostname, port, pathname, search } = new URL(await getSignedUrl(client, new GetObjectCommand(object)));
+  using open = new DisposableStack();
+  const socket = open.adopt(connect(Number(port), hostname), (each) => each.destroy());
+  // The first responses fill the kernel's buffers.
+  socket.write(`GET ${pathname}${search} HTTP/1.1\r\nhost: ${host}\r\nrange: bytes=0-262143\r\n\r\n`.repeat(64));
+  const usedBytes = async () => {
+    const metrics = await (await fetch(new URL('/metrics', edge.status.metrics))).text();
+    return Number(/^copyset_memory_used_bytes (.*)/m.exec(metrics)?.[1]);
+  };
+  await expect.poll(usedBytes, { timeout: 10_000 }).toBe(wanted.heldBytes);
+  socket.destroy();
+  await expect.poll(usedBytes).toBe(0);
 });
 
 test('the site does not search a whole manifest for a node', async () => {

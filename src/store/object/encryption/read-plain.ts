@@ -69,8 +69,8 @@ export function piecesOf(
   const fetching = { signal: options.signal, sendsFiles: options.sendsFiles && !isEncrypted };
   const read = (part: Window) => readContent(context, readable.content, part, fetching);
   const stored = lendPieces(context, { ...window, ...storedRange(readable, window) }, read, {
-    ...options,
     isEncrypted,
+    ...options,
   });
   return isEncrypted ? withCipher(cipher, window, stored) : stored;
 }
