@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest';
+import { runForTeam } from '../../../base/async/current-team.ts';
+import { threadTime } from '../../../base/async/thread-time.ts';
 import { byteSourceOf, type PooledBuffer } from '../../../base/byte-source.ts';
 import { copiesOf } from '../../../base/byte-stages.ts';
 import { KiB } from '../../../base/units.ts';
@@ -25,6 +27,13 @@ async function read(pieces: Iterable<string>) {
   const { fields } = await reader.readFields();
   return { fields, file: Buffer.concat(await Array.fromAsync(reader.readFile())).toString('latin1') };
 }
+
+test('the work on a form is charged to its team', async () => {
+  await runForTeam('browsers', () => read([formWith('file')]));
+  const payers: string[] = [];
+  threadTime.report((team) => payers.push(team));
+  expect(payers).toContain('browsers');
+});
 
 test.each(['', '-', '\r\n', '--bouX\r\n--boun\r\r\n-\xff\r', '--bou\r\n\r\n-'])(
   'reads the file %j however it is split',

@@ -5,6 +5,7 @@
 
 import type { Readable } from 'node:stream';
 import { Busboy } from '@fastify/busboy';
+import { Steps } from '../../../base/async/steps.ts';
 import { type ByteSource, byteSourceOf, type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
 import { copiesOf } from '../../../base/byte-stages.ts';
 import { concatBytes, fromUtf8 } from '../../../base/bytes.ts';
@@ -109,8 +110,12 @@ export class FormReader {
     this.#unparsed = this.#unparsed.subarray(slice.byteLength);
     this.#parsedBytes += slice.byteLength;
     this.#beginning?.push(slice);
+    const steps = new Steps();
+    if (steps.isPauseDue()) await steps.pause();
     this.#parser.write(slice);
     await parserIsIdle();
+    // The caller goes on to hash these bytes.
+    if (steps.isPauseDue()) await steps.pause();
     return true;
   }
 

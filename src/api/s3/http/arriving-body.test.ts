@@ -45,6 +45,22 @@ test('a discarded body never looks complete', async () => {
   await expect(receiving).rejects.toThrow('answered before');
 });
 
+test('framing without any data is charged, and stops the reads', async () => {
+  const { clock, open } = startThread();
+  const { body, sink } = open();
+  const receiving = runForTeam('a', () => body.receive(sink));
+  const parse = () => {
+    clock.nowMs += 1;
+    return { taken: 64 * KiB };
+  };
+  for (let read = 0; read < 32 && !body.isFull; read++) body.feed(64 * KiB, parse);
+  const charges: unknown[] = [];
+  threadTimeOf(clock).report((...charge) => charges.push(charge));
+  expect(charges).toEqual([['a', 3]]);
+  body.end();
+  await receiving;
+});
+
 /** Runs uploads whose sockets always have 2 MiB to read, one for each of `teams`. */
 async function saturate(teams: readonly string[]) {
   const { clock, open } = startThread();
@@ -55,10 +71,9 @@ async function saturate(teams: readonly string[]) {
   let longestTurnMs = 0;
   while (clock.nowMs < 1000) {
     const sinceMs = clock.nowMs;
-    for (const { body } of uploads) for (let read = 0; read < 128 && !body.isFull; read++) body.push(record);
+    for (const { body } of uploads) for (let read = 0; read < 128 && !body.isFull; read++) body.feedParsed(record);
     await nextTurn();
-    // The first record of a body never waits.
-    if (sinceMs > 0) longestTurnMs = Math.max(longestTurnMs, clock.nowMs - sinceMs);
+    longestTurnMs = Math.max(longestTurnMs, clock.nowMs - sinceMs);
   }
   for (const { body } of uploads) body.end();
   await Promise.all(uploads.map(({ receiving }) => receiving));

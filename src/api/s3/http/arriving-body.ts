@@ -2,8 +2,8 @@
  * Passes a request body from the callback of its socket straight to the sink of the operation. While no sink is
  * attached, the connection does not read. So the backlog has at most the rest of one read, which is about 64 KiB.
  *
- * The sink hashes, so its time is charged to the request's team. When the team or this body has had its time, the sink
- * is detached until the team's next step. See docs/decisions/data-path.md.
+ * The time of the parser and the sink is charged to the request's team. When the team or this body has had its time,
+ * the sink is detached until the team's next step. See docs/decisions/data-path.md.
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
@@ -27,9 +27,11 @@ type Feeder = {
 /** One body lets the event loop turn after this much work. Node would read up to 2 MiB from each socket first. */
 const maxWorkMs = 2;
 /** A body up to this size never waits for a step, because its request has just had its turn to start. */
-const smallBytes = 16 * KiB;
+const smallBytes = 4 * KiB;
 
 export class ArrivingBody implements ByteSource {
+  /** The input that has arrived after the body had failed. */
+  droppedBytes = 0;
   readonly #feeder: Feeder;
   readonly #clock: Clock;
   readonly #time: typeof threadTime;
@@ -38,6 +40,8 @@ export class ArrivingBody implements ByteSource {
   #onDetached: (() => void) | undefined;
   #party = '';
   #arrivedBytes = 0;
+  /** Unlike `#arrivedBytes`, this includes the framing. */
+  #inputBytes = 0;
   #workedMs = 0;
   #needsStep = false;
   #hasEnded = false;
@@ -79,6 +83,29 @@ export class ArrivingBody implements ByteSource {
     }
   }
 
+  /** Runs the parser, which calls `push`. The framing of tiny chunks costs far more than their bytes. */
+  feed<T extends { readonly taken: number }>(availableBytes: number, parse: () => T): T {
+    const isCharged = this.#party !== '';
+    if (this.#sink !== undefined && this.#inputBytes + availableBytes > smallBytes) {
+      this.#needsStep = this.#workedMs >= maxWorkMs || !this.#time.hasAllowance(this.#party);
+      if (this.#needsStep) this.#detach();
+    }
+    const beganAtMs = this.#clock.monotonicMs();
+    const result = parse();
+    if (isCharged) this.#workedMs += this.#time.chargeSince(this.#party, beganAtMs);
+    this.#inputBytes += result.taken;
+    if (this.#failure !== undefined) this.droppedBytes += result.taken;
+    return result;
+  }
+
+  /** Works like `feed`, for bytes without framing. */
+  feedParsed(bytes: Uint8Array): void {
+    this.feed(bytes.byteLength, () => {
+      this.push(bytes);
+      return { taken: bytes.byteLength };
+    });
+  }
+
   /** The bytes are used only during the call. This never throws, because the HTTP parser calls it. */
   push(bytes: Uint8Array): void {
     if (this.#failure !== undefined || bytes.byteLength === 0) return;
@@ -115,17 +142,13 @@ export class ArrivingBody implements ByteSource {
 
   /** Returns the number of bytes that the sink got. Unless those are all, the sink is detached. */
   #write(sink: ByteSink, bytes: Uint8Array): number {
-    const hasTime = this.#workedMs < maxWorkMs && this.#time.hasAllowance(this.#party);
-    this.#needsStep = !hasTime && this.#arrivedBytes > smallBytes;
-    const beganAtMs = this.#clock.monotonicMs();
     let at = 0;
-    while (!this.#needsStep && at < bytes.byteLength && sink.wantedBytes > 0) {
+    while (at < bytes.byteLength && sink.wantedBytes > 0) {
       const part = partOf(bytes, at, sink.wantedBytes);
       at += part.byteLength;
       sink.write(part);
     }
-    this.#workedMs += this.#time.chargeSince(this.#party, beganAtMs);
-    if (this.#needsStep || sink.wantedBytes === 0) this.#detach();
+    if (sink.wantedBytes === 0) this.#detach();
     return at;
   }
 

@@ -5,9 +5,12 @@ import { startCodedStorage } from '../../../../test/support/coded-blocks.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { randomTensors, safetensorsOf } from '../../../../test/support/safetensors.ts';
 import { blockPageOffset, pageOffsetOf } from '../../../base/aligned-memory.ts';
+import { runForTeam } from '../../../base/async/current-team.ts';
+import { threadTimeOf } from '../../../base/async/thread-time.ts';
 import { nameBlock } from '../../../base/block-name.ts';
 import { hex } from '../../../base/bytes.ts';
 import { type ChecksumKind, checksumKinds, startChecksum } from '../../../base/checksum.ts';
+import { systemClock } from '../../../base/clock.ts';
 import { ChunkEncryptor, encryptedBytes } from '../../../base/encryption/chunks.ts';
 import { libc } from '../../../base/libc.ts';
 import { pick, seededRandom } from '../../../base/random.ts';
@@ -17,6 +20,7 @@ import { withSession } from '../objects.ts';
 import type { Body } from '../store.ts';
 import { blockEnd, type Sections, sectionsOf } from '../tensors/boundaries.ts';
 import { headerBytesOf, parseHeader } from '../tensors/safetensors.ts';
+import { BodyFiller } from './body-filler.ts';
 
 const random = seededRandom(1);
 const content = random.bytes(700 * KiB);
@@ -94,6 +98,30 @@ test('a safetensors file is cut at its sections, also if its header fills one bl
       expect([written.tensors, written.content.blocks]).toEqual(['cut', blocksOf(file, blockBytes, sections)]);
     }
   }
+});
+
+const plainRule = { classId: 3, nameHash: 'blake3', md5Etags: true, largeTensorBytes } as const;
+const space = { maxBytes: 200 * KiB, memory: undefined };
+const listener = { onSlow: () => undefined, onShortened: () => undefined };
+
+test('an upload whose block was shortened keeps no copy of a long header', async () => {
+  const header = Buffer.alloc(600 * KiB, '{');
+  header.writeBigUInt64LE(500_000n);
+  const filler = new BodyFiller(inPieces(header, false), plainRule, { clock: systemClock, random });
+  const filling = filler.fill(space, listener);
+  filler.noteSlow(16 * KiB);
+  filler.shorten();
+  expect((await filling).sections).toBe('unknown');
+});
+
+test('the team pays for the hashes at the end of a block', async () => {
+  let nowMs = 0;
+  const clock = { ...systemClock, monotonicMs: () => nowMs++ };
+  const filler = new BodyFiller(inPieces(content), plainRule, { clock, random });
+  await runForTeam('a', () => filler.fill(space, listener));
+  const payers: string[] = [];
+  threadTimeOf(clock).report((team) => payers.push(team));
+  expect(payers).toEqual(['a']);
 });
 
 async function digestOf(kind: ChecksumKind, bytes: Uint8Array): Promise<string> {

@@ -21,6 +21,9 @@ import type { Filled, FilledBlock, Filler, FillListener, FillRule } from './cont
 import { OpenBlock, sliceBytes } from './open-block.ts';
 import { stalledBytes, type WatchedUpload, watchUpload } from './slow-uploads.ts';
 
+/** Up to this much at the end of a block is hashed without asking for the team's time. */
+const smallRestBytes = 16 * 1024;
+
 type FillerOptions = CallOptions & { readonly clock: Clock; readonly random: Random };
 
 /** The state of one call of `fill`. */
@@ -67,6 +70,8 @@ export class BodyFiller implements Filler, ByteSink, WatchedUpload {
     } finally {
       this.#filling = undefined;
     }
+    const steps = block.unhashedBytes > smallRestBytes ? new Steps(this.#options.clock) : undefined;
+    if (steps?.isPauseDue()) await steps.pause(this.#options);
     if (this.#encryptor === undefined) this.#digests.update(block.nextSlice());
     const filled = block.filledBytes === 0 ? undefined : block.finish();
     if (filled !== undefined) this.#digests.addBlock(filled);
@@ -114,6 +119,8 @@ export class BodyFiller implements Filler, ByteSink, WatchedUpload {
     const bytes = filling && shorterEnd(filling);
     if (filling === undefined || bytes === undefined) return;
     filling.block.maxBytes = bytes;
+    // The copy of a header is outside the budget, so it must not outgrow the reserved block.
+    this.#header?.limitTo(stalledBytes);
     filling.listener.onShortened(bytes);
   }
 

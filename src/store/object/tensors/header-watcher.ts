@@ -18,6 +18,7 @@ export class HeaderWatcher {
   #buffer: Uint8Array | undefined = new Uint8Array(signatureBytes);
   #filledBytes = 0;
   #wantedBytes = signatureBytes;
+  #maxBytes = maxWatchedBytes;
 
   private constructor(largeTensorBytes: number, declaredBytes: number | undefined) {
     this.#largeTensorBytes = largeTensorBytes;
@@ -35,16 +36,25 @@ export class HeaderWatcher {
     return this.#buffer && this.#wantedBytes - this.#filledBytes;
   }
 
+  /** Gives up with the next piece if the header is longer than this. */
+  limitTo(bytes: number): void {
+    this.#maxBytes = bytes;
+  }
+
   /** Call this with every piece of the body, in order. Returns the sections if the piece completes a valid header. */
   watch(piece: Uint8Array): Sections | undefined {
     if (this.#buffer === undefined) return undefined;
+    this.hasGivenUp = this.#wantedBytes > this.#maxBytes;
+    if (this.hasGivenUp) {
+      this.#buffer = undefined;
+      return undefined;
+    }
     const taken = piece.subarray(0, this.#wantedBytes - this.#filledBytes);
     const received = this.#append(this.#buffer, taken);
     if (this.#filledBytes < this.#wantedBytes) return undefined;
     if (this.#wantedBytes === signatureBytes) {
       this.#wantedBytes = headerBytesOf(received) ?? 0;
-      this.hasGivenUp = this.#wantedBytes > maxWatchedBytes;
-      if (this.#wantedBytes === 0 || this.hasGivenUp) this.#buffer = undefined;
+      if (this.#wantedBytes === 0) this.#buffer = undefined;
       return this.watch(piece.subarray(taken.byteLength));
     }
     this.#buffer = undefined;

@@ -81,7 +81,7 @@ async function feed(random: Random, wire: Buffer, body: ArrivingBody): Promise<s
     for (let at = 0; at < bytes.length; ) {
       const rest = bytes.subarray(at);
       const { taken, failure, head } = isInBody()
-        ? { ...parser.takeBody(rest, body), head: undefined }
+        ? { ...body.feed(rest.length, () => parser.takeBody(rest, body)), head: undefined }
         : parser.takeHead(rest);
       if (head !== undefined) targets.push(head.target);
       if (failure !== undefined || targets.length === 2) return false;

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, Socket } from 'node:net';
 import { expect, test } from 'vitest';
+import { startTestS3Api } from '../../../../../test/support/s3-api.ts';
 import { takeHandle } from '../../../../base/socket-handle.ts';
 
 test('a new socket continues with the handle of an accepted one and reads into the given memory', async () => {
@@ -23,4 +24,33 @@ test('a new socket continues with the handle of an accepted one and reads into t
   await once(server, 'close');
   own.destroy();
   await once(client, 'close');
+});
+
+const tinyChunks = (text: string) => `${text.replace(/./g, '1\r\n$&\r\n')}0\r\n\r\n`;
+
+test('the tiny chunks of a refused request are not parsed to their end', async () => {
+  await using s3Api = await startTestS3Api({ limits: { lingerMs: 600_000 } });
+  const connection = await s3Api.connect();
+  connection.send(
+    `PUT /bucket/a HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n${tinyChunks('x'.repeat(8000))}`,
+  );
+  expect((await connection.receive()).headers.get('connection')).toBe('close');
+  await s3Api.get('/');
+  expect(connection.isClosed).toBe(false);
+  connection.halfClose();
+  await connection.closed();
+});
+
+test('chunks that wait unparsed stay ahead of the next request and of the end of the input', async () => {
+  await using s3Api = await startTestS3Api();
+  const connection = await s3Api.connect();
+  const texts = ['abcdefg'.repeat(3000), 'hijkl'.repeat(1000)];
+  for (const [at, text] of texts.entries()) {
+    const ask = { method: 'PUT', target: `/bucket/${at}`, payload: 'UNSIGNED-PAYLOAD' };
+    connection.sendHead('PUT', ask.target, s3Api.sign({ ...ask, headers: [['transfer-encoding', 'chunked']] }).headers);
+    connection.send(tinyChunks(text));
+  }
+  connection.halfClose();
+  await connection.closed();
+  for (const [at, text] of texts.entries()) expect((await s3Api.get(`/bucket/${at}`)).body.toString()).toBe(text);
 });

@@ -25,6 +25,11 @@ export type SharedState = {
 const maxHeldBytes = 64 * 1024;
 /** Each buffered piece counts as at least this many bytes, because its Buffer object needs memory too. */
 const minHeldPieceBytes = 128;
+/**
+ * Anybody can send a refused request in tiny chunks, so the rest is dropped unparsed after this much. Such a body never
+ * ends, and its connection is closed after the response.
+ */
+const maxParsedInVainBytes = 32 * 1024;
 
 /**
  * One client connection. Its requests run one after the other. Pipelined requests are buffered unparsed, and the
@@ -73,7 +78,7 @@ export class FastConnection implements HttpConnection {
       writer,
       files,
       tlsVersion,
-      onReadable: () => this.#resumeReading(),
+      onReadable: () => this.#onReadable(),
       cut: (reason) => (this.#isEvicted ? undefined : this.cut(reason)),
     };
     this.#listen(limits.idleTimeoutMs);
@@ -170,7 +175,8 @@ export class FastConnection implements HttpConnection {
   #onEnd(): void {
     this.#hasEnded = true;
     if (this.#current === undefined) this.#endInput();
-    else if (this.#current.isArriving) this.#current.failBody(bodyFailure(this.#parser.finish() ?? {}));
+    else if (this.#current.isArriving && this.#held.length === 0)
+      this.#current.failBody(bodyFailure(this.#parser.finish() ?? {}));
   }
 
   #endInput(): void {
@@ -193,6 +199,11 @@ export class FastConnection implements HttpConnection {
     return this.#heldBytes >= maxHeldBytes || this.#current?.body.isFull === true;
   }
 
+  #onReadable(): void {
+    if (this.#held.length > 0 && this.#current?.isArriving && !this.#isOver) this.#takeHeld();
+    else this.#resumeReading();
+  }
+
   #resumeReading(): void {
     if (!this.#isPaused || this.#mustPause()) return;
     this.#isPaused = false;
@@ -204,12 +215,12 @@ export class FastConnection implements HttpConnection {
       const rest = at === 0 ? bytes : bytes.subarray(at);
       const current = this.#current;
       if (current === undefined) at += this.#takeHead(rest);
-      else if (current.isArriving) at += this.#takeBody(rest, current);
+      else if (current.isArriving && this.#held.length === 0) at += this.#takeBody(rest, current);
       else at += this.#hold(rest);
     }
   }
 
-  /** Buffers pipelined requests until the current request has been answered. */
+  /** Buffers pipelined requests until the current request has been answered, and chunks until they are wanted. */
   #hold(bytes: Uint8Array): number {
     this.#held.push(Buffer.from(bytes));
     this.#heldBytes += Math.max(bytes.byteLength, minHeldPieceBytes);
@@ -227,9 +238,12 @@ export class FastConnection implements HttpConnection {
   }
 
   #takeBody(bytes: Uint8Array, current: FastTransport): number {
-    const { taken, failure } = this.#parser.takeBody(bytes, current.body);
+    const { body, head } = current;
+    if (body.droppedBytes > maxParsedInVainBytes && head.headers.has('transfer-encoding')) return bytes.byteLength;
+    const { taken, failure } = body.feed(bytes.byteLength, () => this.#parser.takeBody(bytes, body));
     if (failure !== undefined) this.#breakBody(failure, current);
     else if (this.#parser.isComplete) current.arrived();
+    else if (body.isFull && taken < bytes.byteLength) return taken + this.#hold(bytes.subarray(taken));
     return taken;
   }
 
@@ -260,11 +274,10 @@ export class FastConnection implements HttpConnection {
     this.sinceMs = this.#shared.context.clock.monotonicMs();
     const isStopping = this.#shared.context.isDraining();
     if (isLast || isArriving || isStopping || this.#isOver) this.#close();
-    else this.#resumePipeline();
+    else this.#takeHeld();
   }
 
-  /** Continues with the pipelined requests. */
-  #resumePipeline(): void {
+  #takeHeld(): void {
     const held = this.#held;
     this.#held = [];
     this.#heldBytes = 0;

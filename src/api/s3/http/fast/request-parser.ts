@@ -27,6 +27,8 @@ type BodyReceiver = { push(bytes: Uint8Array): void };
 const sliceBytes = 16 * 1024;
 /** Between two chunks, llhttp gets copies of this size. */
 const framingBytes = 256;
+/** A whole read of tiny chunks would take several milliseconds, so `takeBody` calls llhttp only this often. */
+const maxBodySteps = 6;
 /** The limit for the size line of a chunk, including its extensions. node:http has the same limit. */
 const maxChunkHeadBytes = 16 * 1024;
 
@@ -89,12 +91,12 @@ export class RequestParser {
     return { taken, failure: undefined, head: undefined };
   }
 
-  /** Parses until the body is complete. The bytes after it are not consumed. */
+  /** Parses the next part of the body. The bytes after it are not consumed. */
   takeBody(bytes: Uint8Array, receiver: BodyReceiver): ParseResult {
     this.#input = bytes;
     this.#receiver = receiver;
     let taken = 0;
-    while (taken < bytes.byteLength && !this.#message.isComplete) {
+    for (let step = 0; step < maxBodySteps && taken < bytes.byteLength && !this.#message.isComplete; step++) {
       const { code, taken: more } = this.#step(bytes, taken);
       taken += more;
       this.#overheadBytes += more;

@@ -223,9 +223,9 @@ export class FastTransport implements Transport {
   async #linger(): Promise<void> {
     if (this.awaitsContinue || this.#isBroken) return;
     const { clock, limits } = this.#connection;
-    this.body.discard();
     const { promise: arrived, resolve } = Promise.withResolvers<void>();
     this.#onArrived = resolve;
+    this.body.discard();
     await settlesWithin(arrived, limits.lingerMs, { clock });
   }
 }
