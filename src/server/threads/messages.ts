@@ -7,10 +7,8 @@
  *    answers `announce` in the same way. For `takeUploadTurn`, that message has a number, and the answer ends the turn.
  * 3. The main thread replies with `done` or `failed`.
  *
- * The body of an object or part stays in the client's thread, which fills its blocks (fills.ts).
- *
- * A forwarded request has a stream in each direction, with the id of its call. The receiver grants credit with `draw`,
- * or gives up with `stop`. The sender sends `piece` messages, followed by `end` or `broken`.
+ * The body of an object or part stays in the client's thread, which fills its blocks (fills.ts). A download borrows
+ * pieces (lent-pieces.ts). Only a forwarded request and its reply are streamed as copies (forwarded-bodies.ts).
  */
 import { afterTurn } from '../../base/clock.ts';
 import { CopysetError, type ErrorCode, type ErrorDetails, toCopysetError } from '../../base/errors.ts';
@@ -50,10 +48,11 @@ export type CallMessage = {
   readonly announces?: boolean | undefined;
 };
 
+/** forwarded-bodies.ts describes these messages. */
 export type StreamMessage =
   | { readonly kind: 'draw'; readonly id: number; readonly credit: number }
   | { readonly kind: 'stop'; readonly id: number }
-  | { readonly kind: 'piece'; readonly id: number; readonly bytes: Uint8Array }
+  | { readonly kind: 'buffer'; readonly id: number; readonly bytes: Uint8Array }
   | { readonly kind: 'end'; readonly id: number }
   | { readonly kind: 'broken'; readonly id: number; readonly error: SerializedError };
 
@@ -99,15 +98,6 @@ export type ServerMessage =
   | { readonly kind: 'announce'; readonly id: number; readonly object: Announcement }
   | LenderMessage
   | StreamMessage;
-
-/** Limit for data that was sent but not read yet. */
-export const windowBytes = 2 ** 20;
-/** The extra credit that each piece costs, so that the window also limits the number of small pieces. */
-const pieceBytes = 1024;
-
-export function costOf(bytes: number): number {
-  return bytes + pieceBytes;
-}
 
 /** Only the store's thread sets `toStandby`. The other options have their own messages. */
 type LocalOption = 'signal' | 'announce' | 'toStandby' | 'onTeam' | 'checkHash';

@@ -13,8 +13,8 @@ import type { CopysetError } from '../../base/errors.ts';
 import type { Announced } from '../../store/object/announcement.ts';
 import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
 import type { HashChecking, ObjectReader, ObjectStore, ReadCondition } from '../../store/object/store.ts';
-import { BufferReceiver, BufferSender } from './buffers.ts';
 import { RemoteFiller } from './fills.ts';
+import { BufferReceiver, BufferSender } from './forwarded-bodies.ts';
 import { PieceLender } from './lent-pieces.ts';
 import {
   type AnyVerb,
@@ -49,9 +49,9 @@ type Running = {
   team: string;
   readonly cancel: AbortController;
   filler?: RemoteFiller;
-  /** The body of a forwarded request. */
+  /** The bodies of a forwarded request and of its reply. */
   body?: BufferReceiver;
-  reader?: BufferSender;
+  reply?: BufferSender;
   lender?: PieceLender | undefined;
   asked?: PromiseWithResolvers<void>;
 };
@@ -82,14 +82,14 @@ class StoreListener implements StoreServer {
 
   async close(reason: CopysetError): Promise<void> {
     this.#isClosed = true;
-    for (const [id, { cancel, filler, body, reader, lender, asked }] of [...this.#running]) {
+    for (const [id, { cancel, filler, body, reply, lender, asked }] of [...this.#running]) {
       cancel.abort(reason);
       filler?.fail(reason);
       body?.fail(reason);
-      reader?.stop();
+      reply?.stop();
       asked?.reject(reason);
       if (lender !== undefined) void this.#inFlight.track(lender.close());
-      if (reader !== undefined) this.#running.delete(id);
+      if (reply !== undefined) this.#running.delete(id);
     }
     await this.#inFlight.settled();
   }
@@ -121,7 +121,7 @@ class StoreListener implements StoreServer {
         running.filler?.take(message);
         break;
       case 'draw':
-        running.reader?.give(message.credit);
+        running.reply?.grant(message.credit);
         break;
       case 'borrow':
       case 'return':
@@ -129,9 +129,9 @@ class StoreListener implements StoreServer {
         running.lender?.take(message);
         break;
       case 'stop':
-        running.reader?.stop();
+        running.reply?.stop();
         break;
-      case 'piece':
+      case 'buffer':
         running.body?.push(message.bytes);
         break;
       case 'end':
@@ -160,7 +160,7 @@ class StoreListener implements StoreServer {
     } catch (error) {
       this.#outbox.add({ kind: 'failed', id, error: serializeError(error) });
     }
-    if (running.reader === undefined && running.lender === undefined) this.#running.delete(id);
+    if (running.reply === undefined && running.lender === undefined) this.#running.delete(id);
   }
 
   async #answer(call: CallMessage, running: Running): Promise<unknown> {
@@ -179,8 +179,8 @@ class StoreListener implements StoreServer {
         ...options,
         onTeam,
       })) as ForwardedReply;
-      running.reader = this.#source(call.id, body);
-      if (this.#isClosed) running.reader.stop();
+      running.reply = this.#forwardedReply(call.id, body);
+      if (this.#isClosed) running.reply.stop();
       return head;
     }
     if (verb === 'put') {
@@ -204,7 +204,7 @@ class StoreListener implements StoreServer {
     return { info, range };
   }
 
-  #source(id: number, buffers: AsyncIterable<PooledBuffer>): BufferSender {
+  #forwardedReply(id: number, buffers: AsyncIterable<PooledBuffer>): BufferSender {
     const onOver = () => void this.#running.delete(id);
     return new BufferSender(buffers, { id, outbox: this.#outbox, onOver });
   }

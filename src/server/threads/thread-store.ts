@@ -21,8 +21,8 @@ import type {
   ObjectStore,
   ReadCondition,
 } from '../../store/object/store.ts';
-import { BufferReceiver, BufferSender } from './buffers.ts';
 import { ServedFiller } from './fills.ts';
+import { BufferReceiver, BufferSender } from './forwarded-bodies.ts';
 import { PieceBorrower } from './lent-pieces.ts';
 import {
   type AnyVerb,
@@ -230,7 +230,7 @@ class StoreClient {
         pending.filler?.take(message);
         break;
       case 'draw':
-        pending.source?.give(message.credit);
+        pending.source?.grant(message.credit);
         break;
       case 'lent':
       case 'recall':
@@ -240,7 +240,7 @@ class StoreClient {
       case 'stop':
         pending.source?.stop();
         break;
-      case 'piece':
+      case 'buffer':
         pending.sink?.push(message.bytes);
         break;
       case 'end':

@@ -1,14 +1,26 @@
 /**
- * Copies the body of a forwarded request or of its reply to another thread. Flow control is credit-based: the receiver
- * grants more credit as it reads, so unread data is limited to about one window.
+ * Copies the body of a forwarded request or of its reply to another thread.
+ *
+ * The receiver grants credit with `draw` as it reads, so unread data is limited to about one window. It gives up with
+ * `stop`. The sender sends `buffer` messages, followed by `end` or `broken`.
+ *
+ * lent-pieces.ts would take a round trip for each buffer, and these are as small as a TLS record.
  */
 import type { Permit } from '../../base/async/semaphore.ts';
 import { freeMemory } from '../../base/block-memory.ts';
 import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import { costOf, type Sender, type StreamMessage, serializeError, windowBytes } from './messages.ts';
+import { type Sender, type StreamMessage, serializeError } from './messages.ts';
 
-type SourceParts = {
+/** The limit for data that was sent but not read yet. */
+const windowBytes = 2 ** 20;
+
+/** Each buffer costs extra credit, so that the window also limits the number of small ones. */
+function costOf(bytes: number): number {
+  return bytes + 1024;
+}
+
+type SenderOptions = {
   readonly id: number;
   readonly outbox: Sender<StreamMessage>;
   /** Called when nothing more will be sent. */
@@ -16,20 +28,20 @@ type SourceParts = {
 };
 
 export class BufferSender {
-  readonly #pieces: AsyncIterable<PooledBuffer>;
-  readonly #parts: SourceParts;
+  readonly #buffers: AsyncIterable<PooledBuffer>;
+  readonly #parts: SenderOptions;
   #credit = 0;
   #hasStarted = false;
   #isStopped = false;
   #wake: (() => void) | undefined;
 
-  constructor(pieces: AsyncIterable<PooledBuffer>, parts: SourceParts) {
-    this.#pieces = pieces;
+  constructor(buffers: AsyncIterable<PooledBuffer>, parts: SenderOptions) {
+    this.#buffers = buffers;
     this.#parts = parts;
   }
 
   /** Adds credit. The first call starts the transfer. */
-  give(credit: number): void {
+  grant(credit: number): void {
     this.#credit += credit;
     this.#wake?.();
     if (this.#hasStarted || this.#isStopped) return;
@@ -43,16 +55,16 @@ export class BufferSender {
     this.#isStopped = true;
     this.#wake?.();
     if (this.#hasStarted) return;
-    void this.#pieces[Symbol.asyncIterator]().return?.();
+    void this.#buffers[Symbol.asyncIterator]().return?.();
     this.#parts.onOver?.();
   }
 
-  /** Sends all pieces. Never rejects, because errors are sent to the other thread. */
+  /** Sends all buffers. Never rejects, because errors are sent to the other thread. */
   async #run(): Promise<void> {
     const { id, outbox, onOver } = this.#parts;
     try {
-      for await (const piece of this.#pieces) {
-        this.#send(piece);
+      for await (const buffer of this.#buffers) {
+        this.#send(buffer);
         if (!(await this.#canContinue())) break;
       }
       if (!this.#isStopped) outbox.add({ kind: 'end', id });
@@ -67,7 +79,7 @@ export class BufferSender {
     const bytes = new Uint8Array(buffer.bytes);
     buffer.release();
     this.#credit -= costOf(bytes.byteLength);
-    if (!this.#isStopped) outbox.add({ kind: 'piece', id, bytes }, [bytes.buffer]);
+    if (!this.#isStopped) outbox.add({ kind: 'buffer', id, bytes }, [bytes.buffer]);
   }
 
   /** Waits for credit. Returns false if the transfer was stopped. */
@@ -81,14 +93,14 @@ export class BufferSender {
   }
 }
 
-type NextPiece = IteratorResult<PooledBuffer, undefined>;
+type NextBuffer = IteratorResult<PooledBuffer, undefined>;
 
-const ended: NextPiece = { done: true, value: undefined };
+const ended: NextBuffer = { done: true, value: undefined };
 
 type ReceiverOptions = {
   readonly id: number;
   readonly outbox: Sender<StreamMessage>;
-  /** It is released when all data is read. Without a window, each piece is requested when the reader waits for it. */
+  /** It is released when all data is read. Without a window, each buffer is requested when the reader waits for it. */
   readonly window: Permit | undefined;
   /** Called when nothing more will arrive. */
   readonly onOver?: () => void;
@@ -96,12 +108,12 @@ type ReceiverOptions = {
 
 export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterator<PooledBuffer, undefined> {
   readonly #parts: ReceiverOptions;
-  readonly #pieces: PooledBuffer[] = [];
+  readonly #buffers: PooledBuffer[] = [];
   /** The credit that has not been granted to the sender yet. */
   #newCredit: number;
   #failure: CopysetError | undefined;
   #isOver = false;
-  #waiting: PromiseWithResolvers<NextPiece> | undefined;
+  #waiting: PromiseWithResolvers<NextBuffer> | undefined;
 
   constructor(parts: ReceiverOptions) {
     this.#parts = parts;
@@ -112,18 +124,18 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
     return this;
   }
 
-  async next(): Promise<NextPiece> {
-    const piece = this.#pieces.shift();
-    if (piece !== undefined) return this.#deliver(piece);
+  async next(): Promise<NextBuffer> {
+    const buffer = this.#buffers.shift();
+    if (buffer !== undefined) return this.#deliver(buffer);
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#isOver) return ended;
-    if (this.#parts.window === undefined || this.#isCreditDue) this.#giveCredit();
+    if (this.#parts.window === undefined || this.#isCreditDue) this.#grantCredit();
     this.#waiting = Promise.withResolvers();
     return await this.#waiting.promise;
   }
 
   /** Releases unread data and stops the sender. */
-  async return(): Promise<NextPiece> {
+  async return(): Promise<NextBuffer> {
     if (!this.#isOver) this.#parts.outbox.add({ kind: 'stop', id: this.#parts.id });
     this.#discard();
     this.#finish();
@@ -131,10 +143,10 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
   }
 
   push(bytes: Uint8Array): void {
-    const piece = { bytes, release: () => freeMemory(bytes.buffer) };
-    if (this.#isOver) piece.release();
-    else if (this.#waiting === undefined) this.#pieces.push(piece);
-    else this.#settle(({ resolve }) => resolve(this.#deliver(piece)));
+    const buffer = { bytes, release: () => freeMemory(bytes.buffer) };
+    if (this.#isOver) buffer.release();
+    else if (this.#waiting === undefined) this.#buffers.push(buffer);
+    else this.#settle(({ resolve }) => resolve(this.#deliver(buffer)));
   }
 
   end(): void {
@@ -148,11 +160,11 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
     this.#finish();
   }
 
-  #deliver(piece: PooledBuffer): NextPiece {
-    this.#newCredit += costOf(piece.bytes.byteLength);
+  #deliver(buffer: PooledBuffer): NextBuffer {
+    this.#newCredit += costOf(buffer.bytes.byteLength);
     if (this.#isOver) this.#finish();
-    else if (this.#isCreditDue) this.#giveCredit();
-    return { done: false, value: piece };
+    else if (this.#isCreditDue) this.#grantCredit();
+    return { done: false, value: buffer };
   }
 
   /** Credit is granted in portions of at least half a window, to send few messages. */
@@ -160,25 +172,25 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
     return this.#parts.window !== undefined && this.#newCredit >= windowBytes / 2;
   }
 
-  #giveCredit(): void {
+  #grantCredit(): void {
     const { id, outbox } = this.#parts;
     outbox.add({ kind: 'draw', id, credit: this.#newCredit });
     this.#newCredit = 0;
   }
 
   #discard(): void {
-    for (const piece of this.#pieces.splice(0)) piece.release();
+    for (const buffer of this.#buffers.splice(0)) buffer.release();
   }
 
   #finish(): void {
-    if (this.#pieces.length === 0) this.#parts.window?.release();
+    if (this.#buffers.length === 0) this.#parts.window?.release();
     if (this.#isOver) return;
     this.#isOver = true;
     this.#settle(({ resolve }) => resolve(ended));
     this.#parts.onOver?.();
   }
 
-  #settle(act: (waiting: PromiseWithResolvers<NextPiece>) => void): void {
+  #settle(act: (waiting: PromiseWithResolvers<NextBuffer>) => void): void {
     const waiting = this.#waiting;
     this.#waiting = undefined;
     if (waiting !== undefined) act(waiting);
