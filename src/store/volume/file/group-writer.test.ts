@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { allocateAligned } from '../../../base/aligned-memory.ts';
+import { allocateAlignedShared } from '../../../base/aligned-memory.ts';
 import { concatBytes, totalBytes } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
@@ -101,7 +101,7 @@ describe('a group', () => {
       for (const { pauseMs = 0, writeMs = 10 } of [{}, { writeMs: 5_000 }, {}, {}, { pauseMs: 3_600_000 }]) {
         const before = bench.schedule.calls.get('write') ?? 0;
         bench.nowMs += pauseMs;
-        const writing = writer.write(file, [allocateAligned(8 * limits.spanBytes)], 0);
+        const writing = writer.write(file, [allocateAlignedShared(8 * limits.spanBytes)], 0);
         bench.nowMs += writeMs;
         await writing;
         areShort.push(bench.schedule.calls.get('write') === before + 8);
