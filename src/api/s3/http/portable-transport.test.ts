@@ -2,13 +2,15 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
+import { runForTeam } from '../../../base/async/current-team.ts';
+import { threadTimeOf } from '../../../base/async/thread-time.ts';
 import { totalBytes } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { MiB } from '../../../base/units.ts';
 import { defaultS3Limits } from '../limits.ts';
 import { PortableTransport } from './portable-transport.ts';
 
-test('the memory of a body is freed when the sink has had it', async () => {
+async function startUpload(clock = systemClock) {
   const server = createServer().listen(0, '127.0.0.1');
   onTestFinished(() => server.close().closeAllConnections());
   await once(server, 'listening');
@@ -16,10 +18,25 @@ test('the memory of a body is freed when the sink has had it', async () => {
   const upload = request({ host: '127.0.0.1', port, method: 'PUT' });
   upload.on('error', () => undefined).end(Buffer.alloc(4 * MiB));
   const [incoming, response] = (await once(server, 'request')) as [IncomingMessage, ServerResponse];
-  const options = { clock: systemClock, limits: defaultS3Limits, expectsContinue: false };
+  const options = { clock, limits: defaultS3Limits, expectsContinue: false };
+  return { incoming, body: new PortableTransport(incoming, response, options).readBody() };
+}
+
+test('the memory of a body is freed when the sink has had it', async () => {
+  const { incoming, body } = await startUpload();
   const pieces: Uint8Array[] = [];
   incoming.on('data', (piece) => pieces.push(piece));
   const sink = { wantedBytes: Infinity, write: () => undefined };
-  await new PortableTransport(incoming, response, options).readBody().receive(sink);
+  await body.receive(sink);
   expect(totalBytes(pieces)).toBeLessThan(MiB);
+});
+
+test('the time of the sink is charged to its team', async () => {
+  let nowMs = 0;
+  const clock = { ...systemClock, monotonicMs: () => nowMs };
+  const { body } = await startUpload(clock);
+  await runForTeam('vision', () => body.receive({ wantedBytes: Infinity, write: () => void nowMs++ }));
+  const charged = new Map<string, number>();
+  threadTimeOf(clock).report((team, ms) => charged.set(team, ms));
+  expect(charged.get('vision')).toBeGreaterThan(nowMs / 2);
 });

@@ -124,7 +124,7 @@ export class PortableTransport implements Transport {
   #listen(): void {
     const [request, body] = [this.#request, this.#body];
     request.on('data', (bytes: Buffer) => {
-      body.push(bytes);
+      body.feedParsed(bytes);
       freeIfWhole(bytes);
       if (body.isFull) request.pause();
     });
