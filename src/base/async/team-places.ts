@@ -29,6 +29,11 @@ export class TeamPlaces {
     return this.takeAnyway(team);
   }
 
+  /** Returns undefined if the team has its share. */
+  tryTake(team: string): Permit | undefined {
+    return this.#isFull(team) ? undefined : this.takeAnyway(team);
+  }
+
   /** Counts work that has begun already. */
   takeAnyway(team: string): Permit {
     this.#taken.add(team, 1);

@@ -4,12 +4,13 @@ import { expect, onTestFinished, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { sha256Hex } from '../../../test/support/s3-signer.ts';
-import { assignRequestTo, currentTeam, runRequest } from '../../base/async/current-team.ts';
+import { assignRequestTo, currentTeam, runForTeam, runRequest } from '../../base/async/current-team.ts';
+import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { Forward, ForwardedRequest } from '../../store/object/forwarded-request.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import { receiveAll, type ServerMessage } from './messages.ts';
 import { serveStore } from './serve-store.ts';
-import { connectStore, maxWindows } from './thread-store.ts';
+import { connectStore } from './thread-store.ts';
 
 async function connect(more: Partial<ObjectStore> = {}) {
   const storage = await startMemoryStorage({ volumes: 3 });
@@ -49,22 +50,34 @@ test('a forwarded request gets the team that the other site has found', async ()
   });
 });
 
-test('only a few forwarded replies are read ahead of their clients at a time', async () => {
+test.each(['replies', 'uploads'])('each team has only a few forwarded %s read ahead at a time', async (kind) => {
   let ended = 0;
-  async function* reply() {
+  async function* threeBytes() {
     for (const byte of [1, 2, 3]) yield* bodyOf(Buffer.of(byte)).buffers;
     ended += 1;
   }
-  const { store } = await connect({ forward: async () => ({ status: 200, headers: {}, body: reply() }) });
-  const readFirstPiece = async () => {
-    const { body } = await (store.forward as Forward)({} as ForwardedRequest, bodyOf(Buffer.of()).buffers);
-    await body[Symbol.asyncIterator]().next();
-    return body;
+  let stalled: (() => void)[] = [];
+  const readWithStall = async (body: AsyncIterable<PooledBuffer>) => {
+    const read: number[] = [];
+    for await (const { bytes } of body)
+      if (read.push(...bytes) === 1) await new Promise<void>((resume) => stalled.push(resume));
+    expect(read).toEqual([1, 2, 3]);
+  };
+  const forward: Forward = async (_request, body) => {
+    if (kind === 'uploads') await readWithStall(body);
+    return { status: 200, headers: {}, body: threeBytes() };
+  };
+  const { store } = await connect({ forward });
+  const send = async () => {
+    const { body } = await (store.forward as Forward)({} as ForwardedRequest, threeBytes());
+    await (kind === 'replies' ? readWithStall(body) : Array.fromAsync(body));
   };
   for (const round of ['first', 'second']) {
-    ended = 0;
-    const stalled = await Promise.all(Array.from({ length: 2 * maxWindows }, readFirstPiece));
-    expect(ended, round).toBe(maxWindows);
-    for (const body of stalled) expect(await Array.fromAsync(body, ({ bytes }) => bytes[0])).toEqual([2, 3]);
+    [ended, stalled] = [0, []];
+    const requests = [...Array(40).fill('vision'), 'speech'].map((team) => runForTeam(team, send));
+    await expect.poll(() => stalled.length).toBe(requests.length);
+    expect(ended, round).toBe(16 + 1);
+    for (const resume of stalled) resume();
+    await Promise.all(requests);
   }
 });

@@ -7,6 +7,7 @@
  * lent-pieces.ts would take a round trip for each buffer, and these are as small as a TLS record.
  */
 import type { Permit } from '../../base/async/semaphore.ts';
+import { TeamPlaces } from '../../base/async/team-places.ts';
 import { freeMemory } from '../../base/block-memory.ts';
 import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { CopysetError } from '../../base/errors.ts';
@@ -14,6 +15,14 @@ import { type Sender, type StreamMessage, serializeError } from './messages.ts';
 
 /** The limit for data that was sent but not read yet. */
 const windowBytes = 2 ** 20;
+
+/**
+ * No budget covers unread data, so each data thread has only a few windows in each direction. Any other stalled body
+ * stays with its sender, and keeps counting among the forwarded requests of its team.
+ */
+export function newWindows(): TeamPlaces {
+  return new TeamPlaces('windows of forwarded bodies', 32);
+}
 
 /** Each buffer costs extra credit, so that the window also limits the number of small ones. */
 function costOf(bytes: number): number {
@@ -100,8 +109,8 @@ const ended: NextBuffer = { done: true, value: undefined };
 type ReceiverOptions = {
   readonly id: number;
   readonly outbox: Sender<StreamMessage>;
-  /** It is released when all data is read. Without a window, each buffer is requested when the reader waits for it. */
-  readonly window: Permit | undefined;
+  /** Until this returns a window, each buffer is requested when the reader waits for it. */
+  readonly takeWindow: () => Permit | undefined;
   /** Called when nothing more will arrive. */
   readonly onOver?: () => void;
 };
@@ -110,14 +119,15 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
   readonly #parts: ReceiverOptions;
   readonly #buffers: PooledBuffer[] = [];
   /** The credit that has not been granted to the sender yet. */
-  #newCredit: number;
+  #newCredit = 1;
+  /** It is released when all data is read. */
+  #window: Permit | undefined;
   #failure: CopysetError | undefined;
   #isOver = false;
   #waiting: PromiseWithResolvers<NextBuffer> | undefined;
 
   constructor(parts: ReceiverOptions) {
     this.#parts = parts;
-    this.#newCredit = parts.window === undefined ? 1 : windowBytes;
   }
 
   [Symbol.asyncIterator](): AsyncIterator<PooledBuffer, undefined> {
@@ -129,7 +139,11 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
     if (buffer !== undefined) return this.#deliver(buffer);
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#isOver) return ended;
-    if (this.#parts.window === undefined || this.#isCreditDue) this.#grantCredit();
+    if (this.#window === undefined) {
+      this.#window = this.#parts.takeWindow();
+      if (this.#window !== undefined) this.#newCredit += windowBytes;
+    }
+    if (this.#window === undefined || this.#isCreditDue) this.#grantCredit();
     this.#waiting = Promise.withResolvers();
     return await this.#waiting.promise;
   }
@@ -169,7 +183,7 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
 
   /** Credit is granted in portions of at least half a window, to send few messages. */
   get #isCreditDue(): boolean {
-    return this.#parts.window !== undefined && this.#newCredit >= windowBytes / 2;
+    return this.#window !== undefined && this.#newCredit >= windowBytes / 2;
   }
 
   #grantCredit(): void {
@@ -183,7 +197,7 @@ export class BufferReceiver implements AsyncIterable<PooledBuffer>, AsyncIterato
   }
 
   #finish(): void {
-    if (this.#buffers.length === 0) this.#parts.window?.release();
+    if (this.#buffers.length === 0) this.#window?.release();
     if (this.#isOver) return;
     this.#isOver = true;
     this.#settle(({ resolve }) => resolve(ended));

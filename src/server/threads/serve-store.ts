@@ -6,7 +6,6 @@
 import { throwIfAborted } from '../../base/async/abort.ts';
 import { runForTeam } from '../../base/async/current-team.ts';
 import { InFlight } from '../../base/async/promises.ts';
-import { noPermit } from '../../base/async/semaphore.ts';
 import { threadTime } from '../../base/async/thread-time.ts';
 import type { PooledBuffer } from '../../base/byte-source.ts';
 import type { CopysetError } from '../../base/errors.ts';
@@ -14,7 +13,7 @@ import type { Announced } from '../../store/object/announcement.ts';
 import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
 import type { HashChecking, ObjectReader, ObjectStore, ReadCondition } from '../../store/object/store.ts';
 import { RemoteFiller } from './fills.ts';
-import { BufferReceiver, BufferSender } from './forwarded-bodies.ts';
+import { BufferReceiver, BufferSender, newWindows } from './forwarded-bodies.ts';
 import { PieceLender } from './lent-pieces.ts';
 import {
   type AnyVerb,
@@ -63,6 +62,7 @@ class StoreListener implements StoreServer {
   readonly #store: ObjectStore;
   readonly #outbox: Outbox<ServerMessage>;
   readonly #running = new Map<number, Running>();
+  readonly #windows = newWindows();
   readonly #inFlight = new InFlight();
   #isClosed = false;
 
@@ -175,7 +175,8 @@ class StoreListener implements StoreServer {
         running.team = team;
         this.#outbox.add({ kind: 'team', id: call.id, team });
       };
-      const { body, ...head } = (await run(...args, this.#forwardedBody(call, running), {
+      using held = new DisposableStack();
+      const { body, ...head } = (await run(...args, this.#forwardedBody(call, running, held), {
         ...options,
         onTeam,
       })) as ForwardedReply;
@@ -214,8 +215,10 @@ class StoreListener implements StoreServer {
     return running.filler;
   }
 
-  #forwardedBody({ id }: CallMessage, running: Running): AsyncIterable<PooledBuffer> {
-    running.body = new BufferReceiver({ id, outbox: this.#outbox, window: noPermit });
+  /** The client stops sending when the call has its result, so `held` releases the window of an unfinished body. */
+  #forwardedBody({ id }: CallMessage, running: Running, held: DisposableStack): AsyncIterable<PooledBuffer> {
+    const takeWindow = () => (held.disposed ? undefined : held.use(this.#windows.tryTake(running.team)));
+    running.body = new BufferReceiver({ id, outbox: this.#outbox, takeWindow });
     return running.body;
   }
 

@@ -5,7 +5,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { currentParty, runForTeam } from '../../base/async/current-team.ts';
-import { Semaphore } from '../../base/async/semaphore.ts';
 import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
@@ -22,7 +21,7 @@ import type {
   ReadCondition,
 } from '../../store/object/store.ts';
 import { ServedFiller } from './fills.ts';
-import { BufferReceiver, BufferSender } from './forwarded-bodies.ts';
+import { BufferReceiver, BufferSender, newWindows } from './forwarded-bodies.ts';
 import { PieceBorrower } from './lent-pieces.ts';
 import {
   type AnyVerb,
@@ -72,14 +71,8 @@ type Pending = LocalParts & {
 
 type Request = Pick<CallMessage, 'verb' | 'args' | 'options'>;
 
-/**
- * No budget covers the unread data of forwarded replies, so only this many are read ahead. Any other reply to a stalled
- * client stays at the other site, and keeps counting among the forwarded requests of its team.
- */
-export const maxWindows = 16;
-
 class StoreClient {
-  readonly #windows = new Semaphore('windows of forwarded replies', maxWindows, 0);
+  readonly #windows = newWindows();
   readonly #outbox: Outbox<ClientMessage>;
   readonly #pending = new Map<number, Pending>();
   readonly #clock: Clock;
@@ -146,8 +139,9 @@ class StoreClient {
     const [id, answer] = this.#call(request, local);
     try {
       const head = (await answer) as Omit<ForwardedReply, 'body'>;
-      const window = this.#windows.tryAcquire();
-      const body = new BufferReceiver({ id, outbox: this.#outbox, window, onOver: () => this.#forget(id) });
+      const team = currentParty();
+      const takeWindow = () => this.#windows.tryTake(team);
+      const body = new BufferReceiver({ id, outbox: this.#outbox, takeWindow, onOver: () => this.#forget(id) });
       (this.#pending.get(id) as Pending).sink = body;
       return { ...head, body };
     } catch (error) {
