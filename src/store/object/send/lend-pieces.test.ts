@@ -40,3 +40,22 @@ test('a large piece from a cache is lent in block memory, which its release free
   }
   expect([...usedMiB, context.blockMemory.usedBytes]).toEqual([1, 0]);
 });
+
+test('a stalled client loses its pieces after a while even if memory is plentiful', async () => {
+  let skippedMs = 0;
+  const { store, context } = await startMemoryStorage({
+    volumes: 1,
+    clock: { ...clock, monotonicMs: () => clock.monotonicMs() + skippedMs },
+    memoryBytes: 256 * MiB,
+    bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: 2 * MiB },
+  });
+  await store.createBucket('bucket');
+  await store.put('bucket', 'key', { body: bodyOf(content), headers: { metadata: {} } });
+  const received: Uint8Array[] = [];
+  for await (const { bytes } of (await store.get('bucket', 'key')).buffers) {
+    if (received.push(bytes) > 1) continue;
+    skippedMs = 10_000;
+    await expect.poll(() => context.memory.inUse).toBe(2 * maxSliceBytes);
+  }
+  expect(Buffer.compare(Buffer.concat(received), content)).toBe(0);
+});

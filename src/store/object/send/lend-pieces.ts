@@ -32,6 +32,11 @@ type Read = (part: Window) => AsyncGenerator<FetchedPiece>;
 
 const slowBytesPerMs = KiB;
 export const checkEveryMs = 250;
+/**
+ * After this time, a piece is recalled even if memory is plentiful. Pieces keep files open, so a slow client would
+ * otherwise keep a volume from closing, and the space of deleted segments in use, for hours.
+ */
+const maxLoanMs = 5_000;
 
 /** Lends what `read` yields for the window. `read` may be called several times, for parts of the window. */
 export function lendPieces(
@@ -136,7 +141,7 @@ class Lender {
     return minSliceBytes;
   }
 
-  /** While memory is scarce, a recall shows how far the client has come. One that then asks for no more has stalled. */
+  /** A recall shows how far the client has come. One that then asks for no more has stalled. */
   #watch(loan: Loan): Disposable | undefined {
     if (this.#options.isInternal || this.#window.to - this.#window.from <= 2 * smallRangeBytes) return undefined;
     const { clock, memory } = this.#context;
@@ -145,7 +150,7 @@ class Lender {
     let isRecalled = false;
     const check = () => {
       cancel = clock.timer(checkEveryMs, check);
-      if (memory.inUse < memory.capacity / 4) return;
+      if (memory.inUse < memory.capacity / 4 && clock.monotonicMs() - sinceMs < maxLoanMs) return;
       if (isRecalled && (!loan.isOut || isLate(loan.bytes))) this.#slowDown(loan);
       isRecalled = true;
       loan.recall();
