@@ -6,6 +6,7 @@ import {
   etcdMemoryPerFileByte,
   indexBytesPerBlock,
   type MemoryNeeds,
+  maxDefaultThreads,
 } from '../src/base/memory-needs.ts';
 import { type Site, serversOf } from './capacity.ts';
 import { blockBytes } from './failures.ts';
@@ -30,6 +31,8 @@ export function memoryOf(
   const objects = data / Math.min(...sites.map(({ values }) => values.objectSize));
   const needs = {
     budgetBytes: cacheOptions.memoryBytes.default,
+    // The number of cores is unknown.
+    threads: maxDefaultThreads,
     indexBytes: Math.max(...sites.map((site) => indexBytesOf(site, redundancy, data))),
     etcdBytes: hasEtcd ? objects * etcdFileBytesPerObject * etcdMemoryPerFileByte : 0,
   };

@@ -52,7 +52,7 @@ test('the copies of a storage engine below the volumes take disks, but do not co
 test("a server's memory counts its share of the indexes, and all of etcd unless the catalog is in PostgreSQL", () => {
   const site = { growth: '0%/year', copies: 3, servers: 6, 'object-size': '1MB' };
   const { memory } = planOf({ ...site, data: '10TB' });
-  expect(memory.indexBytes).toBe(400e6);
+  expect(memory).toMatchObject({ indexBytes: 400e6, threads: 16 });
   expect(memory.etcdBytes).toBeGreaterThan(3e9);
   expect(memory.advisedBytes).toBeGreaterThan(1.5 * (memory.indexBytes + memory.etcdBytes));
   expect(planOf({ ...site, data: '20TB' }).memory).toMatchObject({ indexBytes: 800e6, etcdBytes: 0 });

@@ -168,7 +168,7 @@ spec:
           resources:
             requests:
               cpu: "1"
-              memory: 2Gi
+              memory: 3Gi
           volumeMounts:
             - { name: config, mountPath: /etc/copyset/copyset.yaml, subPath: copyset.yaml, readOnly: true }
             - { name: tmp, mountPath: /tmp }

@@ -14,6 +14,8 @@ export const etcdMemoryPerFileByte = 3;
 const programBytes = 512 * MiB;
 /** Each data thread has its own heap. `programBytes` includes the first two. */
 const threadMemory = { bytes: 96 * MiB, included: 2 };
+/** One main thread cannot keep more data threads busy. */
+export const maxDefaultThreads = 16;
 /** The repair queue and the moves of partitions each take this share of the budget on top of it, or their minimum. */
 export const repairMemory = { share: 0.25, minQueueBytes: 64 * MiB, minMoveBytes: 128 * MiB };
 /** Memory is enough while the store can still grow by this factor. */

@@ -7,7 +7,7 @@ import type { Address, Certificate, HttpServer } from '../api/s3/http/http-serve
 import { defaultS3Limits, minHeldBytes, type S3Limits } from '../api/s3/limits.ts';
 import { type ForwardedOptions, forwardedByEdges, forwardedS3 } from '../api/s3/server.ts';
 import { systemClock } from '../base/clock.ts';
-import { fixedBytes } from '../base/memory-needs.ts';
+import { fixedBytes, maxDefaultThreads } from '../base/memory-needs.ts';
 import { GiB } from '../base/units.ts';
 import type { FrontStatus } from '../clients/admin/front-status.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
@@ -185,14 +185,12 @@ function memoryOf({ memory }: ObjectContext): FrontStatus['memory'] {
 
 /** With fewer cores, extra threads only cost memory and CPU time. */
 const minCoresForThreads = 4;
-/** One main thread cannot keep more than these busy. */
-const maxDefaultThreads = 16;
 /** A thread needs much less, but most of the spare memory is for indexes and the page cache. */
 const spareBytesPerThread = GiB / 2;
 
 type Machine = { readonly cores: number; readonly memoryBytes: number; readonly platform: string };
 
-export function threadsFor({ threads, memoryBytes }: ClientParts['options']): number {
+export function threadsFor({ threads, memoryBytes }: Pick<ServerOptions, 'threads' | 'memoryBytes'>): number {
   if (threads !== 'auto') return threads;
   return defaultThreads({ cores: availableParallelism(), memoryBytes: availableMemory(), platform }, memoryBytes);
 }

@@ -165,7 +165,7 @@ fleet:
   resources:
     requests:
       cpu: "1"
-      memory: 2Gi
+      memory: 3Gi
   # Further options of `copyset edge serve`, such as COPYSET_MEMORY_BYTES.
   extraEnv: []
 
@@ -184,10 +184,12 @@ serviceAccount:
   name: ""
   annotations: {}
 
+# This covers a small store with the 16 data threads of a large machine. With `threads: 2` in `config`, 2Gi is enough.
+# See docs/operating/limits.md.
 resources:
   requests:
     cpu: "1"
-    memory: 2Gi
+    memory: 3Gi
 nodeSelector: {}
 tolerations: []
 # By default, pods with disks must run on different machines, and pods without disks prefer to. A `podAntiAffinity`

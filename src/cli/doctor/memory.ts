@@ -14,6 +14,7 @@ import {
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { availableMemory } from '../../server/memory-shares.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
+import { threadsFor } from '../../server/serve-s3.ts';
 import { openOsDisk } from '../../store/disk/os/os-disk.ts';
 import { readStoreFile } from '../../store/startup/directory/store-file.ts';
 import { findSiteFile } from '../../store/startup/site/site-file.ts';
@@ -21,7 +22,7 @@ import { parseSegmentFileName, segmentsPath } from '../../store/volume/file/path
 import { recordBytes } from '../../store/volume/segment/format.ts';
 import type { Diagnosis } from './diagnosis.ts';
 
-type Options = Pick<ServerOptions, 'memoryBytes' | 'directory' | 'catalog'>;
+type Options = Pick<ServerOptions, 'memoryBytes' | 'threads' | 'directory' | 'catalog'>;
 type Estimate = Omit<ServerMemory, 'budgetBytes'> & { readonly caveat?: string };
 
 /** The largest safe fraction of available memory for `memory-bytes`. The program and the page cache need the rest. */
@@ -31,7 +32,7 @@ export async function checkMemory(options: Options, status: StoreStatus | undefi
   const running = status?.memory?.find(({ node }) => node === status.node);
   const budgetBytes = Math.max(options.memoryBytes, running?.budgetBytes ?? 0);
   const { caveat = '', ...known }: Estimate = running ?? (await estimateFromFiles(options));
-  const memory = { ...known, budgetBytes };
+  const memory = { threads: threadsFor(options), ...known, budgetBytes };
   const found = { check: 'memory', message: describeMemory(memory) + caveat };
   if (budgetBytes > memory.availableBytes * maxBudgetFraction) {
     const fix = `Set memory-bytes to ${printGiB(memory.availableBytes / 2).replace(' ', '')} or less.`;
