@@ -7,22 +7,45 @@ import { MiB } from '../../../base/units.ts';
 import { maxSliceBytes, minSliceBytes } from '../content/block-sizes.ts';
 import { checkEveryMs } from './lend-pieces.ts';
 
-const clock: Clock = { ...systemClock, timer: (ms, act) => systemClock.timer(ms === checkEveryMs ? 1 : ms, act) };
+/** The lender's checks run only when the test says so. An early one would recall a piece before its first slice. */
+function clockWithChecks() {
+  const checks = new Set<() => void>();
+  let skippedMs = 0;
+  const clock: Clock = {
+    ...systemClock,
+    monotonicMs: () => systemClock.monotonicMs() + skippedMs,
+    timer: (ms, act) => {
+      if (ms !== checkEveryMs) return systemClock.timer(ms, act);
+      checks.add(act);
+      return () => void checks.delete(act);
+    },
+  };
+  const stall = (ms: number) => {
+    for (const endMs = skippedMs + ms; skippedMs < endMs; skippedMs += checkEveryMs) for (const act of checks) act();
+  };
+  return { clock, stall };
+}
+
 const content = seededRandom(1).bytes(4 * MiB);
 
 test.each([
-  [8 * MiB, maxSliceBytes],
-  [4 * MiB, minSliceBytes],
+  [256 * MiB, maxSliceBytes, 6000],
+  [8 * MiB, maxSliceBytes, 500],
+  [4 * MiB, minSliceBytes, 500],
 ])(
-  'with a budget of %d bytes, a stalled client loses its blocks and pays for a slice of %d',
-  async (memoryBytes, sliceBytes) => {
+  'with a budget of %d bytes, a stalled client loses its blocks and pays for a slice of %d after %d ms',
+  async (memoryBytes, sliceBytes, stalledMs) => {
+    const { clock, stall } = clockWithChecks();
     const bucketDefaults = { copies: 1, writeQuorum: 1, blockBytes: 2 * MiB };
     const { store, context } = await startMemoryStorage({ volumes: 1, clock, memoryBytes, bucketDefaults });
     await store.createBucket('bucket');
     await store.put('bucket', 'key', { body: bodyOf(content), headers: { metadata: {} } });
     const received: Uint8Array[] = [];
-    for await (const { bytes } of (await store.get('bucket', 'key')).buffers)
-      if (received.push(bytes) === 1) await expect.poll(() => context.memory.inUse).toBe(2 * sliceBytes);
+    for await (const { bytes } of (await store.get('bucket', 'key')).buffers) {
+      if (received.push(bytes) > 1) continue;
+      stall(stalledMs);
+      await expect.poll(() => context.memory.inUse).toBe(2 * sliceBytes);
+    }
     expect(received[0]).toHaveLength(sliceBytes);
     expect([Buffer.compare(Buffer.concat(received), content), context.memory.inUse]).toEqual([0, 0]);
   },
@@ -39,23 +62,4 @@ test('a large piece from a cache is lent in block memory, which its release free
     piece.release({ end: MiB });
   }
   expect([...usedMiB, context.blockMemory.usedBytes]).toEqual([1, 0]);
-});
-
-test('a stalled client loses its pieces after a while even if memory is plentiful', async () => {
-  let skippedMs = 0;
-  const { store, context } = await startMemoryStorage({
-    volumes: 1,
-    clock: { ...clock, monotonicMs: () => clock.monotonicMs() + skippedMs },
-    memoryBytes: 256 * MiB,
-    bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: 2 * MiB },
-  });
-  await store.createBucket('bucket');
-  await store.put('bucket', 'key', { body: bodyOf(content), headers: { metadata: {} } });
-  const received: Uint8Array[] = [];
-  for await (const { bytes } of (await store.get('bucket', 'key')).buffers) {
-    if (received.push(bytes) > 1) continue;
-    skippedMs = 10_000;
-    await expect.poll(() => context.memory.inUse).toBe(2 * maxSliceBytes);
-  }
-  expect(Buffer.compare(Buffer.concat(received), content)).toBe(0);
 });
