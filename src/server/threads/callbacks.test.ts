@@ -73,7 +73,8 @@ test.each(['replies', 'uploads'])('each team has only a few forwarded %s read ah
     await (kind === 'replies' ? readWithStall(body) : Array.fromAsync(body));
   };
   for (const round of ['first', 'second']) {
-    [ended, stalled] = [0, []];
+    ended = 0;
+    stalled = [];
     const requests = [...Array(40).fill('vision'), 'speech'].map((team) => runForTeam(team, send));
     await expect.poll(() => stalled.length).toBe(requests.length);
     expect(ended, round).toBe(16 + 1);
