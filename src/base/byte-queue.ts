@@ -35,15 +35,12 @@ export class ByteQueue {
     this.#bytes += bytes.byteLength;
   }
 
-  /** Moves as many bytes to the sink as it wants, up to `maxBytes`. Returns their number. */
-  writeTo(sink: ByteSink, maxBytes = Number.POSITIVE_INFINITY): number {
-    for (let written = 0; ; ) {
-      const wantedBytes = Math.min(this.#bytes, sink.wantedBytes, maxBytes - written);
-      if (wantedBytes <= 0) return written;
+  /** Moves as many bytes to the sink as it wants. */
+  writeTo(sink: ByteSink): void {
+    while (this.#bytes > 0 && sink.wantedBytes > 0) {
       const page = this.#pages[0] as Uint8Array;
-      const part = partOf(page, this.#start, wantedBytes);
+      const part = partOf(page, this.#start, Math.min(this.#bytes, sink.wantedBytes));
       sink.write(part);
-      written += part.byteLength;
       this.#start += part.byteLength;
       this.#bytes -= part.byteLength;
       if (this.#start === page.byteLength || this.#bytes === 0) this.#dropPage();

@@ -19,8 +19,8 @@ test('the shares add up to the budget, and most of it is for bodies', () => {
   );
 });
 
-test('the smallest budget has space for the largest chunk and document, and for other clients', () => {
+test('the smallest budget has space for the largest response and document, and for other clients', () => {
   const { s3Api } = divideMemory(64 * MiB, defaultS3Limits);
-  expect(s3Api.heldChunkBytes).toBe(defaultS3Limits.maxChunkBytes + MiB);
+  expect(s3Api.heldResponseBytes).toBe(defaultS3Limits.largestResponseBytes + MiB);
   expect(s3Api.heldDocumentBytes).toBe(2 * defaultS3Limits.maxDocumentBytes);
 });

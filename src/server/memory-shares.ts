@@ -16,24 +16,24 @@ export type MemoryShares = {
   readonly incomingBytes: number;
   /** The memory cache for small blocks and manifests. */
   readonly tierBytes: number;
-  readonly s3Api: Pick<S3Limits, 'heldChunkBytes' | 'heldDocumentBytes'>;
+  readonly s3Api: Pick<S3Limits, 'heldResponseBytes' | 'heldDocumentBytes'>;
 };
 
-/** Divides the budget so that at least one chunk and one document of the `largest` size fit. */
+/** Divides the budget so that at least one response and one document of the `largest` size fit. */
 export function divideMemory(
   memoryBytes: number,
-  largest: Pick<S3Limits, 'maxChunkBytes' | 'maxDocumentBytes'>,
+  largest: Pick<S3Limits, 'largestResponseBytes' | 'maxDocumentBytes'>,
   { isNode = false } = {},
 ): MemoryShares {
   const eighth = Math.floor(memoryBytes / 8);
   const min = minHeldBytes(largest);
   const tierBytes = eighth;
   const incomingBytes = isNode ? eighth : 0;
-  // A single process does not benefit from more memory for chunks and documents.
-  const heldChunkBytes = Math.max(min.chunks, Math.min(eighth, 64 * MiB));
+  // A single process does not benefit from more memory for responses and documents.
+  const heldResponseBytes = Math.max(min.responses, Math.min(eighth, 64 * MiB));
   const heldDocumentBytes = Math.max(min.documents, Math.min(Math.floor(memoryBytes / 32), 16 * MiB));
-  const bodyBytes = memoryBytes - tierBytes - incomingBytes - heldChunkBytes - heldDocumentBytes;
-  return { bodyBytes, incomingBytes, tierBytes, s3Api: { heldChunkBytes, heldDocumentBytes } };
+  const bodyBytes = memoryBytes - tierBytes - incomingBytes - heldResponseBytes - heldDocumentBytes;
+  return { bodyBytes, incomingBytes, tierBytes, s3Api: { heldResponseBytes, heldDocumentBytes } };
 }
 
 /** Returns the bytes of this machine's memory, or the limit of this process's control group if that is lower. */

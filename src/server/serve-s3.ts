@@ -110,18 +110,18 @@ export function storeOf({ storage, sites, mirror }: StoreParts, { canForward = t
 
 /**
  * Serves the requests that replicas and edges forward. They run in the main thread, where their connections arrive.
- * Their signed chunks and documents get the smallest possible memory budgets, in addition to those of the S3 API.
+ * Their responses and documents get the smallest possible memory budgets, in addition to those of the S3 API.
  */
 function serveReplicas(parts: ServeS3Options, settings: S3Settings) {
   const { storage, sites, monitoring } = parts;
   const { api, setAccount } = apiOnStore(storeOf(parts, { canForward: false }), settings);
-  const { chunks: heldChunkBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
+  const { responses: heldResponseBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
   const options: ForwardedOptions = {
     ...api,
     log: (record) => monitoring.record(record),
     audit: monitoring.s3Audit,
     waiting: () => storage.context.memory.waiting,
-    limits: { heldChunkBytes, heldDocumentBytes },
+    limits: { heldResponseBytes, heldDocumentBytes },
   };
   const forEdges = forwardedByEdges({ ...options, store: storeOf(parts) }, sites.edges.credentials);
   sites.serveForwarded({ forSites: forwardedS3(options), forEdges });

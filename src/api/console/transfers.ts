@@ -27,8 +27,8 @@ import type { Sessions, User } from './sessions.ts';
 /** Half of the listener's connections, so that transfers leave room for the admin API. */
 const maxTransfers = 128;
 
-const { chunks: heldChunkBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
-const limits = { ...defaultS3Limits, heldChunkBytes, heldDocumentBytes };
+const { responses: heldResponseBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
+const limits = { ...defaultS3Limits, heldResponseBytes, heldDocumentBytes };
 
 const requestHeaders = /^(content-.*|transfer-encoding|range|if-.*|cache-control|expires|x-amz-.*|x-copyset-.*)$/;
 const signatureHeaders = /^x-amz-(date|security-token|content-sha256)$/;

@@ -23,15 +23,6 @@ type Sent = {
   readonly headers?: Readonly<Record<string, string>>;
 };
 
-const holds = new Set<object>();
-
-function holdChunk() {
-  const release = () => void holds.delete(hold);
-  const hold = { cover: () => undefined, tryCover: () => true, release, [Symbol.dispose]: release };
-  holds.add(hold);
-  return hold;
-}
-
 function open({ payload, bytes, headers = {} }: Sent, maxBytes = 1000): Payload {
   const all = { 'content-length': String(bytes.byteLength), ...headers };
   const mode = parsePayloadMode(payload);
@@ -42,8 +33,7 @@ function open({ payload, bytes, headers = {} }: Sent, maxBytes = 1000): Payload 
     seed,
     expected,
     maxBytes,
-    maxHeldBytes: 500,
-    holdChunk,
+    maxChunkBytes: 500,
   });
 }
 
@@ -149,15 +139,13 @@ describe('payload modes', () => {
     expect(await take(open({ payload: 'UNSIGNED-PAYLOAD', bytes: hello }))).toBe('hello');
   });
 
-  test('signed chunks reserve memory only until they are verified', async () => {
+  test('signed chunks are verified', async () => {
     const payload = 'STREAMING-AWS4-HMAC-SHA256-PAYLOAD';
     const headers = { 'x-amz-decoded-content-length': '10' };
     const bytes = signedChunks(seed, [hello, hello]);
     expect(await take(open({ payload, bytes, headers }))).toBe('hellohello');
-    expect(holds.size).toBe(0);
     bytes[bytes.lastIndexOf('hello')] = 0;
     expect(await refusal({ payload, bytes, headers })).toBe('SignatureDoesNotMatch');
-    expect(holds.size).toBe(0);
   });
 
   test('a body of unknown length is accepted up to the limit', async () => {

@@ -21,7 +21,6 @@ import { strictBase64 } from './fields/values.ts';
 import type { HeaderFields } from './request.ts';
 import { ChunkDecoder, ChunkSignatures, UnwrappedChunks } from './signature/aws-chunked.ts';
 import type { PayloadMode } from './signature/parse-signature.ts';
-import type { Hold } from './transfer-memory.ts';
 
 export type PayloadOptions = {
   readonly source: ByteSource;
@@ -31,10 +30,8 @@ export type PayloadOptions = {
   /** The maximum length of the decoded body. A longer body fails with the error code in `tooLarge`. */
   readonly maxBytes: number;
   readonly tooLarge?: 'EntityTooLarge' | 'MaxMessageLengthExceeded';
-  /** Maximum size of a signed chunk, which is kept in memory until it is verified. */
-  readonly maxHeldBytes: number;
-  /** Provides the memory for an unverified chunk of this size. It is undefined if the whole body is charged anyway. */
-  readonly holdChunk: ((bytes: number) => Hold) | undefined;
+  /** Maximum size of a signed chunk. */
+  readonly maxChunkBytes: number;
 };
 
 const emptySha256 = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
@@ -110,10 +107,10 @@ export class Payload implements Body, ByteSource, ByteSink {
   }
 
   #open(): ByteSource {
-    const { source, mode, holdChunk } = this.#options;
+    const { source, mode } = this.#options;
     if (mode.kind === 'hashed') this.#sha256 = new BodyHasher('sha256');
     this.#decoder = chunkDecoder(this.#options);
-    return this.#decoder === undefined ? source : new UnwrappedChunks(source, this.#decoder, holdChunk);
+    return this.#decoder === undefined ? source : new UnwrappedChunks(source, this.#decoder);
   }
 
   #verifySha256(expected: string): void {
@@ -138,14 +135,14 @@ export class Payload implements Body, ByteSource, ByteSink {
 }
 
 function chunkDecoder(options: PayloadOptions): ChunkDecoder | undefined {
-  const { mode, expected, maxHeldBytes } = options;
+  const { mode, expected, maxChunkBytes } = options;
   if (isPlain(mode)) return undefined;
   const decodedBytes = expected.decodedBytes ?? 0;
   return new ChunkDecoder({
     signatures: chunkSignatures(options),
     trailers: expected.trailers,
     decodedBytes,
-    maxHeldBytes,
+    maxChunkBytes,
   });
 }
 

@@ -157,7 +157,7 @@ async function leaveLargeReplyUnread(s3: TestS3Api): Promise<void> {
 }
 
 test('the reply to a write counts against the memory of a client that does not read it', async () => {
-  await using s3 = await startTestS3Api({ limits: { heldChunkBytes: KiB, maxResponseWaitMs: 50 } });
+  await using s3 = await startTestS3Api({ limits: { heldResponseBytes: KiB, maxResponseWaitMs: 50 } });
   await leaveLargeReplyUnread(s3);
   const second = async () => errorCode(await s3.post('/bucket?delete', deletion(['"'.repeat(20 * KiB)])));
   await expect.poll(second, { timeout: 20_000 }).toBe('SlowDown');
@@ -171,7 +171,7 @@ test('without a key, the addresses of one IPv6 network count as one client', () 
 });
 
 test('a long error for which there is no memory is replaced by SlowDown, not by a closed connection', async () => {
-  await using s3 = await startTestS3Api({ limits: { heldChunkBytes: KiB, maxResponseWaitMs: 50 } });
+  await using s3 = await startTestS3Api({ limits: { heldResponseBytes: KiB, maxResponseWaitMs: 50 } });
   await leaveLargeReplyUnread(s3);
   // The error repeats the unknown action.
   const Statement = { Effect: 'Allow', Principal: '*', ...objects, Action: '&'.repeat(19 * KiB) };

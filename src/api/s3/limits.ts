@@ -12,7 +12,7 @@ export type S3Limits = {
    */
   readonly minConcurrentRequests: number;
   readonly maxProcessingMs: number;
-  /** How long a request may wait in total before it starts. A document or chunk may wait as long for its memory. */
+  /** How long a request may wait in total before it starts. A document may wait as long for its memory. */
   readonly maxWaitMs: number;
   /** How many requests of one team may wait to start. */
   readonly maxWaitersOfTeam: number;
@@ -43,10 +43,12 @@ export type S3Limits = {
   readonly maxBodyBytes: number;
   /** Maximum size of an XML document. */
   readonly maxDocumentBytes: number;
-  /** Maximum size of a signed chunk, which is kept in memory until it is verified. */
+  /** Maximum size of a signed chunk. */
   readonly maxChunkBytes: number;
-  /** Memory for signed chunks that are not verified yet, and for large listings that are being sent. */
-  readonly heldChunkBytes: number;
+  /** Memory for large listings that are being sent. */
+  readonly heldResponseBytes: number;
+  /** That memory has room for a listing of this size. */
+  readonly largestResponseBytes: number;
   /** Memory for the XML documents of running requests. */
   readonly heldDocumentBytes: number;
   /** How long a large listing may wait for its client to receive earlier ones. */
@@ -75,13 +77,14 @@ export const defaultS3Limits: S3Limits = {
   maxBodyBytes: 5 * 1024 * MiB,
   maxDocumentBytes: 4 * MiB,
   maxChunkBytes: 16 * MiB,
-  heldChunkBytes: 64 * MiB,
+  heldResponseBytes: 64 * MiB,
+  largestResponseBytes: 16 * MiB,
   heldDocumentBytes: 16 * MiB,
   maxResponseWaitMs: 5_000,
   maxPlainHubFileBytes: 50e9,
 };
 
-/** The smallest memory budgets in which one client's largest chunk or document still leaves room for other clients. */
-export function minHeldBytes(limits: Pick<S3Limits, 'maxChunkBytes' | 'maxDocumentBytes'>) {
-  return { chunks: (17 / 16) * limits.maxChunkBytes, documents: 2 * limits.maxDocumentBytes };
+/** The smallest memory budgets in which one client's largest response or document still leaves room for others. */
+export function minHeldBytes(limits: Pick<S3Limits, 'largestResponseBytes' | 'maxDocumentBytes'>) {
+  return { responses: (17 / 16) * limits.largestResponseBytes, documents: 2 * limits.maxDocumentBytes };
 }

@@ -61,7 +61,7 @@ export class S3Api {
   readonly #clock: Clock;
   readonly #region: string;
   readonly #domains: readonly string[];
-  readonly #chunks: TransferMemory;
+  readonly #responses: TransferMemory;
   readonly #documents: TransferMemory;
   readonly #options: S3ApiOptions;
   #tokenService: Promise<TokenService> | undefined;
@@ -83,7 +83,7 @@ export class S3Api {
     const shared = { clock: options.clock, maxWaitMs: limits.maxWaitMs };
     const memory = (capacityBytes: number, largestBytes: number) =>
       new TransferMemory({ ...shared, capacityBytes, largestBytes });
-    this.#chunks = memory(limits.heldChunkBytes, limits.maxChunkBytes);
+    this.#responses = memory(limits.heldResponseBytes, limits.largestResponseBytes);
     this.#documents = memory(limits.heldDocumentBytes, limits.maxDocumentBytes);
   }
 
@@ -177,7 +177,7 @@ export class S3Api {
    * quota has no room within `maxResponseWaitMs`. The wait is short, because the response is already in memory.
    */
   async holdResponse(bytes: number, transfer: Transfer): Promise<Permit> {
-    const hold = this.#chunks.hold(transfer, bytes, this.#limits.maxResponseWaitMs);
+    const hold = this.#responses.hold(transfer, bytes, this.#limits.maxResponseWaitMs);
     await hold.cover(bytes);
     return hold;
   }
@@ -202,8 +202,7 @@ export class S3Api {
       expected,
       maxBytes: { object: maxBodyBytes, document: maxDocumentBytes, none: maxUnexpectedBytes }[operation.body],
       tooLarge: isObject ? 'EntityTooLarge' : 'MaxMessageLengthExceeded',
-      maxHeldBytes: this.#limits.maxChunkBytes,
-      holdChunk: isObject ? (bytes) => this.#chunks.hold(incoming, bytes) : undefined,
+      maxChunkBytes: this.#limits.maxChunkBytes,
     });
     return { body, hold };
   }

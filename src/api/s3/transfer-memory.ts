@@ -1,6 +1,6 @@
 /**
- * The memory for what must be kept whole while a client sends or receives it: documents, signed chunks and large
- * replies. See docs/decisions/memory-and-overload.md.
+ * The memory for what must be kept whole while a client sends or receives it: documents and large replies. See
+ * docs/decisions/memory-and-overload.md.
  *
  * 1. Bytes are charged when they arrive, so announcing a body costs nothing.
  * 2. If the sender's share of that memory is used up, the transfer waits for its whole size in a second pool. It then
@@ -30,7 +30,7 @@ type Link = {
 
 export type Transfer = { readonly requester: Requester; readonly signal: AbortSignal; readonly link: Link };
 
-/** The memory of one body or chunk. */
+/** The memory of one body or reply. */
 export type Hold = Permit & {
   /**
    * Call this when `bytes` are in memory in total. Returns undefined if there is no need to wait. Rejects with `busy`

@@ -256,8 +256,8 @@ test('is replaced again and again until the address is free', async () => {
 
 test('all threads together stay within the limits of the S3 API', () => {
   const all = { ...defaultS3Limits, maxConnections: 10, minConcurrentRequests: 8 };
-  const held = { heldChunkBytes: 32, maxChunkBytes: 16, heldDocumentBytes: 64, maxDocumentBytes: 4 };
+  const held = { heldResponseBytes: 32, largestResponseBytes: 16, heldDocumentBytes: 64, maxDocumentBytes: 4 };
   const part = divideLimits({ ...all, ...held }, 4);
   expect(part).toMatchObject({ maxConnections: 3, minConcurrentRequests: 2 });
-  expect([part.heldChunkBytes, part.heldDocumentBytes]).toEqual([17, 16]); // A large chunk and small ones fit.
+  expect([part.heldResponseBytes, part.heldDocumentBytes]).toEqual([17, 16]); // A large reply and small ones fit.
 });

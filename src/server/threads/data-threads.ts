@@ -333,15 +333,15 @@ export class DataThread {
 /** Divides the server's limits evenly, and returns the limits of one thread. */
 export function divideLimits(limits: S3Limits, threads: number): S3Limits {
   const part = (all: number) => Math.ceil(all / threads);
-  const { chunks, documents } = minHeldBytes(limits);
+  const { responses, documents } = minHeldBytes(limits);
   return {
     ...limits,
     maxConnections: part(limits.maxConnections),
     minConcurrentRequests: part(limits.minConcurrentRequests),
     maxWaitersOfTeam: part(limits.maxWaitersOfTeam),
     maxUrgentOfTeam: part(limits.maxUrgentOfTeam),
-    // Each thread needs room for at least one chunk and one document.
-    heldChunkBytes: Math.max(part(limits.heldChunkBytes), chunks),
+    // Each thread needs room for at least one response and one document.
+    heldResponseBytes: Math.max(part(limits.heldResponseBytes), responses),
     heldDocumentBytes: Math.max(part(limits.heldDocumentBytes), documents),
   };
 }

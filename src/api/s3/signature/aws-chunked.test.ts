@@ -1,12 +1,10 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { sha256Hex, sign, signedChunks, unsignedChunks } from '../../../../test/support/s3-signer.ts';
-import { byteSourceOf } from '../../../base/byte-source.ts';
-import { copiesOf } from '../../../base/byte-stages.ts';
 import { concatBytes, equalBytes, utf8 } from '../../../base/bytes.ts';
 import { deriveSigningKey } from '../../../clients/s3/sigv4/signing-key.ts';
 import { toFailure } from '../errors.ts';
-import { ChunkDecoder, type ChunkDecoderOptions, ChunkSignatures, UnwrappedChunks } from './aws-chunked.ts';
+import { ChunkDecoder, type ChunkDecoderOptions, ChunkSignatures } from './aws-chunked.ts';
 
 const key = {
   accessKeyId: 'AKIAIOSFODNN7EXAMPLE',
@@ -60,7 +58,7 @@ function decode(pieces: readonly Uint8Array[], options: Partial<ChunkDecoderOpti
     signatures: undefined,
     trailers: [],
     decodedBytes: 0,
-    maxHeldBytes: 16 * 2 ** 20,
+    maxChunkBytes: 16 * 2 ** 20,
     ...options,
   });
   const data: Uint8Array[] = [];
@@ -189,22 +187,21 @@ describe('attacks', () => {
     );
   });
 
-  test('no data of a chunk is returned before its signature is verified', () => {
+  test('a signed chunk is not kept in memory, and a wrong one fails with its last byte', () => {
     const bytes = signedChunks(seed, chunks);
     bytes[bytes.indexOf('world')] = 0x57;
     const decoder = new ChunkDecoder({
       signatures: new ChunkSignatures(seed),
       trailers: [],
       decodedBytes: 10,
-      maxHeldBytes: 100,
+      maxChunkBytes: 100,
     });
     const seen: string[] = [];
     const sink = { wantedBytes: Infinity, write: (data: Uint8Array) => seen.push(Buffer.from(data).toString()) };
     expect(() => {
       for (const byte of bytes) decoder.push(Uint8Array.of(byte), sink);
     }).toThrow('does not match');
-    decoder.writeReady(sink);
-    expect(seen.join('')).toBe('hello');
+    expect(seen.join('')).toBe('helloWorl');
   });
 
   test('a missing chunk, swapped chunks, a chunk of another body', () => {
@@ -223,7 +220,7 @@ describe('attacks', () => {
 
   test('a signed chunk over the limit, before it is received', () => {
     const head = utf8(`${(101).toString(16)};chunk-signature=${'0'.repeat(64)}\r\n`);
-    const options = { signatures: new ChunkSignatures(seed), decodedBytes: 1000, maxHeldBytes: 100 };
+    const options = { signatures: new ChunkSignatures(seed), decodedBytes: 1000, maxChunkBytes: 100 };
     expect(refusal([head], options)).toBe('EntityTooLarge');
   });
 
@@ -256,28 +253,4 @@ describe('attacks', () => {
     expect(refusal([Buffer.from(without, 'latin1')], options())).toBe('SignatureDoesNotMatch');
     expect(refusal([Buffer.from(longer, 'latin1')], options())).toBe('SignatureDoesNotMatch');
   });
-});
-
-test('a signed chunk is charged as it arrives, but never while the sink has no room', async () => {
-  const body = signedChunks(seed, Array(20).fill(new Uint8Array(1000)));
-  const sizes = { decodedBytes: 20_000, maxHeldBytes: 1000 };
-  const decoder = new ChunkDecoder({ signatures: new ChunkSignatures(seed), trailers: [], ...sizes });
-  let chargedBytes = 0;
-  const release = () => {
-    chargedBytes = 0;
-  };
-  const cover = async (bytes: number) => {
-    await new Promise(setImmediate);
-    chargedBytes = bytes;
-  };
-  const hold = { cover, tryCover: (bytes: number) => bytes <= chargedBytes, release, [Symbol.dispose]: release };
-  async function* buffers() {
-    for (let at = 0; at < body.length; at += 300) {
-      expect(chargedBytes).toBe(decoder.unverifiedBytes);
-      yield { bytes: body.subarray(at, at + 300), release: () => undefined };
-    }
-  }
-  for await (const _ of copiesOf(new UnwrappedChunks(byteSourceOf(buffers()), decoder, () => hold)))
-    expect(chargedBytes).toBe(0);
-  decoder.finish();
 });

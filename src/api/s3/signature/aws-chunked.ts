@@ -1,97 +1,55 @@
 /** Decodes aws-chunked bodies and verifies the signatures of their chunks and trailers. */
 
 import type { Hash } from 'node:crypto';
-import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
-import { Steps } from '../../../base/async/steps.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
 import { ByteQueue, partOf } from '../../../base/byte-queue.ts';
 import type { ByteSink, ByteSource } from '../../../base/byte-source.ts';
 import { hex } from '../../../base/bytes.ts';
 import { sha256, startHash } from '../../../base/hash.ts';
 import { ChunkChain, type ChunkSeed } from '../../../clients/s3/sigv4/signing-key.ts';
 import { s3Error } from '../errors.ts';
-import type { Hold } from '../transfer-memory.ts';
 import { sameSignature } from './authenticate.ts';
 
-/** The most that is decoded, or passed on from a verified chunk, in one go. */
-const sliceBytes = 128 * 1024;
+/** The most that is decoded in one go, and so the most that can be left over when the sink is full. */
+const sliceBytes = 64 * 1024;
 
-/**
- * The verified data of an aws-chunked body. `holdChunk` provides the memory for a signed chunk until it is verified.
- * That memory is held only while the sink has room, or two uploads could each wait for the budget that the other holds.
- */
+/** The data of an aws-chunked body. Like any body, it must not be trusted before it has ended without an error. */
 export class UnwrappedChunks implements ByteSource, ByteSink {
   readonly #source: ByteSource;
   readonly #decoder: ChunkDecoder;
-  readonly #holdChunk: ((bytes: number) => Hold) | undefined;
   #sink: ByteSink = { wantedBytes: 0, write: () => undefined };
-  #hold: Hold | undefined;
-  #needsMemory = false;
   #hasEnded = false;
 
-  constructor(source: ByteSource, decoder: ChunkDecoder, holdChunk: ((bytes: number) => Hold) | undefined) {
+  constructor(source: ByteSource, decoder: ChunkDecoder) {
     this.#source = source;
     this.#decoder = decoder;
-    this.#holdChunk = holdChunk;
   }
 
   get waitsForServer(): boolean | undefined {
-    return this.#decoder.readyBytes > 0 || this.#source.waitsForServer;
+    return this.#source.waitsForServer;
   }
 
   async receive(sink: ByteSink, options?: CallOptions): Promise<'full' | 'ended'> {
+    const { leftover } = this.#decoder;
     this.#sink = sink;
-    try {
-      for (;;) {
-        if (this.#hasEnded && this.#decoder.readyBytes === 0) return 'ended';
-        if (sink.wantedBytes === 0) return 'full';
-        this.#chargeChunk();
-        if (this.#decoder.readyBytes > 0) await this.#writeSlice(options);
-        else if (this.#needsMemory) await raceAbort(this.#waitForMemory(), options?.signal);
-        else this.#hasEnded = (await this.#source.receive(this, options)) === 'ended';
-      }
-    } finally {
-      this.#releaseChunk();
+    for (;;) {
+      leftover.writeTo(sink);
+      if (this.#hasEnded && leftover.bytes === 0) return 'ended';
+      if (sink.wantedBytes === 0) return 'full';
+      this.#hasEnded = (await this.#source.receive(this, options)) === 'ended';
     }
   }
 
   get wantedBytes(): number {
-    return this.#isFlowing && !this.#needsMemory ? sliceBytes : 0;
+    return this.#sink.wantedBytes > 0 ? sliceBytes : 0;
   }
 
   write(bytes: Uint8Array): void {
-    const { verifiedChunks } = this.#decoder;
     this.#decoder.push(bytes, this.#sink);
-    if (this.#decoder.verifiedChunks > verifiedChunks) this.#releaseChunk();
-    this.#chargeChunk();
   }
 
   close(): Promise<void> | void {
     return this.#source.close?.();
-  }
-
-  get #isFlowing(): boolean {
-    return this.#decoder.readyBytes === 0 && this.#sink.wantedBytes > 0;
-  }
-
-  async #writeSlice(options: CallOptions | undefined): Promise<void> {
-    const steps = new Steps();
-    if (steps.isPauseDue()) await steps.pause(options);
-    this.#decoder.writeReady(this.#sink);
-  }
-
-  #chargeChunk(): void {
-    const { unverifiedBytes, chunkBytes } = this.#decoder;
-    if (unverifiedBytes > 0 && this.#isFlowing) this.#hold ??= this.#holdChunk?.(chunkBytes);
-    this.#needsMemory = this.#hold?.tryCover(unverifiedBytes) === false;
-  }
-
-  async #waitForMemory(): Promise<void> {
-    await this.#hold?.cover(this.#decoder.unverifiedBytes);
-  }
-
-  #releaseChunk(): void {
-    this.#hold?.release();
-    this.#hold = undefined;
   }
 }
 
@@ -103,7 +61,7 @@ export type ChunkDecoderOptions = {
   /** The value of the header x-amz-decoded-content-length. */
   readonly decodedBytes: number;
   /** Maximum size of a signed chunk. */
-  readonly maxHeldBytes: number;
+  readonly maxChunkBytes: number;
 };
 
 type State = 'head' | 'data' | 'data-end' | 'trailers' | 'done';
@@ -113,18 +71,14 @@ const maxLineBytes = 1024;
 const lineFeed = 10;
 
 /**
- * A state machine that writes the data of the chunks to a sink, and keeps what the sink does not want yet. The data of
- * a signed chunk stays here until its signature is verified, so the size of such a chunk is limited.
+ * A state machine that writes the data of the chunks to a sink. It passes a signed chunk on as it arrives, and throws
+ * at its end if the signature is wrong. Keeping it instead would let every connection hold megabytes.
  *
  *   head -> data -> data-end -> head ... -> (size 0) trailers -> done
  */
 export class ChunkDecoder {
-  /** The size of the current chunk. */
-  chunkBytes = 0;
-  verifiedChunks = 0;
-  /** The data that only waits for a sink. It is at the front of the queue, and unverified data follows it. */
-  readyBytes = 0;
-  readonly #queue = new ByteQueue();
+  /** The data that the sink has not wanted yet. */
+  readonly leftover = new ByteQueue();
   readonly #options: ChunkDecoderOptions;
   readonly #trailers: TrailerSection;
   #state: State = 'head';
@@ -149,16 +103,7 @@ export class ChunkDecoder {
         this.#takeData(piece, sink);
       } else if (this.#endsLine(bytes[at++] as number)) this.#takeLine();
     }
-    if (this.readyBytes > 0) this.writeReady(sink);
-  }
-
-  /** Writes one slice of the data that is ready. */
-  writeReady(sink: ByteSink): void {
-    this.readyBytes -= this.#queue.writeTo(sink, Math.min(this.readyBytes, sliceBytes));
-  }
-
-  get unverifiedBytes(): number {
-    return this.#queue.bytes - this.readyBytes;
+    this.leftover.writeTo(sink);
   }
 
   /** Returns the trailers; throws if the body is incomplete. */
@@ -188,11 +133,10 @@ export class ChunkDecoder {
     this.#leftInBody -= head.bytes;
     this.#leftInChunk = head.bytes;
     this.#signature = head.signature;
-    this.chunkBytes = head.bytes;
-    if (this.#options.signatures !== undefined && head.bytes > this.#options.maxHeldBytes) {
+    if (this.#options.signatures !== undefined && head.bytes > this.#options.maxChunkBytes) {
       throw s3Error(
         'EntityTooLarge',
-        `Signed chunks may have at most ${this.#options.maxHeldBytes} bytes; send smaller ones`,
+        `Signed chunks may have at most ${this.#options.maxChunkBytes} bytes; send smaller ones`,
       );
     }
     if (head.bytes === 0) this.#lastChunk();
@@ -208,24 +152,18 @@ export class ChunkDecoder {
   #takeData(piece: Uint8Array, sink: ByteSink): void {
     const { signatures } = this.#options;
     this.#leftInChunk -= piece.byteLength;
-    if (signatures !== undefined) this.#keepSigned(piece, signatures);
-    else if (this.readyBytes === 0 && piece.byteLength <= sink.wantedBytes) sink.write(piece);
-    else {
-      this.#queue.append(piece);
-      this.readyBytes = this.#queue.bytes;
-    }
+    if (signatures !== undefined) this.#verify(piece, signatures);
+    if (this.leftover.bytes === 0 && piece.byteLength <= sink.wantedBytes) sink.write(piece);
+    else this.leftover.append(piece);
     if (this.#leftInChunk === 0) this.#state = 'data-end';
   }
 
-  #keepSigned(piece: Uint8Array, signatures: ChunkSignatures): void {
+  #verify(piece: Uint8Array, signatures: ChunkSignatures): void {
     this.#hash ??= startHash('sha256');
     this.#hash.update(piece);
-    this.#queue.append(piece);
     if (this.#leftInChunk > 0) return;
     signatures.chunk(this.#hash.digest(), this.#signature);
     this.#hash = undefined;
-    this.verifiedChunks += 1;
-    this.readyBytes = this.#queue.bytes;
   }
 
   #takeTrailer(line: string): void {

@@ -38,8 +38,7 @@ function payloadOf({ payload, headers, seed }: Upload, source: ByteSource): Payl
     seed,
     expected,
     maxBytes: Infinity,
-    maxHeldBytes: Infinity,
-    holdChunk: undefined,
+    maxChunkBytes: Infinity,
   });
 }
 
@@ -66,9 +65,7 @@ export async function checkStages(seed: number): Promise<void> {
   const consuming = succeeds(consume(random, payloadOf(upload, paced), pieces)).finally(() => body.discard());
   const [isValid, nextTarget] = await Promise.all([consuming, feed(random, upload.wire, body)]);
   expect({ isValid, nextTarget }, `seed ${seed}`).toEqual(await referenceFor(upload));
-  const got = Buffer.concat(pieces);
-  const allowed = isValid ? upload.data : upload.data.subarray(0, got.length);
-  if (isValid || upload.hasSignedChunks) expect(got.equals(allowed), `the data of seed ${seed}`).toBe(true);
+  if (isValid) expect(Buffer.concat(pieces).equals(upload.data), `the data of seed ${seed}`).toBe(true);
 }
 
 /** Acts as the connection, which like TLS may deliver after a pause. Returns the target of the next request. */
@@ -141,10 +138,11 @@ export async function checkServer(seed: number, s3Api: TestS3Api, ca: string | u
   }
   socket.end();
   await closed;
+  // A client that has stopped sending may get interim responses (http/gone-clients.ts).
   const statuses =
     Buffer.concat(replies)
       .toString()
-      .match(/(?<=HTTP\/1.1 )\d{3}/g) ?? [];
+      .match(/(?<=HTTP\/1.1 )(?!100)\d{3}/g) ?? [];
   const { isValid, nextTarget } = await referenceFor(upload);
   const stored = await s3Api.get('/bucket/key');
   expect(stored.status, `seed ${seed}`).toBe(isValid ? 200 : 404);

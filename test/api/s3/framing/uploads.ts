@@ -64,7 +64,7 @@ export function randomUpload(random: Random, maxBytes: number) {
   const head = Buffer.from(`PUT /bucket/key HTTP/1.1\r\n${headers.map((it) => `${it.join(': ')}\r\n`).join('')}\r\n`);
   const next = Buffer.from('GET /bucket/next HTTP/1.1\r\nhost: test\r\n\r\n');
   const wire = Buffer.concat([head, damaged === 'outer' ? damage(random, framed) : framed, next]);
-  return { data, payload, seed, headers, hasSignedChunks, isIntact: damaged === undefined, wire };
+  return { data, payload, seed, headers, isIntact: damaged === undefined, wire };
 }
 
 function httpChunks(random: Random, bytes: Buffer): Buffer {

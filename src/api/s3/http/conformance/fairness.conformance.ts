@@ -153,31 +153,6 @@ const announcements = (start: StartS3Api) =>
       }
     });
 
-    test('does not block the signed chunks of another key', async () => {
-      await using s3Api = await start({ limits: { maxWaitMs: 600_000 } });
-      const announceChunk = async (bytes: number, key?: AccessKey) => {
-        const headers = [
-          ['content-length', String(2 * bytes)],
-          ['x-amz-decoded-content-length', String(bytes)],
-        ] as const;
-        const payload = 'STREAMING-AWS4-HMAC-SHA256-PAYLOAD';
-        const connection = await begin(s3Api, {
-          method: 'PUT',
-          target: '/bucket/a',
-          headers,
-          payload,
-          ...(key && { key }),
-        });
-        connection.send(`${bytes.toString(16)};chunk-signature=${'0'.repeat(64)}\r\n`);
-        return connection;
-      };
-      await times(6, () => announceChunk(16 * MiB));
-      const other = await announceChunk(MiB, await anotherKey(s3Api));
-      other.send(Buffer.alloc(2 * MiB - 89));
-      // The signature error proves that the server read the chunk.
-      expect((await other.receive()).body.toString()).toContain('SignatureDoesNotMatch');
-    });
-
     test('is refused at once if its operation takes no body', async () => {
       await using s3Api = await start({ limits: { lingerMs: 10, idleTimeoutMs: 600_000 } });
       const connection = await begin(s3Api, requestWithLength('GET', '/bucket/key', 4 * MiB));
@@ -249,7 +224,9 @@ const listings = (start: StartS3Api) =>
     const list = { method: 'GET', target: '/bucket' };
 
     async function startWithLargeListing(maxResponseWaitMs: number) {
-      const s3Api = await start({ limits: { heldChunkBytes: 0.75 * MiB, maxChunkBytes: MiB, maxResponseWaitMs } });
+      const s3Api = await start({
+        limits: { heldResponseBytes: 0.75 * MiB, largestResponseBytes: MiB, maxResponseWaitMs },
+      });
       for (let at = 0; at < 60; at++) await store(s3Api, `${at}${'&'.repeat(1000)}`, new Uint8Array(0));
       const notReading = await s3Api.connect();
       notReading.pause();
