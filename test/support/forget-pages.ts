@@ -16,3 +16,15 @@ export function forgetPages(path: string): void {
   }
   closeSync(fd);
 }
+
+/** Removes one page, the one at `position`. Returns false if the kernel keeps it as part of a larger unit. */
+export function forgetPage(path: string, position: number): boolean {
+  execFileSync('sync', [path]);
+  const page = Math.floor(position / pageBytes);
+  const which = [`bs=${pageBytes}`, `skip=${page}`, 'count=1'];
+  execFileSync('dd', [`if=${path}`, 'of=/dev/null', ...which, 'iflag=nocache', 'status=none']);
+  const fd = openSync(path, 'r');
+  const isResident = libc?.isResident({ fd, position, bytes: 1 }) ?? true;
+  closeSync(fd);
+  return !isResident;
+}

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
 import { newFileVolume, sentParts } from '../../../../test/support/file-volumes.ts';
-import { forgetPages } from '../../../../test/support/forget-pages.ts';
+import { forgetPage, forgetPages } from '../../../../test/support/forget-pages.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { readsAtOnce } from '../../../../test/support/reads-at-once.ts';
 import { BlockMemory } from '../../../base/block-memory.ts';
@@ -102,6 +102,42 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     for (const { entry } of storage.registry.all()) (await segmentPaths(entry.id)).forEach(forgetPages);
     expect(await sliceSizesOf({ [Symbol.asyncIterator]: () => pieces }, maxSliceBytes)).toHaveLength(buffers - 1);
   });
+
+  test.each([0, maxSliceBytes])(
+    'is followed by data from disk after a wait, if only %d bytes are free',
+    async (freeBytes) => {
+      await start(1);
+      const { memory } = storage.context;
+      const pieces = (await get(0, blockBytes - 1)).buffers[Symbol.asyncIterator]();
+      ((await pieces.next()).value as PooledBuffer).release();
+      for (const { entry } of storage.registry.all()) (await segmentPaths(entry.id)).forEach(forgetPages);
+      const othersBytes = memory.capacity - memory.inUse - freeBytes;
+      const others = memory.tryAcquire(othersBytes);
+      const sizes = sliceSizesOf({ [Symbol.asyncIterator]: () => pieces }, maxSliceBytes);
+      await expect.poll(() => memory.waiting).toBe(1);
+      // Downloads that held memory while they wait could block each other forever.
+      expect(memory.inUse).toBe(othersBytes);
+      others?.release();
+      expect(await sizes).toHaveLength(buffers / 2 - 1);
+    },
+  );
+
+  test.for(['before', 'during'])(
+    'is complete if a page of its block leaves the cache %s the download',
+    async (when, { skip }) => {
+      await start(1);
+      const { path, position } = await placeOf(storage.registry.all()[0]?.entry.id as VolumeId, blockBytes - 10_000);
+      const pieces = (await get()).buffers[Symbol.asyncIterator]();
+      const first = when === 'during' ? maxSliceBytes : 0;
+      if (first > 0) ((await pieces.next()).value as PooledBuffer).release();
+      const isForgotten = forgetPage(path, position);
+      const sizes = await sliceSizesOf({ [Symbol.asyncIterator]: () => pieces }, first);
+      skip(!isForgotten, 'this kernel keeps pages in larger units');
+      expect(sizes.reduce((sum, bytes) => sum + bytes, first)).toBe(content.byteLength);
+      await storage.settle();
+      expect(await Array.fromAsync(scanRepairQueue(storage.kv))).toEqual([]);
+    },
+  );
 
   test('is never sent directly from its file', async () => {
     await start(1);
