@@ -14,6 +14,10 @@ export function killThread({ deployment, random }: Scene): void {
   process.kill(pick(random, deployment.servers).pid, 'SIGURG');
 }
 
+export function stallWrite({ deployment, random }: Scene): void {
+  process.kill(pick<Server>(random, deployment.nodes).pid, 'SIGWINCH');
+}
+
 /** The pause is long enough for hedged reads and for writes that continue without the node, but keeps its lease. */
 export async function pauseServer({ deployment, traffic, random }: Scene): Promise<void> {
   const { pid } = pick(random, deployment.servers);
@@ -71,6 +75,7 @@ export function noticedFaults({ log, edges }: Deployment): Record<string, number
   const count = (pattern: RegExp) => text.match(pattern)?.length ?? 0;
   return {
     'killed threads': count(/thread ended unexpectedly/g),
+    'stalled writes': count(/A stalled write continues/g),
     'damaged copies': count(/Corrupt replica detected/g),
     ...(edges.length > 0 && { 'damaged blocks of edges': count(/A cached block cannot be read/g) }),
   };
@@ -83,5 +88,7 @@ export function noticedFaults({ log, edges }: Deployment): Record<string, number
 export function unexplainedLines({ log, volumes }: Deployment): string[] {
   const isInjected = (line: string) => line.includes(volumes[0]?.id ?? '') || line.includes('A cached block');
   const lines = log().split('\n');
-  return lines.filter((line) => line.includes('"bug"') || (line.includes('"block.damaged"') && !isInjected(line)));
+  return lines.filter(
+    (line) => /"bug"|with changed bytes/.test(line) || (line.includes('"block.damaged"') && !isInjected(line)),
+  );
 }

@@ -1,7 +1,7 @@
 /**
  * Looks for block memory that is reused too early or never returned. Tenants upload and download through real
- * processes, amid resets, stalls, damaged copies, paused servers and killed data threads. The seed fixes the random
- * numbers of each client and fault, but not the timing of the processes.
+ * processes, amid resets, stalled clients and disks, damaged copies, paused servers and killed data threads. The seed
+ * fixes the random numbers of each client and fault, but not the timing of the processes.
  */
 import { writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -11,7 +11,7 @@ import { expect } from 'vitest';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { type Deployment, deploy, memoryBytes, type Shape } from './deployment.ts';
-import { damageCopies, killThread, noticedFaults, pauseServer, unexplainedLines } from './faults.ts';
+import { damageCopies, killThread, noticedFaults, pauseServer, stallWrite, unexplainedLines } from './faults.ts';
 import { leaksOf, peakResidentBytes } from './leaks.ts';
 import { type Tenant, Traffic } from './traffic.ts';
 
@@ -67,6 +67,7 @@ async function runTraffic(deployment: Deployment, { seed, seconds }: Run): Promi
     ...clients.map((tenant) => repeat(0, (random) => traffic.step(tenant, random))),
     repeat(10_000, (random) => killThread({ deployment, traffic, random })),
     repeat(12_000, (random) => pauseServer({ deployment, traffic, random })),
+    repeat(6_000, (random) => stallWrite({ deployment, traffic, random })),
     repeat(2_000, (random) => damageCopies({ deployment, traffic, random })),
     repeat(1_000, () => {
       // This throws if a server has crashed.
