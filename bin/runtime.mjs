@@ -41,8 +41,11 @@ const allocator = {
  * live objects at each collection takes a quarter of the CPU time.
  */
 const youngGenerationMiB = 32;
-/** Starts a collection of the old generation earlier. By default it grew to 100 MiB of garbage without being faster. */
-const heapGrowthPercent = 100;
+/**
+ * A full collection starts when the garbage has reached this share of the live memory. That includes all buffers and
+ * the ballast of block memory, so with 100, a server needed its memory budget a second time for garbage.
+ */
+const heapGrowthPercent = 40;
 
 /**
  * Without it, every 64 MiB of new buffers start a full collection, which takes a quarter of the CPU time of a download

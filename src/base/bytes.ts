@@ -99,7 +99,13 @@ export function equalsPieces(bytes: Uint8Array, pieces: readonly Uint8Array[]): 
 }
 
 export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
-  return new Uint8Array(Buffer.concat(parts));
+  const whole = new Uint8Array(totalBytes(parts));
+  let at = 0;
+  for (const part of parts) {
+    whole.set(part, at);
+    at += part.byteLength;
+  }
+  return whole;
 }
 
 /** Formats a number below 2 ** 32 as eight hex digits. */

@@ -361,6 +361,22 @@ test.each([1, 2])('%i bad reads during a compaction do not destroy an intact blo
   expect([left, await readable(volume, blocks)]).toEqual([0, [0]]);
 });
 
+test('a compaction does not leave the blocks that it has copied to the garbage collector', async () => {
+  const trial = await Trial.create(limits);
+  const buffers: Uint8Array[] = [];
+  trial.disk = withFiles(trial.disk, (file) => ({
+    read: (into, position) => {
+      if (position === positionOf(0) + frameHeaderBytes) buffers.push(into);
+      return file.read(into, position);
+    },
+  }));
+  const [volume, blocks] = [await trial.open(), blocksOf(10)];
+  await putInOrder(volume, blocks);
+  await deleteAll(volume, blocks.slice(1));
+  await volume.compact();
+  expect(buffers.map(({ byteLength }) => byteLength)).toEqual([0]);
+});
+
 test('a put fails at once if a quota refuses it although the disk shows room', async () => {
   const trial = await Trial.create({}, new MemoryDisk({ direct: true }));
   let refusals = 0;

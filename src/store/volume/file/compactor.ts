@@ -13,6 +13,7 @@
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { type BlockAddress, decodeAddress } from '../../../base/block-address.ts';
+import { freeIfWhole } from '../../../base/block-memory.ts';
 import { alignUp, emptyBytes, equalBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
@@ -402,6 +403,8 @@ export class Compactor {
       if (this.#parts.ledger.isNeeded(frame)) this.#reportDamage(frame);
     }
     await this.#parts.log.move(frame, stored);
+    // The buffer has lived through a sync, so only a full collection would free it.
+    freeIfWhole(stored);
   }
 
   /** Damage counts only if two reads agree on it, because the copy of a bad read would replace an intact block. */
