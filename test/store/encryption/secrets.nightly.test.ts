@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { readFile, writeFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
+import { readChecked } from '../../../src/base/encryption/checked-text.ts';
 import { deriveKey } from '../../../src/base/encryption/cipher.ts';
 import { currentKey } from '../../../src/base/encryption/master-keys.ts';
 import { MiB } from '../../../src/base/units.ts';
@@ -79,9 +80,10 @@ test.skipIf(missing)(`files, Redis, logs and metrics have no plaintext and no ke
     expect(placesWith(control.canary, places)).toEqual(
       expect.arrayContaining(['redis.rdb', expect.stringMatching(/^volumes/)]),
     );
-    expect(placesWith(Buffer.from(master, 'hex'), places)).toEqual(['master-key']);
+    expect(placesWith(Buffer.from(master), places)).toEqual(['master-key']);
     const ringKey = Buffer.from(deriveKey(master, 'copyset key ring v1 copyset'));
-    for (const each of [secret.canary, ownKey, ringKey, Buffer.from(vault.token)])
+    const masterBytes = Buffer.from(readChecked('copyset-master-key-', master) ?? []);
+    for (const each of [secret.canary, ownKey, masterBytes, ringKey, Buffer.from(vault.token)])
       expect(placesWith(each, places)).toEqual([]);
   }
 });
