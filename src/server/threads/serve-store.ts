@@ -12,6 +12,7 @@ import type { CopysetError } from '../../base/errors.ts';
 import type { Announced } from '../../store/object/announcement.ts';
 import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
 import type { HashChecking, ObjectReader, ObjectStore, ReadCondition } from '../../store/object/store.ts';
+import { CallTable } from './call-table.ts';
 import { RemoteFiller } from './fills.ts';
 import { BufferReceiver, BufferSender, newWindows } from './forwarded-bodies.ts';
 import { PieceLender } from './lent-pieces.ts';
@@ -61,7 +62,7 @@ type PerCallMessage = Exclude<ClientMessage, { kind: 'call' }>;
 class StoreListener implements StoreServer {
   readonly #store: ObjectStore;
   readonly #outbox: Outbox<ServerMessage>;
-  readonly #running = new Map<number, Running>();
+  readonly #running = new CallTable<Running>();
   readonly #windows = newWindows();
   readonly #inFlight = new InFlight();
   #isClosed = false;
@@ -77,12 +78,12 @@ class StoreListener implements StoreServer {
   }
 
   get lentPieces(): number {
-    return [...this.#running.values()].filter(({ lender }) => lender?.isLending).length;
+    return this.#running.entries().filter(([, { lender }]) => lender?.isLending).length;
   }
 
   async close(reason: CopysetError): Promise<void> {
     this.#isClosed = true;
-    for (const [id, { cancel, filler, body, reply, lender, asked }] of [...this.#running]) {
+    for (const [id, { cancel, filler, body, reply, lender, asked }] of this.#running.entries()) {
       cancel.abort(reason);
       filler?.fail(reason);
       body?.fail(reason);

@@ -20,6 +20,7 @@ import type {
   ObjectStore,
   ReadCondition,
 } from '../../store/object/store.ts';
+import { CallTable } from './call-table.ts';
 import { ServedFiller } from './fills.ts';
 import { BufferReceiver, BufferSender, newWindows } from './forwarded-bodies.ts';
 import { PieceBorrower } from './lent-pieces.ts';
@@ -74,7 +75,7 @@ type Request = Pick<CallMessage, 'verb' | 'args' | 'options'>;
 class StoreClient {
   readonly #windows = newWindows();
   readonly #outbox: Outbox<ClientMessage>;
-  readonly #pending = new Map<number, Pending>();
+  readonly #pending = new CallTable<Pending>();
   readonly #clock: Clock;
   #lastId = 0;
   #closed: CopysetError | undefined;
@@ -95,7 +96,7 @@ class StoreClient {
 
   close(reason: CopysetError): void {
     this.#closed ??= reason;
-    for (const [id, { reply, sink, borrower, source }] of [...this.#pending]) {
+    for (const [id, { reply, sink, borrower, source }] of this.#pending.entries()) {
       reply.reject(reason);
       sink?.fail(reason);
       borrower?.end(reason);
