@@ -102,7 +102,9 @@ export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
   const whole = new Uint8Array(totalBytes(parts));
   let at = 0;
   for (const part of parts) {
-    whole.set(part, at);
+    // Asking a small array for its buffer would move it out of the heap.
+    if (part.byteLength < 4096) whole.set(part, at);
+    else copyInto(whole, part, at);
     at += part.byteLength;
   }
   return whole;

@@ -200,14 +200,14 @@ class StoreListener implements StoreServer {
   async #read({ id }: CallMessage, running: Running, reader: ObjectReader): Promise<ReaderHead> {
     const { info, range } = reader;
     if (range.to - range.from <= wholeBytes) return { info, range, ...(await readWhole(reader)) };
-    const onOver = () => void this.#running.delete(id);
+    const onOver = () => this.#running.delete(id);
     running.lender = new PieceLender((options) => reader.pieces(options), { id, outbox: this.#outbox, onOver });
     if (this.#isClosed) await running.lender.close();
     return { info, range };
   }
 
   #forwardedReply(id: number, buffers: AsyncIterable<PooledBuffer>): BufferSender {
-    const onOver = () => void this.#running.delete(id);
+    const onOver = () => this.#running.delete(id);
     return new BufferSender(buffers, { id, outbox: this.#outbox, onOver });
   }
 

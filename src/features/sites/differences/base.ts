@@ -1,6 +1,8 @@
 /** The base of a block: similar bytes that the sender and the receiver both have, as ranges of other blocks. */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { give } from '../../../base/block-memory.ts';
 import type { ByteRange } from '../../../base/byte-range.ts';
+import { copyInto } from '../../../base/bytes.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { type BaseRange, maxBaseRanges } from '../link/messages.ts';
 
@@ -17,7 +19,10 @@ export function isValidBase(ranges: readonly BaseRange[], blockBytes: number | u
   return ranges.every(({ from, to, bytes }) => from < to && to <= bytes) && lengthOf(ranges) <= blockBytes;
 }
 
-/** Returns the bytes of a valid base that correspond to `unit` of the block, or undefined if they cannot be read. */
+/**
+ * Returns the bytes of a valid base that correspond to `unit` of the block, or undefined if they cannot be read. If the
+ * base reads into block memory, the caller must give the result back.
+ */
 export async function readBase<Range extends BaseRange>(
   base: Base<Range>,
   unit: ByteRange,
@@ -33,11 +38,15 @@ export async function readBase<Range extends BaseRange>(
     at += range.to - range.from;
     if (from >= to) continue;
     const part = await base.read({ ...range, from, to }, options).catch(throwIfBug);
-    throwIfAborted(options.signal);
-    if (!(part instanceof Uint8Array) || part.byteLength !== to - from) return undefined;
+    if (!(part instanceof Uint8Array) || part.byteLength !== to - from || options.signal?.aborted) {
+      if (part instanceof Uint8Array) give(part);
+      throwIfAborted(options.signal);
+      return undefined;
+    }
     if (part.byteLength === bytes) return part;
     joined ??= new Uint8Array(bytes);
-    joined.set(part, from - shift - unit.from);
+    copyInto(joined, part, from - shift - unit.from);
+    give(part);
   }
   return joined ?? new Uint8Array(bytes);
 }

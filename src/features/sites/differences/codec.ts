@@ -7,6 +7,7 @@ import { availableParallelism } from 'node:os';
 import { promisify } from 'node:util';
 import { constants, zstdCompress, zstdDecompress } from 'node:zlib';
 import { assert } from '../../../base/assert.ts';
+import { freeMemory } from '../../../base/block-memory.ts';
 import { copyOf } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
@@ -30,6 +31,7 @@ export async function encodeUnit(content: Uint8Array, base: Uint8Array): Promise
   const planes = splitXor(padded(content), padded(base));
   const params = { [constants.ZSTD_c_compressionLevel]: 1 };
   const frame = await compress(planes, { params, chunkSize: outputBytesFor(planes.byteLength) });
+  freeMemory(planes.buffer);
   return frame.byteLength <= maxFrameShare * content.byteLength ? frame : undefined;
 }
 

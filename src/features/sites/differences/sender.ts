@@ -11,6 +11,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Steps } from '../../../base/async/steps.ts';
 import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';
+import { giveAtEnd } from '../../../base/block-memory.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { ByteRange } from '../../../base/byte-range.ts';
 import { concatBytes } from '../../../base/bytes.ts';
@@ -26,7 +27,7 @@ import { coresForCompression, encodeUnit } from './codec.ts';
 /** The values of the option `differences`. */
 export type DifferenceMode = 'auto' | 'always' | 'off';
 
-/** Turns the bytes of one unit of a block into what is sent for it. */
+/** Turns the bytes of one unit of a block into what is sent for it. The result has its own memory. */
 export type UnitEncoder = (content: Uint8Array, unit: ByteRange) => Promise<Uint8Array>;
 
 /** zstd runs in the thread pool, which the disks need too. */
@@ -80,6 +81,7 @@ export class DifferenceSender {
     return async (content, unit) => {
       if (steps.isPauseDue()) await steps.pause(options);
       const similar = hasBase ? await this.#readInTime(base, unit, options) : undefined;
+      using _ = giveAtEnd(similar === undefined ? [] : [similar]);
       hasBase = similar !== undefined;
       const frame = similar && (await encodeInTurn(content, similar));
       if (steps.isPauseDue()) await steps.pause(options);

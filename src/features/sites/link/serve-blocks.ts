@@ -1,7 +1,7 @@
 /** The source's side of the transfer of blocks. It sends only bytes that it has verified. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
-import { give, moveOut } from '../../../base/block-memory.ts';
+import { give, giveAtEnd, moveOut } from '../../../base/block-memory.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import { concatBytes } from '../../../base/bytes.ts';
 import { isCodedClass } from '../../../base/erasure-code.ts';
@@ -92,7 +92,7 @@ async function admitBase(
 
 function readBaseRange(blocks: BlockStore, { name, classId, bytes, from, to }: AdmittedRange, { signal }: CallOptions) {
   const range = { from, to, of: bytes };
-  return blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true, mayBeGone: true }).then(moveOut);
+  return blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true, mayBeGone: true });
 }
 
 async function* readGroup(blocks: BlockStore, group: readonly (Outgoing | undefined)[], options: CallOptions) {
@@ -164,8 +164,9 @@ async function readPiece(blocks: BlockStore, block: Outgoing, { signal }: CallOp
   if (bytes === undefined || bytes === 0)
     return moveOut(await blocks.read({ name, classId }, { signal, skipsTiers: true })).subarray(from);
   const range = { from, to: Math.min(bytes, pieceEnd(from)), of: bytes };
-  const piece = moveOut(await blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true }));
-  return encode === undefined ? piece : await encode(piece, range);
+  const piece = await blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true });
+  using _ = giveAtEnd([piece]);
+  return encode === undefined ? moveOut(piece) : await encode(piece, range);
 }
 
 function pieceEnd(from: number): number {
