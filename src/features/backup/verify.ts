@@ -93,6 +93,7 @@ export async function verifySnapshot(
     damagedFiles.push(`packs/${pack.id}`);
     if (lost !== undefined) damagedCopies.set(pack, lost);
   });
+  damagedFiles.push(...(await findLostIndexes(repository, used, options)));
   if (damagedCopies.size > 0) found = await findDamage(repository, records, hasCopy, call);
   const { damage, versions } = found;
   const keys = await checkKeys(records, options);
@@ -138,6 +139,26 @@ async function checkPacks(
   }
   await position?.clear(call).catch(throwIfBug);
   return progress.done;
+}
+
+/**
+ * Returns the chosen packs that the snapshot does not use and whose own index is lost. A check on another machine
+ * reports these. The local index hides them from the server, which would therefore never retire them.
+ */
+async function findLostIndexes({ packs, index }: Repository, used: ReadonlySet<Pack>, options: VerifyOptions) {
+  const call = { signal: options.signal };
+  const others = index.packs.filter(
+    (pack) => !used.has(pack) && !packs.retired.has(pack.id) && isChosen(pack, options),
+  );
+  const lost: string[] = [];
+  const check = async ({ id, bytes }: Pack) => {
+    const file = packs.file(id, bytes);
+    if ((await readIndex(file, 'first', call)) ?? (await readIndex(file, 'last', call))) return;
+    // A pack that has just been pruned is not damaged.
+    if ((await file.read(0, 1, call)).byteLength > 0) lost.push(`packs/${id}`);
+  };
+  await eachBounded(others, readBounds, check, call);
+  return lost;
 }
 
 const keyUseDecoder = versionCodec.only('encryption', 'stamp');

@@ -270,3 +270,18 @@ test('a restore under another name makes no object public', async () => {
   await restoreObjects(backups.repository, await backups.backUp(), context, { bucket: 'runs', into: 'private' });
   await expect(store.head('private', 'a', { acls: ['public-read'] })).rejects.toMatchObject({ code: 'access.denied' });
 });
+
+test('a drill finds a zeroed pack of an older snapshot, as a check on another machine does', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  await backups.backUp();
+  const [pack = ''] = await packsOf(backups);
+  await backups.storage.store.delete('runs', 'a');
+  const snapshot = await backups.backUp();
+  await backups.files.put(pack, [new Uint8Array((await read(backups, pack)).byteLength)], {});
+  const damagedFor = async (repository = backups.open()) =>
+    (await verifySnapshot(repository, snapshot, { share: 1 })).damagedFiles;
+  expect([await damagedFor(), await damagedFor(backups.repository)]).toEqual([[pack], [pack]]);
+  await noteDamage(backups.repository, backups.source, [pack]);
+  expect(await damagedFor()).toEqual([]);
+});
