@@ -155,7 +155,7 @@ async function findLostIndexes({ packs, index }: Repository, used: ReadonlySet<P
     const file = packs.file(id, bytes);
     if ((await readIndex(file, 'first', call)) ?? (await readIndex(file, 'last', call))) return;
     // A pack that has just been pruned is not damaged.
-    if ((await file.read(0, 1, call)).byteLength > 0) lost.push(`packs/${id}`);
+    if (packs.failing.has(id) || (await file.read(0, 1, call)).byteLength > 0) lost.push(`packs/${id}`);
   };
   await eachBounded(others, readBounds, check, call);
   return lost;
