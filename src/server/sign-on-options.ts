@@ -1,6 +1,7 @@
 /** Reads the settings of the console's single sign-on. */
 import { readFile } from 'node:fs/promises';
 import type { SignOnSettings } from '../api/openid/sign-on.ts';
+import { readAuthorities } from '../base/authorities-file.ts';
 import type { ServerValues } from '../base/config/server-values.ts';
 import { CopysetError } from '../base/errors.ts';
 
@@ -10,7 +11,8 @@ export async function signOnOf(options: ServerValues): Promise<SignOnSettings | 
   if ([issuer, clientId, oidcClientSecretFile, scopes, oidcCa].every((each) => each === undefined)) return undefined;
   if (issuer === undefined || clientId === undefined)
     throw new CopysetError('request.invalid', 'Single sign-on needs both oidc-issuer and oidc-client-id');
-  return { issuer, clientId, scopes, clientSecret: await readText(oidcClientSecretFile), ca: await readText(oidcCa) };
+  const ca = oidcCa && (await readAuthorities(oidcCa));
+  return { issuer, clientId, scopes, clientSecret: await readText(oidcClientSecretFile), ca };
 }
 
 async function readText(path: string | undefined): Promise<string | undefined> {

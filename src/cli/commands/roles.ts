@@ -1,6 +1,7 @@
 /** The `copyset role` commands, which manage roles and who may assume them. */
 
 import { readFile } from 'node:fs/promises';
+import { readAuthorities } from '../../base/authorities-file.ts';
 import type { Values } from '../../base/config/options.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { RoleStatus, RoleTrust } from '../../clients/admin/role-service.ts';
@@ -109,7 +110,7 @@ async function trustOf(options: Values<(typeof trustOptions)[number]>): Promise<
     issuer: options.roleIssuer,
     audiences: options.roleAudiences,
     groupsClaim: options.groupsClaim,
-    ca: options.issuerCa && (await readText(options.issuerCa)),
+    ca: options.issuerCa && (await readAuthorities(options.issuerCa)),
     jwks: options.issuerKeys && (await readText(options.issuerKeys)),
     maxSessionSeconds: options.maxSessionMs && Math.round(options.maxSessionMs / 1000),
   };

@@ -5,6 +5,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import { unescape as decodePercents } from 'node:querystring';
+import { readAuthorities } from '../../base/authorities-file.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
@@ -51,7 +52,7 @@ export async function openS3Url(url: string, settings: Pick<S3ClientOptions, 'us
     endpoint,
     credentials: (await readProfile(credentials)).credentials,
     ...(region === undefined ? {} : { region }),
-    ...(ca === undefined ? {} : { trustedAuthorities: await readText(ca) }),
+    ...(ca === undefined ? {} : { trustedAuthorities: await readAuthorities(ca) }),
     clock: systemClock,
     random: systemRandom,
   });

@@ -5,6 +5,7 @@
  * `capacity` in GiB.
  */
 import { readFile } from 'node:fs/promises';
+import { readAuthorities } from '../../base/authorities-file.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
@@ -85,7 +86,7 @@ export async function openHdfsLocation(location: HdfsLocation): Promise<WebHdfs>
     ...(user !== undefined && { user }),
     ...(tokenFile !== undefined && { delegationToken: () => readToken(tokenFile) }),
     tls,
-    ...(authoritiesFile !== undefined && { trustedAuthorities: await readText(authoritiesFile) }),
+    ...(authoritiesFile !== undefined && { trustedAuthorities: await readAuthorities(authoritiesFile) }),
     clock: systemClock,
     random: systemRandom,
   });

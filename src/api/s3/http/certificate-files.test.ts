@@ -1,3 +1,4 @@
+import { generateKeyPairSync } from 'node:crypto';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -48,5 +49,16 @@ test('a renewed certificate is used once its key has been replaced, too', async 
 test('files that are missing or do not match are rejected with the reason', async () => {
   await expect(readCertificate({ ...files, key: join(folder, 'none') })).rejects.toThrow('Cannot read the TLS file');
   await writeFile(files.key, renewedCertificate.key);
+  await expect(readCertificate(files)).rejects.toThrow('not a valid pair');
+});
+
+test.for(['cert', 'key', 'clientCa'])('an empty %s file, as during a renewal, is rejected', async (name) => {
+  const empty = join(folder, 'empty.pem');
+  await writeFile(empty, '');
+  await expect(readCertificate({ ...files, [name]: empty })).rejects.toThrow(empty);
+});
+
+test('a key of another type than that of the certificate is rejected', async () => {
+  await writeFile(files.key, generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' }));
   await expect(readCertificate(files)).rejects.toThrow('not a valid pair');
 });

@@ -1,5 +1,6 @@
 /** Reads the certificate files of the S3 API, and reads them again when they change. */
 import { readFile } from 'node:fs/promises';
+import { readAuthorities } from '../../../base/authorities-file.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
@@ -26,7 +27,7 @@ export async function readCertificate(files: CertificateFiles): Promise<Certific
   const certificate = {
     cert: await read(cert),
     key: await read(key),
-    clientCa: clientCa === undefined ? undefined : await read(clientCa),
+    clientCa: clientCa === undefined ? undefined : await readAuthorities(clientCa),
   };
   try {
     checkCertificate(certificate);

@@ -11,6 +11,7 @@
  * - The memory that one connection can use is limited, and no client can use up connections or memory for the others.
  */
 
+import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import {
   createSecureContext,
@@ -251,6 +252,11 @@ export type Certificate = {
 /** Throws if any of the PEM texts is invalid, or if the key does not belong to the certificate. */
 export function checkCertificate(certificate: Certificate): void {
   createSecureContext(contextOptions(certificate));
+  // That call ignores empty texts, and compares the key only with a certificate of the same type.
+  const { cert, key } = certificate;
+  if (cert === '' || key === '') throw new CopysetError('request.invalid', 'the certificate or the key is empty');
+  if (!new X509Certificate(cert).checkPrivateKey(createPrivateKey(key)))
+    throw new CopysetError('request.invalid', 'the key does not belong to the certificate');
 }
 
 /**

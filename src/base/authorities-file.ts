@@ -1,0 +1,14 @@
+/** Reads the certificate authorities that an operator trusts. */
+import { readFile } from 'node:fs/promises';
+import { CopysetError } from './errors.ts';
+
+/**
+ * Returns the PEM text. It must contain a certificate, or Node.js might trust all public authorities.
+ */
+export async function readAuthorities(path: string): Promise<string> {
+  const text = await readFile(path, 'utf8').catch((cause: unknown) => {
+    throw new CopysetError('request.invalid', `cannot read ${path}: ${(cause as Error).message}`, { cause });
+  });
+  if (/-----END [A-Z0-9 ]*CERTIFICATE-----/.test(text)) return text;
+  throw new CopysetError('request.invalid', `no certificate is in ${path}; add the trusted authorities in PEM format`);
+}
