@@ -36,7 +36,7 @@ type Allocation = {
   readonly ballast: Uint8Array;
 };
 
-/** What the finalizer needs. It must refer neither to a buffer's views nor to its ballast. */
+/** The finalizer gets this record, so it must refer neither to a buffer's views nor to its ballast. */
 type Extent = { readonly owner: BlockMemory; readonly pages: Allocation['pages']; residentBytes: number };
 
 /** One use of an allocation, from `take` until its last holder is gone. */
@@ -201,7 +201,7 @@ export function giveAtEnd(views: readonly Uint8Array[]): Disposable {
   return { [Symbol.dispose]: () => views.forEach(give) };
 }
 
-/** Returns the bytes in ordinary memory and gives their buffer back. Use it if nobody knows when their use ends. */
+/** Returns the bytes in ordinary memory and gives their buffer back. Use it if the end of their use is unknown. */
 export function moveOut(view: Uint8Array): Uint8Array {
   if (!isCounted(view)) return view;
   const copy = copyOf(view);

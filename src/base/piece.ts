@@ -29,7 +29,7 @@ export type Stored = InMemory | InFile;
 
 /** A range of a coded block, which its reader puts together (store/replica/coded/join-fragments.ts). */
 export type InFragments = {
-  /** What each data fragment contributes, in order. */
+  /** Each data fragment contributes one of these parts, in order. */
   readonly parts: readonly (StoredPart | MissingPart)[];
   /** If a part is missing: the same chunks of k fragments, by index. */
   readonly sources: ReadonlyMap<number, Stored>;

@@ -51,7 +51,7 @@ type ServeS3Options = {
   readonly mirror?: Mirror | undefined;
 };
 
-/** What a site and an edge both need to serve their clients. */
+/** A site and an edge both need these parts to serve their clients. */
 type ClientParts = Pick<ServeS3Options, 'monitoring' | 'limits' | 'blockThreads'> & {
   readonly store: ObjectStore;
   readonly context: ObjectContext;

@@ -1,4 +1,4 @@
-/** What every thread of an edge knows about its view, so that it can route a request without a message. */
+/** Every thread of an edge knows the state of the view, so that it can route a request without a message. */
 import type { Clock } from '../../base/clock.ts';
 
 export type ServedView = {

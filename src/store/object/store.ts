@@ -67,7 +67,7 @@ export type Body = {
   readonly declaredBytes: number | undefined;
   /** The MD5 that the client sent (Content-MD5). It is verified before the commit. */
   readonly md5: Uint8Array | undefined;
-  /** The kind of checksum that the client sends. Whoever reads the body computes it, and passes it to `seal`. */
+  /** The client sends this kind of checksum. The reader of the body computes it, and passes it to `seal`. */
   readonly checksumKind?: ChecksumKind | undefined;
   /** Verifies signature and checksum of the body. Call it once, after the body has ended. */
   seal(digest?: Uint8Array): Promise<BodySeal>;

@@ -181,8 +181,8 @@ async function loadPiece(
 }
 
 /**
- * Wraps bytes that nobody else gives back. A stalled download still refers to a large piece that it has lost, so only
- * block memory is really freed then.
+ * Wraps the bytes in a piece that owns them. A large piece moves into block memory, because a stalled download still
+ * refers to a piece that it has lost, so the garbage collector would not free it.
  */
 function ownedBuffer({ blockMemory }: ObjectContext, read: Uint8Array, permit: BodyPermit): PooledBuffer & Reserved {
   const bytes = read.byteLength > smallRangeBytes ? blockMemory.moveIn(read) : read;

@@ -35,7 +35,7 @@ export type FilledBlock = {
   readonly payload: Uint8Array | undefined;
 };
 
-/** What is known after the whole body was received and verified. */
+/** The filler reports these results after it has received and verified the whole body. */
 export type BodyEnd = {
   readonly etag: string;
   /** The checksum that the client sent. */

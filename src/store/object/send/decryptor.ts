@@ -7,7 +7,7 @@ import type { CipherSection } from '../../../base/piece.ts';
 import { takeScratch } from './scratch.ts';
 
 export class Decryptor {
-  /** What remains to be decrypted. */
+  /** These sections remain to be decrypted. */
   readonly #sections: CipherSection[] = [];
   /** A chunk that continues in the next slice. */
   #begun: PooledBuffer | undefined;

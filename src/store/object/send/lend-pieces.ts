@@ -2,7 +2,7 @@
  * The half of a download that decides. It lends one piece at a time, and continues where the reader has stopped.
  *
  * - After a fault, the rest of that part is read from the volumes, which finds another copy if necessary.
- * - What the reader holds for its socket is charged to the client. While memory is short, it gets smaller slices.
+ * - The client is charged for the bytes that wait for its socket. While memory is short, it gets smaller slices.
  * - A download normally holds the block that is being sent and the next few. If the client is slow while memory is
  *   scarce, it loses them, even during a write that may never end. It continues with one small range at a time, whose
  *   size doubles for as long as the client keeps up.

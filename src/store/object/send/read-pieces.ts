@@ -1,5 +1,5 @@
 /**
- * The half of a download that touches the bytes. It runs in the thread of whoever wants them, and needs nothing from
+ * This half of a download works on the bytes. It runs in the thread that consumes them, and needs nothing from
  * the store but its pieces. Each slice is read, verified, decrypted and passed on while it is in the CPU's cache.
  */
 import { assert, present } from '../../../base/assert.ts';

@@ -115,7 +115,7 @@ function combineTile({ memory, run }: Kernel, { rows, inputs, bytes, onTile }: C
     memory.set(tables[input] as Uint8Array, tableAt(count, 0));
     count += 1;
   }
-  // With an odd number of outputs, the last call also computes one that nobody reads.
+  // With an odd number of outputs, the last call computes an extra output, which is ignored.
   for (let output = 0; output < rows.length; output += 2) run(tableAt(0, output), outputAt(output), count, length);
   for (const output of rows.keys()) onTile(output, from, memory.subarray(outputAt(output), outputAt(output) + length));
 }

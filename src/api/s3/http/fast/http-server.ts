@@ -21,7 +21,7 @@ import { FastConnection, type SharedState } from './connection.ts';
 import type { Llhttp } from './request-parser.ts';
 import { WriteBuffer } from './writer.ts';
 
-/** A connection that nobody reads from keeps up to one read in memory. */
+/** A paused connection keeps up to one read in memory. */
 const readBytes = 64 * 1024;
 const maxBetweenChecksMs = 1_000;
 /** This is far fewer than the load limiter always accepts, so a burst of quick requests does not look like overload. */
