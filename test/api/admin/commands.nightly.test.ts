@@ -61,6 +61,7 @@ const argumentExamples: Readonly<Record<string, string>> = {
   prefix: 's3://models/a',
   pattern: 's3://models',
   run: 's3://models/a',
+  checkpoint: 's3://models/a/step-1',
   lock: 's3://models/a',
   path: '/dev/null/none',
   url: '/dev/null/none',
