@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { MessageChannel } from 'node:worker_threads';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
-import { newFileVolume, sentParts } from '../../../test/support/file-volumes.ts';
+import { newFileVolume, readExtent, sentParts } from '../../../test/support/file-volumes.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { libc } from '../../base/libc.ts';
+import { type FileSpan, libc } from '../../base/libc.ts';
 import { seededRandom } from '../../base/random.ts';
 import { buffersOf } from '../../store/object/send/read-pieces.ts';
 import { type StoreServer, serveStore } from './serve-store.ts';
@@ -62,9 +62,19 @@ describe.runIf(libc !== undefined)('shared file ranges', () => {
   });
 
   test('that were sent partly are continued with buffers', async () => {
-    const { value } = await buffersOf(await pieces(), { sendFile: () => 70_000 }).next();
-    expect(Buffer.compare(value.bytes.subarray(0, 1000), content.subarray(70_000, 71_000))).toBe(0);
-    await server.close(new CopysetError('closed', 'the thread ended'));
+    const parts: Uint8Array[] = [];
+    const sendFile = (span: FileSpan) => {
+      const sent = readExtent({ span }).subarray(0, 70_000);
+      parts.push(sent);
+      return sent.byteLength;
+    };
+    for await (const { bytes } of buffersOf(await pieces(), { sendFile })) parts.push(bytes);
+    expect([parts[0]?.byteLength, Buffer.compare(Buffer.concat(parts), content)]).toEqual([70_000, 0]);
+    await everythingIsBack();
+  });
+
+  test('release everything if the rest is not read', async () => {
+    for await (const _ of buffersOf(await pieces(), { sendFile: () => 70_000 })) break;
     await everythingIsBack();
   });
 

@@ -212,7 +212,11 @@ describe.runIf(libc !== undefined)('a copy is returned as a file range', () => {
   test('and is read and verified if it left the page cache before it was sent', async () => {
     await read();
     const pieces = (await storage.store.get('bucket', 'key')).pieces({ sendsFiles: true });
-    const rest = await Array.fromAsync(buffersOf(pieces, { sendFile: () => 70_000 }), ({ bytes }) => bytes);
+    const rest = await Array.fromAsync(buffersOf(pieces, { sendFile: () => 70_000 }), ({ bytes }) => {
+      // The rest counts three times: as it was read, as a slice, and as ciphertext.
+      expect(storage.context.memory.inUse).toBe(3 * 130_000);
+      return bytes;
+    });
     expect(Buffer.compare(Buffer.concat(rest), content.subarray(70_000))).toBe(0);
     expect(storage.context.memory.inUse).toBe(0);
   });

@@ -107,11 +107,16 @@ describe.runIf(readsAtOnce())('a download of unverified data', () => {
     const [one = '', other = ''] = await segments();
     await damage(one, 1_000_000);
     await damage(other, blockBytes + 1_000_000);
+    let knownDamages = 0;
     for (let round = 0; round < 4; round++) {
       if (round % 2 === 0) await evict();
-      await download();
+      const files = (await download()).filter((kind) => kind === 'file');
+      await storage.settle();
+      const queued = await Array.fromAsync(scanRepairQueue(storage.kv));
+      // Only the download that finds the damage sends that block from memory.
+      expect(files).toHaveLength(2 - (queued.length - knownDamages));
+      knownDamages = queued.length;
     }
-    expect(await download()).toEqual(['file', 'file']);
   });
 
   test('uses another copy if a file is too short', async () => {

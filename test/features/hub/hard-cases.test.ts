@@ -1,7 +1,7 @@
 /** Uploads and removals that meet policies, quotas, forged documents and each other. */
 import { once } from 'node:events';
 import { request } from 'node:http';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
@@ -99,12 +99,16 @@ test('an upload that cannot fit into the quota is refused before its data is sen
   expect((await visibleCommits(hub.store)).commits.size).toBe(2);
 });
 
-test('a body that is sent in chunks of one byte is stored', async () => {
+test('a body that is sent in chunks of one byte is not held in that many pieces', async () => {
   await using hub = await startWithModel();
   const content = 'x'.repeat(5000);
   const href = (await hub.actionsFor(content))?.upload.href ?? '';
+  using write = vi.spyOn(hub.api.storage.context.blocks, 'write');
   const sending = request(href, { method: 'PUT' });
   for (const byte of content) sending.write(byte);
   const [response] = await once(sending.end(), 'response');
   expect(response.resume().statusCode).toBe(200);
+  expect(write.mock.calls.map(([block]) => [block.payloadBytes, block.payload.length])).toEqual([[content.length, 1]]);
+  await hub.commit([lines.large('weights', content)]);
+  expect((await hub.read())?.files.weights).toBe(content);
 });

@@ -1,8 +1,8 @@
-import { mkdtemp, open, readdir, readFile, rm } from 'node:fs/promises';
+import { mkdtemp, open, readdir, readFile, readlink, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { bodyOf } from '../../../../test/support/bodies.ts';
+import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import { newFileVolume, sentParts } from '../../../../test/support/file-volumes.ts';
 import { forgetPage, forgetPages } from '../../../../test/support/forget-pages.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
@@ -10,6 +10,7 @@ import { readsAtOnce } from '../../../../test/support/reads-at-once.ts';
 import { BlockMemory } from '../../../base/block-memory.ts';
 import type { PooledBuffer } from '../../../base/byte-source.ts';
 import type { VolumeId } from '../../../base/ids.ts';
+import type { FilePiece } from '../../../base/piece.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { scanRepairQueue } from '../../catalog/repair-queue.ts';
 import { maxSliceBytes, minSliceBytes } from '../content/block-sizes.ts';
@@ -87,6 +88,20 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     await file.close();
   }
 
+  async function volumeReadFirst(): Promise<VolumeId> {
+    const pieces = (await get()).pieces()[Symbol.asyncIterator]();
+    const piece = (await pieces.next()).value as FilePiece;
+    const path = await readlink(`/proc/self/fd/${piece.span.fd}`);
+    piece.release();
+    await pieces.return?.();
+    return storage.registry.all().find(({ entry }) => path.includes(entry.id))?.entry.id as VolumeId;
+  }
+
+  async function expectContent(): Promise<void> {
+    expect(Buffer.compare(await readAll(await get()), content)).toBe(0);
+    expect(storage.context.memory.inUse).toBe(0);
+  }
+
   test('is returned in small verified buffers', async () => {
     await start(1);
     const full = new Array<number>(buffers - 1).fill(maxSliceBytes);
@@ -162,17 +177,26 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     expect((await sizes)[0]).toBe(minSliceBytes);
   });
 
-  test('is never returned damaged: another copy is read and the bad one is queued for repair', async () => {
+  test.each([100_000, maxSliceBytes + 300_000])(
+    'is continued from another copy after damage at %d, and only the bad one is queued for repair',
+    async (at) => {
+      await start(2);
+      const bad = await volumeReadFirst();
+      await damage(bad, at);
+      await readEachCopy();
+      await expectContent();
+      await storage.settle();
+      expect(await Array.fromAsync(scanRepairQueue(storage.kv), ({ record }) => record.volumes)).toEqual([[bad]]);
+    },
+  );
+
+  test('is complete if the copies are damaged in different chunks', async () => {
     await start(2);
     const [one, other] = storage.registry.all().map(({ entry }) => entry.id) as [VolumeId, VolumeId];
     await damage(one, maxSliceBytes + 300_000);
     await damage(other, 100_000);
     await readEachCopy();
-    await sliceSizesOf((await get()).buffers);
-    await storage.settle();
-    const queued = await Array.fromAsync(scanRepairQueue(storage.kv), ({ record }) => record.volumes);
-    // The rest of the block may be asked of both copies, which finds the damage in both.
-    expect([[one], [other], [one, other].sort()]).toContainEqual(queued.flat().sort());
+    await expectContent();
   });
 
   test('is not returned if every copy is damaged in the same chunk', async () => {
@@ -180,6 +204,10 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     for (const { entry } of storage.registry.all()) await damage(entry.id, maxSliceBytes + 300_000);
     await readEachCopy();
     await expect(sliceSizesOf((await get()).buffers)).rejects.toMatchObject({ code: 'block.unavailable' });
+    // The client's next attempt fails before its first byte, so the response can say why.
+    await expect((await get()).buffers[Symbol.asyncIterator]().next()).rejects.toMatchObject({
+      code: 'block.unavailable',
+    });
     expect(storage.context.memory.inUse).toBe(0);
   });
 

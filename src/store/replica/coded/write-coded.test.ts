@@ -94,13 +94,14 @@ async function sealedBlock(erasure = '4+2', size = MiB) {
 
 describe('a coded write', () => {
   test('names the volume that it lacks, and fails without a spare or if all fragments were asked for', async () => {
-    const { fragment, write } = await sealedBlock();
+    const { storage, fragment, write } = await sealedBlock();
     const { registered, volume } = fragment(0);
     registered.volume = undefined;
     expect((await write()).missing()).toEqual([volume.id]);
     await expect(write(6)).rejects.toThrow('but all are needed');
     fragment(5).registered.volume = undefined;
     await expect(write()).rejects.toMatchObject({ code: 'write.not_durable' });
+    await expect.poll(() => storage.context.blockMemory.usedBytes).toBe(0);
   });
 
   test('waits for a silent failure domain only until it is marked offline', async () => {
