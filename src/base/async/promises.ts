@@ -1,5 +1,6 @@
 /** Helpers for promises: waiting for all, and limiting how much runs in parallel. */
 import { type CallOptions, throwIfAborted } from './abort.ts';
+import { CallTable } from './call-table.ts';
 import { Semaphore } from './semaphore.ts';
 
 /** A value or a promise. A function that returns this type may throw instead of rejecting. */
@@ -75,20 +76,22 @@ export async function eachBounded<T>(
 }
 
 export class InFlight {
-  readonly #works = new Set<Promise<unknown>>();
+  readonly #works = new CallTable<Promise<unknown>>();
+  #nextId = 0;
 
   /** Tracks `work` until it settles, and returns its result. */
   async track<T>(work: Promise<T>): Promise<T> {
-    this.#works.add(work);
+    const id = this.#nextId++;
+    this.#works.set(id, work);
     try {
       return await work;
     } finally {
-      this.#works.delete(work);
+      this.#works.delete(id);
     }
   }
 
   /** Resolves when all work that is running now has succeeded or failed. */
   async settled(): Promise<void> {
-    await Promise.allSettled(this.#works);
+    await Promise.allSettled(this.#works.values());
   }
 }

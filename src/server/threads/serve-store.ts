@@ -4,6 +4,7 @@
  */
 
 import { throwIfAborted } from '../../base/async/abort.ts';
+import { CallTable } from '../../base/async/call-table.ts';
 import { runForTeam } from '../../base/async/current-team.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { threadTime } from '../../base/async/thread-time.ts';
@@ -12,7 +13,6 @@ import type { CopysetError } from '../../base/errors.ts';
 import type { Announced } from '../../store/object/announcement.ts';
 import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
 import type { HashChecking, ObjectReader, ObjectStore, ReadCondition } from '../../store/object/store.ts';
-import { CallTable } from './call-table.ts';
 import { RemoteFiller } from './fills.ts';
 import { BufferReceiver, BufferSender, newWindows } from './forwarded-bodies.ts';
 import { PieceLender } from './lent-pieces.ts';

@@ -4,6 +4,7 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import { CallTable } from '../../base/async/call-table.ts';
 import { currentParty, runForTeam } from '../../base/async/current-team.ts';
 import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
@@ -20,7 +21,6 @@ import type {
   ObjectStore,
   ReadCondition,
 } from '../../store/object/store.ts';
-import { CallTable } from './call-table.ts';
 import { ServedFiller } from './fills.ts';
 import { BufferReceiver, BufferSender, newWindows } from './forwarded-bodies.ts';
 import { PieceBorrower } from './lent-pieces.ts';

@@ -8,6 +8,7 @@
  * (cluster/membership.ts).
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
+import { CallTable } from '../../base/async/call-table.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { type Kv, type Revision, withCommit } from '../kv/kv.ts';
@@ -39,7 +40,8 @@ export class RunningWrites {
   readonly #clock: Clock;
   readonly #unknownMs: number;
   /** The running writes, oldest first. */
-  readonly #writes = new Set<Write>();
+  readonly #writes = new CallTable<Write>();
+  #nextId = 0;
   /** The monotonic time at which a commit last ended with an unknown outcome. */
   #unknownSinceMs = Number.NEGATIVE_INFINITY;
 
@@ -55,26 +57,30 @@ export class RunningWrites {
 
   #begin(isCommit: boolean): () => void {
     const write = { sinceMs: this.#clock.wallMs(), isCommit, ended: Promise.withResolvers<void>() };
-    this.#writes.add(write);
+    const id = this.#nextId++;
+    this.#writes.set(id, write);
     return () => {
-      this.#writes.delete(write);
+      this.#writes.delete(id);
       write.ended.resolve();
     };
   }
 
   snapshot(): WriteSnapshot {
-    const writes = [...this.#writes];
+    const writes = this.#writes.entries();
     return {
       running: () => {
-        const since = writes.filter((write) => this.#writes.has(write)).map(({ sinceMs }) => sinceMs);
+        const since = writes.flatMap(([id]) => this.#writes.get(id)?.sinceMs ?? []);
         if (this.#unknownLeftMs() > 0) since.push(this.#clock.wallMs() - this.#unknownMs + this.#unknownLeftMs());
         return since.length === 0 ? undefined : { count: since.length, oldestSinceMs: Math.min(...since) };
       },
       ended: async (options = {}) => {
-        await allEnded(writes, options);
+        await allEnded(
+          writes.map(([, write]) => write),
+          options,
+        );
         // A write that was cancelled may have sent a commit after the snapshot, which can still take effect.
         await allEnded(
-          [...this.#writes].filter(({ isCommit }) => isCommit),
+          this.#writes.values().filter(({ isCommit }) => isCommit),
           options,
         );
         while (this.#unknownLeftMs() > 0) await this.#clock.sleep(this.#unknownLeftMs(), options);

@@ -6,6 +6,7 @@
  * The methods take no abort signal. If a caller stops waiting, its job continues, as the volume contract allows.
  */
 
+import { CallTable } from '../../../base/async/call-table.ts';
 import type { Gather } from '../../../base/async/gather.ts';
 import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
 import { alignUp } from '../../../base/bytes.ts';
@@ -96,7 +97,7 @@ export class AppendLog {
   readonly #parts: AppendLogParts;
   readonly #queue: Job[] = [];
   /** The last unfinished put or delete of each address. */
-  readonly #pending = new Map<string, Job>();
+  readonly #pending = new CallTable<Job, string>();
   readonly #firstEnd: number;
   readonly #space: FreeSpace;
   #queuedBytes = 0;
