@@ -21,6 +21,7 @@ const versioned = 'versioned';
 const unversioned = 'unversioned';
 const buckets = [versioned, unversioned];
 const loadWriters = 2;
+const writesPerSetting = 12;
 /** The largest difference between two readings of the same moment. HTTP has whole seconds. */
 const nearMs = 2_000;
 const folder = '/tmp/store';
@@ -38,7 +39,7 @@ test('under load, versions stay in order, nothing is lost, and signatures follow
     const { signal } = stop;
     const running = Promise.all([load.run(client, signal), ...writers.map((writer) => writer.run(client, signal))]);
     running.catch(() => undefined); // awaited below
-    await setOverAndOver(store, client, kept);
+    await setOverAndOver(store, client, kept, { load, writers });
     stop.abort();
     await running;
     expectOnlyTimeRefusals(store, { load, writers });
@@ -77,19 +78,21 @@ async function putAndRemove(store: ClockedStore): Promise<string> {
   return id;
 }
 
-async function setOverAndOver(store: ClockedStore, client: S3Client, kept: Kept[]): Promise<void> {
+async function setOverAndOver(store: ClockedStore, client: S3Client, kept: Kept[], work: Work): Promise<void> {
   const urls = [store.signUrl(`/${versioned}/signed`)];
   const finishLast = await startUnfinishedWork(store, client, { buckets, round: settingsHours.length });
   for (const [round, hours] of settingsHours.entries()) {
     const finish = await startUnfinishedWork(store, client, { buckets, round });
     await wait(20);
     store.clock.set(hours);
+    const before = countWrites(work);
     urls.push(store.signUrl(`/${versioned}/signed`));
     await expectSignaturesByTheClock(store, client);
     await expectTimesByTheClock(client, `made-${round}`);
     for (const url of urls) await expectUrl(store, url);
     kept.push(...(await finish()));
-    await wait(20);
+    await expect.poll(() => countWrites(work).objects - before.objects).toBeGreaterThan(writesPerSetting);
+    await expect.poll(() => countWrites(work).versions - before.versions).toBeGreaterThan(writesPerSetting);
   }
   kept.push(...(await finishLast()));
 }
@@ -140,8 +143,11 @@ function expectOnlyTimeRefusals({ clock }: ClockedStore, { load, writers }: Work
     expect(clock.setAtMs.some((atMs) => fromMs <= atMs && atMs <= toMs)).toBe(true);
   }
   expect(load.report.unanswered).toBeLessThanOrEqual(settingsHours.length * loadWriters);
-  expect(load.report.acknowledged).toBeGreaterThan(100);
-  expect(writers.flatMap(({ written }) => [...written.values()].flat()).length).toBeGreaterThan(100);
+}
+
+function countWrites({ load, writers }: Work) {
+  const versions = writers.flatMap(({ written }) => [...written.values()].flat());
+  return { objects: load.report.acknowledged, versions: versions.length };
 }
 
 /** The newest version is the one that was acknowledged last. */
