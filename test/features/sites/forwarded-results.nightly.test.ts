@@ -52,12 +52,12 @@ test('a forwarded write is seen or refused while the link is more than ten secon
     statusOf(s3.putObject({ Bucket: 'models', Key: 'new/1', Body: 'new' })),
     statusOf(s3.deleteObjects({ Bucket: 'models', Delete: { Objects: [{ Key: 'old/1' }] } })),
     hub('/repos/create', { name: 'llama', organization: 'team' }),
-    // A stranger gets this 404 before any permission is checked, so it must not block the key.
+    // The home refuses this request of a stranger, so it must not block the key.
     fetch(`${west.server.endpoint}/state/other?uploadId=${'0'.repeat(2 * idBytes)}.nowhere`, { method: 'POST' }).then(
       ({ status }) => status,
     ),
   ]);
-  expect(answers).toEqual([200, 412, 200, 200, 200, 404]);
+  expect(answers).toEqual([200, 412, 200, 200, 200, 403]);
 
   // A replica that only follows lets the home answer.
   expect(await statusOf(s3.headObject({ Bucket: 'models', Key: 'new/1' }))).toBe(200);
