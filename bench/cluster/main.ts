@@ -50,8 +50,6 @@ function readOptions(args: readonly string[]) {
   if (workloads.length === 0) throw new Error('--workloads matches no workload; try "GET", "4 KiB" or "LIST"');
   const scalingSeconds = wholeNumber('--scaling-seconds', Number(values['scaling-seconds'] ?? (values.quick ? 6 : 48)));
   const common = readCommon(values, { repeats: 3, seconds: 1.5, quickSeconds: 0.5 });
-  const missing = whyNoNetwork() ?? catalog.whyMissing();
-  if (missing !== undefined) throw new Error(`this benchmark cannot run here: ${missing}`);
   return { ...common, only, catalog, workloads, tlsModes, scalingMs: scalingSeconds * 1000 };
 }
 
@@ -162,6 +160,11 @@ async function saveResults(results: object): Promise<void> {
 }
 
 const options = optionsOrExit(readOptions);
+const missing = whyNoNetwork() ?? (await options.catalog.whyMissing());
+if (missing !== undefined) {
+  console.error(`this benchmark cannot run here: ${missing}`);
+  process.exit(2);
+}
 process.env.TMPDIR = options.dir; // The machines keep their files in the temporary folder.
 const others = await installOthers(options);
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void interrupt());

@@ -41,7 +41,7 @@ for (const [database, ownFailures] of [
   [patroniPair, ofPostgres],
   [etcdMembers, ofEtcd],
 ] as const) {
-  const missing = whyNoNetwork() ?? database.whyMissing();
+  const missing = whyNoNetwork() ?? (await database.whyMissing());
   describe.skipIf(missing !== undefined)(`a site${missing === undefined ? '' : `, skipped: ${missing}`}`, () => {
     const outcomes: Outcome[] = [];
     afterAll(() => void (outcomes.length > 0 && console.log(`${database.name}, disks\n${report(outcomes)}`)));

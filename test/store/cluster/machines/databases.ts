@@ -9,6 +9,7 @@ import { findPostgres } from '../../../../src/store/startup/catalog/local-postgr
 import { installIfPossible } from '../../../../tools/engines/debian.ts';
 import { whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
+import { pythonToolOnDebian } from '../../../api/s3/stock-clients/python-tool.ts';
 import { until } from '../../../support/until.ts';
 import type { AnyMachine } from './machine.ts';
 
@@ -25,13 +26,13 @@ export type Database<M = AnyMachine> = {
 export type DatabaseKind = {
   readonly name: string;
   /** Installs the programs if possible. Returns undefined if they are available, otherwise the reason. */
-  whyMissing(): string | undefined;
+  whyMissing(): string | undefined | Promise<string | undefined>;
   /** Returns before the database answers. */
   start<M extends AnyMachine>(network: { add(name: string): Promise<M> }): Promise<Database<M>>;
 };
 
 /** Three members with default settings. */
-export const etcdMembers: DatabaseKind = {
+export const etcdMembers = {
   name: 'etcd',
   whyMissing: whyNoEtcd,
   start: async (network) => {
@@ -41,13 +42,17 @@ export const etcdMembers: DatabaseKind = {
     const url = `etcd://${machines.map(({ address }) => `${address}:2379`).join()}/copyset`;
     return { url, machines, restart, leader: () => waitForLeader(machines, etcdLeader) };
   },
-};
+} satisfies DatabaseKind;
 
 /** A primary and a synchronous standby under Patroni, which keeps its own state in an etcd on the third machine. */
 export const patroniPair: DatabaseKind = {
   name: 'PostgreSQL',
-  whyMissing: () => whyNoPostgres() ?? whyNoEtcd() ?? installIfPossible('patroni', 'patroni'),
+  whyMissing: () => whyNoPostgres() ?? whyNoEtcd() ?? whyNoPatroni(),
   start: async (network) => {
+    const tool = await installPatroni();
+    if ('missing' in tool) throw new Error(tool.missing);
+    const launchPatroni = (machine: AnyMachine) =>
+      machine.launch([...asUser, tool.python, '-m', 'patroni', join(machine.local, 'patroni.yaml')]);
     const pair = await Promise.all(['db1', 'db2'].map((name) => network.add(name)));
     const witness = await network.add('db3');
     launchEtcd(witness, [witness]);
@@ -90,8 +95,17 @@ export function launchEtcd(machine: AnyMachine, members: readonly AnyMachine[], 
 /** PostgreSQL refuses to run as root, so it runs in a user namespace under another user id. */
 export const asUser = ['unshare', '--user', '--map-user=65534', '--map-group=65534', 'env', 'LC_ALL=C'];
 
-function launchPatroni(machine: AnyMachine): void {
-  machine.launch([...asUser, 'patroni', join(machine.local, 'patroni.yaml')]);
+/**
+ * Debian's package provides only the dependencies, because in its version 3.0.2 a primary that was paused can take the
+ * lock from its successor, whose commits are then lost. Recent versions do not accept our short `ttl`.
+ */
+const installPatroni = () => pythonToolOnDebian('patroni', ['patroni==3.1.0']);
+
+async function whyNoPatroni(): Promise<string | undefined> {
+  const missing = installIfPossible('patroni', 'patroni');
+  if (missing !== undefined) return missing;
+  const tool = await installPatroni();
+  return 'missing' in tool ? tool.missing : undefined;
 }
 
 const login = { username: 'copyset', password: 'catalog-secret' };
