@@ -7,7 +7,8 @@ import { createXXHash3, createXXHash64, createXXHash128, type IHasher } from 'ha
 import { unreachable } from './assert.ts';
 import { startCrc64 } from './crc64.ts';
 import { CopysetError } from './errors.ts';
-import { type Crc, crc32, crc32c, type Hasher, startHash, startOnInstance } from './hash.ts';
+import { type Crc, crc32, crc32c, startHash, startOnInstance } from './hash.ts';
+import type { Hasher } from './hasher.ts';
 import { memoize } from './memoize.ts';
 
 /** Digest size of each kind in bytes. */

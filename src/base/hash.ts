@@ -8,6 +8,7 @@ import { createRequire } from 'node:module';
 import { crc32 as zlibCrc32 } from 'node:zlib';
 import { createBLAKE3, createCRC32, type IHasher } from 'hash-wasm';
 import { asBuffer, totalBytes, writeHex } from './bytes.ts';
+import type { Hasher } from './hasher.ts';
 
 /** Multihash codes, frozen in the disk format. 0x80 and above are reserved for keyed variants. */
 export const hashAlgorithms = { sha256: 0x12, blake3: 0x1e } as const;
@@ -49,8 +50,6 @@ function concatenateShort(pieces: readonly Uint8Array[]): Uint8Array | undefined
   if (pieces.length === 1) return pieces[0];
   return totalBytes(pieces) <= maxConcatenatedBytes ? Buffer.concat(pieces) : undefined;
 }
-
-export type Hasher = { update(bytes: Uint8Array): void; digest(): Uint8Array };
 
 /** A BLAKE3 digest of 32 bytes, as `b3sum` prints it. `start` is for content that arrives over time. */
 export type Blake3 = { (pieces: readonly Uint8Array[]): Uint8Array; start(): Hasher };

@@ -1,7 +1,8 @@
 /** A block that is being filled. Its memory may have another tenant's bytes, so nothing reads beyond `filledBytes`. */
 import { nameBlock, nameOfDigest } from '../../../base/block-name.ts';
 import { copyInto } from '../../../base/bytes.ts';
-import { type Hasher, hashAlgorithms, type NameHash, startNameHash } from '../../../base/hash.ts';
+import { hashAlgorithms, type NameHash, startNameHash } from '../../../base/hash.ts';
+import type { Hasher } from '../../../base/hasher.ts';
 import { checksumTable, chunkBytes, tableBytesOf } from '../../volume/stored-form.ts';
 import type { BlockSpace } from './block-space.ts';
 import type { FilledBlock } from './contract.ts';
