@@ -3,7 +3,7 @@
  * in the site that wrote it, and the test decides which roles each site knows.
  */
 import { createHash } from 'node:crypto';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { elementTexts, errorCode, TestS3Api, testAccountId, testKey } from '../../../test/support/s3-api.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -201,4 +201,16 @@ test("the record of a forwarded request tells the home's SlowDown from its other
   }
   await b.recorded(2);
   expect(b.records.map(({ isRefusedThere }) => isRefusedThere)).toEqual([true, false]);
+});
+
+test('a 404 that precedes the check of permissions does not make the replica hold back the key', async () => {
+  const { a, b, reachable } = await start({});
+  // Only the replica still has the bucket.
+  await changeBucket(b.storage.kv, 'bucket', (bucket) => ({ ...bucket, acl: 'public-read' }));
+  await changeBucket(a.storage.kv, 'bucket', (bucket) => ({ ...bucket, sites: undefined }));
+  await a.storage.store.deleteBucket('bucket');
+  const home = vi.fn(reachable.get('a') as Forward);
+  reachable.set('a', home);
+  await fetch(`http://127.0.0.1:${b.server.address.port}/bucket/key`, { method: 'DELETE' });
+  expect(await home.mock.results[0]?.value).toMatchObject({ status: 404, changedKeys: [] });
 });
