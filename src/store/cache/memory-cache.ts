@@ -99,6 +99,9 @@ type Node<Key> = {
  * The eviction policy SIEVE (Zhang et al., NSDI 2024). Entries are queued in order of arrival and never move. A hit
  * flags its entry. To evict, a pointer called the hand walks from the oldest entry towards the newest, clears flags,
  * and removes the first unmarked entry. A scan is therefore evicted as fast as it arrives, while entries in use stay.
+ *
+ * In the paper, the hand can follow new entries forever, and never return to those that were popular long ago. So an
+ * entry that comes back soon after its eviction starts with a flag, much like a hit in the ghost queue of S3-FIFO.
  */
 export class Sieve<Key> {
   readonly capacityBytes: number;
@@ -107,6 +110,8 @@ export class Sieve<Key> {
   #newest: Node<Key> | undefined;
   #hand: Node<Key> | undefined;
   #usedBytes = 0;
+  /** The evicted keys in two generations, each of which ends at half of the capacity. */
+  #ghosts = { older: new Set<Key>(), newer: new Set<Key>(), newerBytes: 0 };
 
   constructor(capacityBytes: number) {
     this.capacityBytes = capacityBytes;
@@ -134,9 +139,10 @@ export class Sieve<Key> {
   /** Adds an entry and returns the evicted keys. Returns undefined if the entry already exists or can never fit. */
   insert(key: Key, bytes: number): Key[] | undefined {
     if (bytes > this.capacityBytes || this.#nodes.has(key)) return undefined;
+    const marked = this.#ghosts.newer.has(key) || this.#ghosts.older.has(key);
     const evicted: Key[] = [];
     while (this.#usedBytes + bytes > this.capacityBytes) evicted.push(this.#evict());
-    this.#append({ key, bytes, marked: false, older: this.#newest, newer: undefined });
+    this.#append({ key, bytes, marked, older: this.#newest, newer: undefined });
     return evicted;
   }
 
@@ -157,7 +163,15 @@ export class Sieve<Key> {
     assert(node !== undefined, 'used space belongs to an entry');
     this.#hand = node;
     this.#unlink(node);
+    this.#remember(node);
     return node.key;
+  }
+
+  #remember({ key, bytes }: Node<Key>): void {
+    this.#ghosts.newer.add(key);
+    this.#ghosts.newerBytes += bytes;
+    if (this.#ghosts.newerBytes >= this.capacityBytes / 2)
+      this.#ghosts = { older: this.#ghosts.newer, newer: new Set(), newerBytes: 0 };
   }
 
   #unlink(node: Node<Key>): void {

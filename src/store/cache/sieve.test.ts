@@ -68,8 +68,13 @@ describe('SIEVE', () => {
     const step = fc.record({ key: fc.nat(12), bytes: fc.integer({ min: 1, max: 12 }) });
     const property = fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const [sieve, model] = [new Sieve<number>(10), new SlowSieve(10)];
-      for (const { key, bytes } of steps) {
-        expect(useSieve(sieve, key, bytes)).toEqual(model.use(key, bytes));
+      // The paper has no ghosts, so an evicted key comes back under a new name.
+      const renamed = new Map<number, number>();
+      for (const { key: first, bytes } of steps) {
+        const key = renamed.get(first) ?? first;
+        const evicted = model.use(key, bytes);
+        for (const each of evicted) renamed.set(each % 100, each + 100);
+        expect(useSieve(sieve, key, bytes)).toEqual(evicted);
         expect([sieve.usedBytes, sieve.size]).toEqual([model.usedBytes(), model.entries.length]);
         expect(sieve.usedBytes).toBeLessThanOrEqual(10);
       }
@@ -86,6 +91,14 @@ describe('SIEVE', () => {
       for (let key = 0; key < hot; key++) expect(sieve.has(key)).toBe(true);
     });
     fc.assert(property);
+  });
+
+  test('entries that are no longer used make room for a new working set', () => {
+    const sieve = new Sieve<number>(650);
+    for (let at = 0; at < 120; at++) useSieve(sieve, at % 60, 10);
+    const workingSet = Array.from({ length: 100 }, (_, at) => 1000 + at);
+    for (let round = 0; round < 4; round++) for (const key of workingSet) useSieve(sieve, key);
+    expect(workingSet.filter((key) => !sieve.has(key))).toEqual([]);
   });
 
   test('has more hits than LRU for a skewed load with scans', () => {
