@@ -14,7 +14,7 @@ import type { OpenVolume } from '../replica/change-volumes.ts';
 import { givenDomainOf } from '../replica/core/disk-domains.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
-import type { StoreDirectory } from '../startup/directory/store-directory.ts';
+import { openTimeoutMs, type StoreDirectory } from '../startup/directory/store-directory.ts';
 import type { KnownVolume } from '../startup/directory/store-file.ts';
 import { domainInSite, refuseOverload } from '../startup/failure-domain.ts';
 import { entryOf } from '../startup/prepare-store.ts';
@@ -97,7 +97,8 @@ export async function adoptVolume(
     else await positions.forget(known.id, options);
     return { entry, volume };
   } catch (error) {
-    if (before === undefined) await directory.forget(known.id);
+    // If the command was interrupted, its repetition may already be using the volume.
+    if (before === undefined && options.signal?.aborted !== true) await directory.forget(known.id);
     throw error;
   }
 }
@@ -134,11 +135,11 @@ async function whyNotOpened({ repair }: Storage, { id, path }: KnownVolume, call
 
 /**
  * Opens a volume and waits for the result. A volume in a storage engine does not open until the lease of its previous
- * owner has expired.
+ * owner has expired, and an interrupted command may have left an opening that is still running.
  */
 async function openAndWait({ storage, directory }: AdoptContext, known: KnownVolume, options: CallOptions) {
   const { clock } = storage.repair;
-  const untilMs = clock.monotonicMs() + (isUrl(known.path) ? maxOpeningMs : 0);
+  const untilMs = clock.monotonicMs() + (isUrl(known.path) ? maxOpeningMs : openTimeoutMs);
   const opened = await directory.open(known, options);
   if (opened !== undefined) return opened;
   const isWorthWaiting = () => directory.isLoading(known.id) || clock.monotonicMs() < untilMs;

@@ -21,7 +21,7 @@ import { type KnownVolume, type StoreFile, writeStoreFile } from './store-file.t
 
 /** How long to wait for a volume that hangs. */
 const identifyTimeoutMs = 2_000;
-const openTimeoutMs = 10_000;
+export const openTimeoutMs = 10_000;
 const closeTimeoutMs = 10_000;
 /** Within this time, all nodes have checked a volume that was opened, even in a slow storage engine. */
 const firstCheckMs = 15_000;
