@@ -40,37 +40,72 @@ function nodesInMaintenance(parts: ServiceParts): string[] {
   return clusterOf(parts).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
 }
 
+type MaintenanceChange = Parameters<NodeService['setMaintenance']>[0];
+
+const maxAttempts = 3;
+const minTurnMs = 200;
+
+/**
+ * Two commands that run at once can each be refused because of the other's flag. They then try again in the order of
+ * their nodes' names, so that one of the nodes may stop.
+ */
 export async function changeMaintenance(
   parts: ServiceParts,
-  { node, isOn = false, force = false }: Parameters<NodeService['setMaintenance']>[0],
+  change: MaintenanceChange,
   options: CallOptions,
 ): Promise<Survival> {
+  const { clock } = parts.storage.repair;
+  await clusterOf(parts).refresh(options);
+  const earlier = nodesInMaintenance(parts);
+  for (let attempt = 1; ; attempt++) {
+    const beganMs = clock.monotonicMs();
+    const outcome = await markAndCheck(parts, change, options);
+    if ('survival' in outcome) return outcome.survival;
+    const { node, refusal, without } = outcome;
+    const rivals = without.filter((name) => name !== node && !earlier.includes(name));
+    if (rivals.length === 0 || attempt === maxAttempts) throw new CopysetError('precondition_failed', refusal);
+    const turns = 1 + rivals.filter((name) => name < node).length;
+    await clock.sleep(turns * Math.max(minTurnMs, clock.monotonicMs() - beganMs), options);
+    await clusterOf(parts).refresh(options);
+  }
+}
+
+/** `without` has the nodes that were in maintenance during the check. */
+type Refused = { readonly node: string; readonly refusal: string; readonly without: readonly string[] };
+
+async function markAndCheck(
+  parts: ServiceParts,
+  { node, isOn = false, force = false }: MaintenanceChange,
+  options: CallOptions,
+): Promise<{ readonly survival: Survival } | Refused> {
   const { storage } = parts;
   const cluster = clusterOf(parts);
-  await cluster.refresh(options);
   const names = node === undefined ? cluster.nodes.map(({ name }) => name) : [findNode(parts, node).name];
   const before = node === undefined ? undefined : findNode(parts, node).record;
   const mark = async (isMarked: boolean, call: CallOptions) => {
     for (const name of names) await setMaintenance(storage.repair.kv, name, isMarked, call);
     await cluster.refresh(call);
   };
-  // The maintenance flag is set before the check. So if two operators ask at once, at least one sees the other's, and
-  // the check sees a voter that the site had decided to remove or defragment.
-  await mark(isOn, options);
   const isChecked = isOn && node !== undefined;
+  let isAccepted = !isChecked;
   try {
+    // The maintenance flag is set before the check. So if two operators ask at once, at least one sees the other's, and
+    // the check sees a voter that the site had decided to remove or defragment.
+    await mark(isOn, options);
     const without = node === undefined ? [] : nodesInMaintenance(parts);
     const { database, survival } = await surveyWithout(parts, without, options);
-    const ofData = isChecked && before?.isLive === true ? whyDataNeeds(node, survival) : undefined;
-    const anyway = 'To stop it anyway, run `copyset node maintenance on` for the whole site.';
-    if (ofData !== undefined) throw new CopysetError('precondition_failed', `${ofData} ${waitingAdvice} ${anyway}`);
-    const ofCatalog = isChecked && !force ? whyCatalogNeeds(node, database, without) : undefined;
-    if (ofCatalog !== undefined) throw new CopysetError('precondition_failed', ofCatalog);
-    return withCatalog(survival, { database, nodes: nodePlaces(storage), without });
-  } catch (error) {
+    if (isChecked) {
+      const ofData = before?.isLive === true ? whyDataNeeds(node, survival) : undefined;
+      const anyway = 'To stop it anyway, run `copyset node maintenance on` for the whole site.';
+      if (ofData !== undefined) return { node, without, refusal: `${ofData} ${waitingAdvice} ${anyway}` };
+      const ofCatalog = force ? undefined : whyCatalogNeeds(node, database, without);
+      if (ofCatalog !== undefined) return { node, without, refusal: ofCatalog };
+    }
+    isAccepted = true;
+    return { survival: withCatalog(survival, { database, nodes: nodePlaces(storage), without }) };
+  } finally {
     // The flag must also go if the caller has given up.
-    if (isChecked) await mark(before?.isInMaintenance ?? false, {});
-    throw error;
+    if (!isAccepted) await mark(before?.isInMaintenance ?? false, {});
   }
 }
 
