@@ -27,6 +27,7 @@ export async function newEtcd(desk: Desk) {
   const host = await newMachine(desk);
   const url = installEtcd([host]);
   host.boot();
+  await desk.until('the new etcd', () => host.saveEtcd(desk.newPath()));
   return { host, url };
 }
 

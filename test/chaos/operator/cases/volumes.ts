@@ -205,7 +205,9 @@ function slowRepair(command: string) {
       await newFixture(guest, manyFiles(spreadCount / 2, 280_000), { erasure: '4+2' }),
     ];
     for (const fixture of fixtures) await guest.until('all copies', () => checkCopies(guest, fixture));
-    const { id, path } = pick(desk.random, (await guest.untilSettled()).volumes);
+    // The repair of the fullest disk lasts long enough to be watched.
+    const { volumes } = await guest.untilSettled();
+    const { id, path } = volumes.reduce((most, each) => (each.usedBytes > most.usedBytes ? each : most));
     await destroyDisk(guest, path);
     await untilOffline(guest, id);
     await watchMargins(guest, `${command} ${id}`);
