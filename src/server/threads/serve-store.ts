@@ -78,7 +78,7 @@ class StoreListener implements StoreServer {
   }
 
   get lentPieces(): number {
-    return this.#running.entries().filter(([, { lender }]) => lender?.isLending).length;
+    return this.#running.values().filter(({ lender }) => lender?.isLending).length;
   }
 
   async close(reason: CopysetError): Promise<void> {

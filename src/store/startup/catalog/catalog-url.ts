@@ -1,6 +1,7 @@
 /** Opens the database that the option `catalog` names. Without that option, the catalog is in local SQLite. */
 import { readFile } from 'node:fs/promises';
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { readAuthorities } from '../../../base/authorities-file.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { socketAddress } from '../../../clients/admin/socket-address.ts';
@@ -71,7 +72,7 @@ export async function etcdOptions(url: string, suffix: string): Promise<EtcdKvOp
     files.ca === null
       ? undefined
       : {
-          ca: await pem(files.ca),
+          ca: utf8(await readAuthorities(files.ca)),
           ...(files.certificate === null ? {} : { certificate: await pem(files.certificate) }),
           ...(files.key === null ? {} : { key: await pem(files.key) }),
         };
