@@ -14,6 +14,7 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import { readAuthorities } from '../../base/authorities-file.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { type Address, address as addressType } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -98,7 +99,7 @@ async function verifyCertificate(address: Address, settings: Settings, signal: A
   try {
     const socket = tls.connect({
       ...address,
-      ca: await readFile(nodeCa),
+      ca: await readAuthorities(nodeCa),
       checkServerIdentity: (_, certificate) => tls.checkServerIdentity(nodeCertName, certificate),
     });
     await once(socket, 'secureConnect', { signal }).finally(() => socket.destroy());

@@ -12,7 +12,15 @@ test.each(['redis://cache1?unknown=1', 'memcached://cache1?mode=cluster'])(
 );
 
 test('a client certificate that is invalid is refused at the start, not at the first connection', async () => {
-  const url = `memcached://cache1?ca=${import.meta.filename}&certificate=${import.meta.filename}`;
+  const url = `rediss://cache1?certificate=${import.meta.filename}`;
   const opening = openCacheTiers([url], { clock: systemClock, log: silentLog, secret: 'secret' });
   await expect(opening).rejects.toMatchObject({ code: 'request.invalid' });
+});
+
+test.each([
+  ['rediss://cache1?ca=/dev/null', 'no certificate is in /dev/null'],
+  ['memcached://cache1?certificate=/dev/null', 'no ca=FILE'],
+])('%s is refused, because it names no authority', async (url, message) => {
+  const opening = openCacheTiers([url], { clock: systemClock, log: silentLog, secret: 'secret' });
+  await expect(opening).rejects.toThrow(message);
 });

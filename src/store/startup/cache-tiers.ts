@@ -1,6 +1,7 @@
 /** Opens the cache tiers that the option `cache` lists. The URLs are explained in docs/operating/cache.md. */
 import { readFile } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
+import { readAuthorities } from '../../base/authorities-file.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
@@ -127,10 +128,14 @@ async function tlsOf(parameters: URLSearchParams, isRequired: boolean) {
   const [ca, cert, key] = await Promise.all(
     ['ca', 'certificate', 'key'].map(async (name) => {
       const file = parameters.get(name);
-      return file === null ? undefined : await readFile(file);
+      if (file === null) return undefined;
+      return name === 'ca' ? Buffer.from(await readAuthorities(file)) : await readFile(file);
     }),
   );
-  if (!isRequired && ca === undefined) return undefined;
+  if (!isRequired && ca === undefined) {
+    if ((cert ?? key) === undefined) return undefined;
+    throw new CopysetError('request.invalid', 'the cache URL has a client certificate but no ca=FILE');
+  }
   const tls = { ...(ca && { ca }), ...(cert && { cert }), ...(key && { key }) };
   try {
     // Check the files now. Otherwise an invalid one would fail only at the first connection.
