@@ -1,11 +1,14 @@
 /** The admin operations that add, drain, retire, replace and forget volumes while the store is serving. */
 
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { parseId, type VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
+import { getOrCreate } from '../../base/memoize.ts';
 import { diskNamesOfNew } from '../../base/mounts.ts';
 import type { JobKind } from '../../clients/admin/contract.ts';
 import type {
@@ -46,16 +49,22 @@ import { reweight } from './volume-weights.ts';
 import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
 
 export const operatorReason = 'asked for by an operator';
+const maxAdditions = 256;
 
 export function volumeService(parts: ServiceParts): VolumeService {
   const { jobs } = parts;
+  // An interrupted command may still be creating its volume. Each path has its own queue, because a disk can hang.
+  const additions = new BoundedMap<string, Semaphore>(maxAdditions);
   const follow = (kind: JobKind, volume: string, work: (job: JobControl) => Promise<void>, options?: CallOptions) =>
     jobs.follow(
       jobs.start({ kind, volume, unit: 'blocks' }, (job) => despiteOutages(parts, job, () => work(job))),
       options,
     );
   return {
-    addVolume: (input, options = {}) => addVolume(parts, input, options),
+    addVolume: (input, options = {}) => {
+      const queue = getOrCreate(additions, input.path, () => new Semaphore('adding a volume', 1, maxAdditions));
+      return queue.use(1, () => addVolume(parts, input, options), options);
+    },
     setVolume: (input, options = {}) => setVolume(parts, input, options),
     reweightVolumes: ({ volume }, options = {}) => reweightVolumes(parts, volume, options),
     drainVolume: ({ volume, force }, options) =>
