@@ -14,7 +14,7 @@ metrics-listen: 127.0.0.1:9101
 #   - /mnt/disk2/copyset
 #   - /mnt/disk3/copyset
 
-# With an external database, give all nodes these options, and let `listen` and `metrics-listen` use 0.0.0.0.
+# In a site on PostgreSQL, give all nodes these options, and let `listen` and `metrics-listen` use 0.0.0.0.
 # See /usr/share/doc/copyset/docs/operating/databases.md.
 # catalog: postgres://copyset:PASSWORD@db1:5432,db2:5432/copyset
 # root-access-key-id: ADMIN
@@ -22,7 +22,7 @@ metrics-listen: 127.0.0.1:9101
 # The nodes call each other on this port. Without the option, each node chooses a free one.
 # node-listen: 0.0.0.0:9001
 
-# A site from `copyset node init` can sign the certificates of the S3 API and the console itself.
+# A site with its own etcd can sign the certificates of the S3 API and the console itself.
 # tls: site
 
 # The keys for encryption at rest and for backups. All nodes need the same files, which must belong to the user copyset.

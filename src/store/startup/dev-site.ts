@@ -63,7 +63,7 @@ function refuseOtherContent({ directory, nodeCount }: DevSiteOptions): void {
     throw new CopysetError(
       'request.invalid',
       `${directory} has the store of a single server. To try several nodes, choose another --dir. To keep this ` +
-        'store\'s data, follow "Grow one machine into a site" in docs/operating/nodes.md',
+        'store\'s data, follow "From one server to a site" in docs/operating/setups.md',
     );
   }
 }

@@ -100,7 +100,7 @@ test('--nodes refuses the store of a single server, and options that cannot be s
   expect(await dev('--nodes', '3', '--node-name', 'a')).toMatchObject(refusal('node-name'));
   await (await startDev(directory)).end();
   const before = await readdir(directory);
-  expect(await dev('--nodes', '3')).toMatchObject(refusal('Grow one machine into a site'));
+  expect(await dev('--nodes', '3')).toMatchObject(refusal('From one server to a site'));
   expect(await readdir(directory)).toEqual(before);
 });
 
