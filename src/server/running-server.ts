@@ -1,6 +1,7 @@
 /** The options and the interface of a server. The server is started by start.ts. */
 
 import type { Writable } from 'node:stream';
+import type { OwnCluster } from '../api/openid/known-issuers.ts';
 import type { SignOnSettings } from '../api/openid/sign-on.ts';
 import type { CertificateFiles } from '../api/s3/http/certificate-files.ts';
 import type { InitialVolumes } from '../base/config/initial-volumes.ts';
@@ -89,6 +90,8 @@ type OwnOptions = {
   readonly s3Url?: string | undefined;
   /** The OpenID provider with which people sign in to the console. */
   readonly signOn?: SignOnSettings | undefined;
+  /** The cluster whose pods may assume roles with the tokens of their service accounts. */
+  readonly kubernetes?: OwnCluster | undefined;
   /** The address that serves metrics and health checks. Port 0 selects a free port. */
   readonly metricsListen: ListenAddress;
   /** The volumes to create at the first start. Later starts do not create volumes. */

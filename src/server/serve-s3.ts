@@ -63,7 +63,8 @@ export async function serveS3(parts: ServeS3Options): Promise<RunningS3Server> {
   const { s3Front: httpServer, hostDomains: domains, trustedProxies, region, signatureV2 } = parts.options;
   const { key, accountId, dataKey, console } = parts;
   const front = { httpServer, domains, trustedProxies, region, signatureV2, hubBuckets: hubBucketsOf(parts.options) };
-  const settings = { ...front, key, accountId, dataKey, console, mirror: parts.mirror?.settings };
+  const issuers = { signOn: parts.options.signOn, kubernetes: parts.options.kubernetes };
+  const settings = { ...front, issuers, key, accountId, dataKey, console, mirror: parts.mirror?.settings };
   const server = await serveClients({ ...parts, store: storeOf(parts), context: parts.storage.context }, settings);
   const forwarded = serveReplicas(parts, settings);
   const setAccount = (account: ServedAccount) => {

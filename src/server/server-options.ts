@@ -10,7 +10,7 @@ import { readSecret, readSecretText } from '../store/startup/secret-files.ts';
 import { checkKeySettings } from './connect-keys.ts';
 import { managedOptions } from './managed-options.ts';
 import type { ServerOptions } from './running-server.ts';
-import { signOnOf } from './sign-on-options.ts';
+import { ownClusterOf, signOnOf } from './sign-on-options.ts';
 
 export async function serverOptions(options: ServerValues): Promise<ServerOptions> {
   const { dir, replicas, rootAccessKeyId: _, rootSecretKey: __, rootSecretKeyFile: ___, ...others } = options;
@@ -23,6 +23,7 @@ export async function serverOptions(options: ServerValues): Promise<ServerOption
     rootKey: await rootKeyOf(options),
     tls: tlsOf({ ...options, ...signed }),
     signOn: await signOnOf(options),
+    kubernetes: await ownClusterOf(options),
     adminTls: adminTlsOf(adminTlsCert, adminTlsKey, options.tlsClientCa),
     ...(await backupsOf(backupUrl, backupKeyFile)),
   };

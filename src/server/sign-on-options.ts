@@ -1,5 +1,8 @@
-/** Reads the settings of the console's single sign-on. */
+/** Reads the settings of the console's single sign-on, and those for the tokens of pods. */
+
 import { readFile } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import type { OwnCluster } from '../api/openid/known-issuers.ts';
 import type { SignOnSettings } from '../api/openid/sign-on.ts';
 import { readAuthorities } from '../base/authorities-file.ts';
 import type { ServerValues } from '../base/config/server-values.ts';
@@ -13,6 +16,29 @@ export async function signOnOf(options: ServerValues): Promise<SignOnSettings | 
     throw new CopysetError('request.invalid', 'Single sign-on needs both oidc-issuer and oidc-client-id');
   const ca = oidcCa && (await readAuthorities(oidcCa));
   return { issuer, clientId, scopes, clientSecret: await readText(oidcClientSecretFile), ca };
+}
+
+/** The server's own token names the cluster's issuer, so the start does not depend on the API server either. */
+export async function ownClusterOf(options: ServerValues): Promise<OwnCluster | undefined> {
+  const { kubernetesAccessDir: directory, kubernetesUrl = 'https://kubernetes.default.svc' } = options;
+  if (directory === undefined) return undefined;
+  const path = join(directory, 'token');
+  const issuer = await issuerOf((await readText(path)) ?? '');
+  if (issuer !== undefined)
+    return { issuer, apiUrl: new URL(kubernetesUrl).origin, accessDirectory: resolve(directory) };
+  throw new CopysetError(
+    'request.invalid',
+    `the file ${path} is not the token of a service account; check kubernetes-access-dir`,
+  );
+}
+
+async function issuerOf(token: string): Promise<string | undefined> {
+  const { decodeJwt } = await import('jose/jwt/decode');
+  try {
+    return decodeJwt(token).iss;
+  } catch {
+    return undefined; // The caller names the file.
+  }
 }
 
 async function readText(path: string | undefined): Promise<string | undefined> {

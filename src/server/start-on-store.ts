@@ -42,6 +42,7 @@ export type S3Settings = ServedAccount & {
   readonly signatureV2: 'on' | 'off';
   readonly tls?: Certificate | undefined;
   readonly console?: S3Options['console'];
+  readonly issuers?: S3Options['issuers'];
   readonly hubBuckets?: S3Options['hubBuckets'];
   /** Set if a bucket mirrors another hub. */
   readonly mirror?: MirrorSettings | undefined;

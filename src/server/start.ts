@@ -172,6 +172,7 @@ async function startInto(
     voters: await startVoters(host),
     console: consoleService(consoleHost),
     signOn: options.signOn,
+    kubernetesIssuer: options.kubernetes?.issuer,
     memory: () => ({
       availableBytes: availableMemory(),
       budgetBytes: options.memoryBytes,

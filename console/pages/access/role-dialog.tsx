@@ -71,7 +71,7 @@ export function RoleDialog({ before, onClose }: { readonly before?: RoleStatus; 
         />
         <TextInput
           label="Issuer"
-          placeholder={before?.issuer ? undefined : 'By default that of single sign-on'}
+          placeholder={before?.issuer ? undefined : 'By default single sign-on, or this cluster'}
           value={issuer}
           onChange={setIssuer}
         />

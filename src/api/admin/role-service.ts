@@ -22,7 +22,7 @@ import { checkName, setKey } from './access-key-service.ts';
 import { changedLimits } from './limit-changes.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn'>;
+type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn' | 'kubernetesIssuer'>;
 
 /** By default, a session can last for a working day. */
 const nobody: RoleTrust = { accessKeys: [], groups: [], subjects: [], audiences: [], maxSessionSeconds: 8 * 3600 };
@@ -95,15 +95,14 @@ async function checkKeys({ storage }: Parts, { accessKeys = [] }: Partial<RoleTr
   }
 }
 
-function changedTrust({ signOn }: Parts, old: RoleTrust, input: Partial<RoleTrust> & LimitChange): RoleTrust {
+function changedTrust(parts: Parts, old: RoleTrust, input: Partial<RoleTrust> & LimitChange): RoleTrust {
   const { maxRequests: _requests, maxReadBytes: _read, maxWriteBytes: _write, ...given } = input;
   // The keys of a former issuer must not be able to sign for the new one.
   const hasNewIssuer = given.issuer !== undefined && given.issuer !== old.issuer;
   const merged = { ...old, ...(hasNewIssuer && { ca: undefined, jwks: undefined }), ...given };
   const usesTokens = merged.groups.length + merged.subjects.length > 0;
-  const issuer = merged.issuer ?? (usesTokens ? signOn?.issuer : undefined);
-  const isForConsole = signOn !== undefined && issuer === signOn.issuer && merged.audiences.length === 0;
-  const audiences = isForConsole ? [signOn.clientId] : merged.audiences;
+  const issuer = merged.issuer ?? (usesTokens ? defaultIssuer(parts, merged) : undefined);
+  const audiences = merged.audiences.length > 0 ? merged.audiences : defaultAudiences(parts, issuer);
   const [groupsClaim, ca, jwks] = [merged.groupsClaim, merged.ca, merged.jwks].map((text) => text || undefined);
   const trust = { ...merged, issuer, audiences, groupsClaim, ca, jwks };
   if (usesTokens && issuer === undefined)
@@ -119,6 +118,19 @@ function changedTrust({ signOn }: Parts, old: RoleTrust, input: Partial<RoleTrus
   if (JSON.stringify(trust).length > maxTrustLength)
     throw invalid('subjects', `The lists, the CA and the key set of a role may have ${maxTrustLength} bytes together`);
   return trust;
+}
+
+function defaultIssuer({ signOn, kubernetesIssuer }: Parts, { groups, subjects }: RoleTrust): string | undefined {
+  const accounts = subjects.filter((subject) => subject.startsWith('system:serviceaccount:'));
+  if (accounts.length === 0) return signOn?.issuer;
+  if (accounts.length === subjects.length + groups.length) return kubernetesIssuer;
+  throw invalid('subjects', 'A role trusts one issuer, so create one role for service accounts and another for people');
+}
+
+function defaultAudiences({ signOn, kubernetesIssuer }: Parts, issuer: string | undefined): readonly string[] {
+  if (issuer === undefined) return [];
+  if (issuer === signOn?.issuer) return [signOn.clientId];
+  return issuer === kubernetesIssuer ? ['copyset'] : [];
 }
 
 function isIssuerUrl(text: string): boolean {

@@ -4,6 +4,17 @@ import type { Visit } from './visit.ts';
 
 export type Cookie = { readonly name: string; readonly sameSite: 'Strict' | 'Lax' };
 
+/**
+ * Marks a browser whose user has signed out or was refused. The OpenID provider has a session of its own, and would
+ * otherwise send the same person back at the next click, with no way to choose another account.
+ */
+export const askAgainCookie = {
+  name: 'copyset-ask-again',
+  sameSite: 'Lax',
+  value: '1',
+  durationMs: 30 * 86_400_000,
+} as const;
+
 export function readCookie(visit: Visit, cookie: Cookie): string | undefined {
   const start = `${fullName(visit, cookie)}=`;
   const [found, ...others] = (visit.request.headers.cookie ?? '').split(/; */).filter((it) => it.startsWith(start));

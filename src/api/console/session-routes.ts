@@ -12,6 +12,7 @@ import { readBody } from '../admin/http/handle.ts';
 import { distrustBody } from '../admin/http/listener.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
 import { contextOf } from '../s3/sender-context.ts';
+import { askAgainCookie, setCookie } from './cookies.ts';
 import type { ConsoleParts } from './parts.ts';
 import { checkPermissions, placesOf } from './permissions.ts';
 import { type Sessions, sessionMs, type User } from './sessions.ts';
@@ -55,6 +56,7 @@ export function sessionRoutes(
     [`DELETE ${consolePaths.session}`]: async (visit, response, options) => {
       const user = await sessions.end(visit, response, options);
       if (user !== undefined) noteSession(parts, user, 'console:signOut');
+      if (signedOut.hasSingleSignOn) setCookie(visit, response, askAgainCookie);
       return signedOut;
     },
     [`POST ${consolePaths.permissions}`]: async (visit, _, options) =>

@@ -13,9 +13,9 @@ import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { consolePaths, type SignOnError } from '../../clients/admin/console-contract.ts';
 import { teamOf } from '../../store/access/teams.ts';
 import { maxRolesInSession } from '../../store/access/temporary-credentials.ts';
-import { holderOf, isTrusted, type JwtClaims } from '../openid/jwt-claims.ts';
+import { describeClaims, holderOf, isTrusted, type JwtClaims } from '../openid/jwt-claims.ts';
 import { type Attempt, SignOn } from '../openid/sign-on.ts';
-import { readCookie, setCookie } from './cookies.ts';
+import { askAgainCookie, readCookie, setCookie } from './cookies.ts';
 import type { ConsoleParts, SignOnParts } from './parts.ts';
 import { seal, unseal } from './seal.ts';
 import type { Sessions } from './sessions.ts';
@@ -49,7 +49,8 @@ export class SingleSignOn {
 
   async #begin(visit: Visit, response: ServerResponse): Promise<string> {
     const { consoleUrl = visit.url.origin, clock } = this.#parts;
-    const { url, attempt } = await this.#provider.begin(consoleUrl + consolePaths.signOnCallback);
+    const asksAgain = readCookie(visit, askAgainCookie) !== undefined;
+    const { url, attempt } = await this.#provider.begin(consoleUrl + consolePaths.signOnCallback, { asksAgain });
     const pending: Pending = { ...attempt, next: nextOf(visit), expiresAtMs: clock.wallMs() + attemptMs };
     const value = seal(this.#parts, JSON.stringify(pending), cookie.name);
     setCookie(visit, response, { ...cookie, value, durationMs: attemptMs });
@@ -64,7 +65,11 @@ export class SingleSignOn {
       throw refused('expired', 'This browser has not begun the attempt, or it has taken too long');
     setCookie(visit, response, { ...cookie, value: '', durationMs: 0 });
     const claims = await this.#provider.finish(pending, visit.url.search);
-    const roles = await this.#rolesOf(claims, options);
+    const roles = await this.#rolesOf(claims, options).catch((error: unknown) => {
+      setCookie(visit, response, askAgainCookie);
+      throw error;
+    });
+    setCookie(visit, response, { ...askAgainCookie, durationMs: 0 });
     const durationMs = 1000 * Math.min(...roles.map(({ maxSessionSeconds }) => maxSessionSeconds));
     const source = { roles: roles.map(({ name }) => name), holder: holderOf(claims), subject: claims.sub };
     const { identity } = (await this.#sessions.start(visit, { source, durationMs }, response)).sender;
@@ -80,13 +85,12 @@ export class SingleSignOn {
 
   async #rolesOf(claims: JwtClaims, options: CallOptions) {
     const { issuer, clientId } = this.#parts.settings;
-    const roles = (await this.#parts.listRoles(options))
-      .filter((role) => role.state === 'active' && role.issuer === issuer && role.audiences.includes(clientId))
-      .filter((role) => isTrusted(role, claims));
-    if (roles.length === 0) {
-      const groups = JSON.stringify(claims.groups ?? []).slice(0, 1000);
-      throw refused('no_role', `No role trusts subject ${claims.sub} or the groups ${groups}`, holderOf(claims));
-    }
+    const candidates = (await this.#parts.listRoles(options)).filter(
+      (role) => role.state === 'active' && role.issuer === issuer && role.audiences.includes(clientId),
+    );
+    const roles = candidates.filter((role) => isTrusted(role, claims));
+    if (roles.length === 0)
+      throw refused('no_role', `No role trusts ${describeClaims(candidates, claims)}`, holderOf(claims));
     if (roles.length <= maxRolesInSession) return roles;
     throw refused('too_many_roles', `Subject ${claims.sub} has more than ${maxRolesInSession} roles`, holderOf(claims));
   }

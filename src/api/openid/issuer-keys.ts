@@ -4,8 +4,12 @@
  * The remote key set of `jose` is not used, because it asks a failing provider again for every token, and forgets the
  * keys during an outage.
  */
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { createLocalJWKSet, type JSONWebKeySet, type JWTVerifyGetKey } from 'jose';
+import { readAuthorities } from '../../base/authorities-file.ts';
 import type { Clock } from '../../base/clock.ts';
+import type { OwnCluster } from './known-issuers.ts';
 import { describeFailure, type ProviderFetch, providerFetch, unusable } from './provider-fetch.ts';
 
 /** A key that the provider has withdrawn is accepted for this long. */
@@ -15,17 +19,49 @@ const outageMs = 6 * 3_600_000;
 /** Anybody can send a token with an unknown key, so the provider is asked at most this often. */
 const pauseMs = 1_000;
 
+type Download = () => Promise<unknown>;
+
+/** Fetches the keys from the address that the issuer's configuration names. */
+export function discoveredKeys(issuer: string, ca: string | undefined, clock: Clock): IssuerKeys {
+  const fetch = providerFetch(ca, clock);
+  return new IssuerKeys(issuer, clock, async () => {
+    const configuration = await fetchJson(fetch, `${issuer.replace(/\/$/, '')}/.well-known/openid-configuration`);
+    const { issuer: named, jwks_uri: url } = configuration as Readonly<Record<string, unknown>>;
+    if (named !== issuer) throw unusable('its configuration names another issuer');
+    return fetchJson(fetch, String(url));
+  });
+}
+
+/**
+ * By default, Kubernetes shows its keys only to service accounts. The server's token goes to the API server alone,
+ * never to an address that a role or a response names.
+ */
+export function clusterKeys({ issuer, apiUrl, accessDirectory }: OwnCluster, clock: Clock): IssuerKeys {
+  return new IssuerKeys(issuer, clock, async () => {
+    const fetch = providerFetch(await readAuthorities(join(accessDirectory, 'ca.crt')), clock);
+    const token = await readFile(join(accessDirectory, 'token'), 'utf8');
+    return fetchJson(fetch, `${apiUrl}/openid/v1/jwks`, { authorization: `Bearer ${token.trim()}` });
+  });
+}
+
+async function fetchJson(fetch: ProviderFetch, url: string, headers: Record<string, string> = {}): Promise<unknown> {
+  const response = await fetch(url, { headers: { accept: 'application/json, application/jwk-set+json', ...headers } });
+  if (response.status !== 200) throw unusable(`${url} has answered with status ${response.status}`);
+  // The parser's message would quote the answer to the sender of the token.
+  return response.json().catch(() => Promise.reject(unusable(`${url} has not answered with JSON`)));
+}
+
 export class IssuerKeys {
   readonly #issuer: string;
-  readonly #fetch: ProviderFetch;
+  readonly #download: Download;
   readonly #clock: Clock;
   #known: { readonly keys: JWTVerifyGetKey; readonly atMs: number } | undefined;
   #attempt: Promise<Error | undefined> | undefined;
   #nextAttemptMs = 0;
 
-  constructor(issuer: string, ca: string | undefined, clock: Clock) {
+  constructor(issuer: string, clock: Clock, download: Download) {
     this.#issuer = issuer;
-    this.#fetch = providerFetch(ca, clock);
+    this.#download = download;
     this.#clock = clock;
   }
 
@@ -49,7 +85,7 @@ export class IssuerKeys {
   #refresh(): Promise<Error | undefined> {
     if (this.#attempt !== undefined && this.#clock.monotonicMs() < this.#nextAttemptMs) return this.#attempt;
     this.#nextAttemptMs = Number.POSITIVE_INFINITY;
-    this.#attempt = this.#download()
+    this.#attempt = this.#replaceKeys()
       .then(
         () => undefined,
         (error: Error) => error,
@@ -60,19 +96,9 @@ export class IssuerKeys {
     return this.#attempt;
   }
 
-  async #download(): Promise<void> {
-    const configuration = await this.#json(`${this.#issuer.replace(/\/$/, '')}/.well-known/openid-configuration`);
-    const { issuer, jwks_uri: url } = configuration as Readonly<Record<string, unknown>>;
-    if (issuer !== this.#issuer) throw unusable('its configuration names another issuer');
-    const keys = createLocalJWKSet((await this.#json(String(url))) as JSONWebKeySet);
+  async #replaceKeys(): Promise<void> {
+    const keys = createLocalJWKSet((await this.#download()) as JSONWebKeySet);
     this.#known = { keys, atMs: this.#clock.monotonicMs() };
-  }
-
-  async #json(url: string): Promise<unknown> {
-    const response = await this.#fetch(url, { headers: { accept: 'application/json, application/jwk-set+json' } });
-    if (response.status !== 200) throw unusable(`${url} has answered with status ${response.status}`);
-    // The parser's message would quote the answer to the sender of the token.
-    return response.json().catch(() => Promise.reject(unusable(`${url} has not answered with JSON`)));
   }
 
   #unreachable(cause: Error | undefined): never {

@@ -13,6 +13,16 @@ export function isTrusted({ subjects, groups, groupsClaim = 'groups' }: RoleTrus
   return groups.some((group) => given.includes(group));
 }
 
+/** Says for the audit log what these roles have found in the claims, so that an operator can see why none fits. */
+export function describeClaims(roles: readonly RoleTrust[], claims: JwtClaims): string {
+  const names = new Set(roles.filter(({ groups }) => groups.length > 0).map((role) => role.groupsClaim ?? 'groups'));
+  const found = [...names].map((name) => {
+    const value = JSON.stringify(claimAt(claims, name))?.slice(0, 1000);
+    return value === undefined ? `the provider has sent no claim ${name}` : `the claim ${name} is ${value}`;
+  });
+  return [`the subject ${claims.sub}`, ...found].join('; ');
+}
+
 /** A name with dots, such as `realm_access.roles`, is a path, unless a claim has the whole name. */
 function claimAt(claims: JwtClaims, name: string): unknown {
   const inside = (value: unknown, field: string) => (value as JwtClaims | null | undefined)?.[field];

@@ -25,7 +25,7 @@ export type Attempt = {
   readonly redirectUri: string;
 };
 
-/** Anybody can begin to sign in, so the provider is asked for its configuration only this often. */
+/** Anybody can begin to sign in, so that step asks the provider for its configuration only this often. */
 const discoveryMs = { afterSuccess: 60_000, afterFailure: 1_000 };
 
 export class SignOn {
@@ -39,8 +39,14 @@ export class SignOn {
     this.#clock = clock;
   }
 
-  /** Resolves with the provider's URL to send the browser to. Rejects with `openid.unreachable`. */
-  async begin(redirectUri: string): Promise<{ readonly url: URL; readonly attempt: Attempt }> {
+  /**
+   * Resolves with the provider's URL to send the browser to. With `asksAgain`, the provider shows its form even to a
+   * person who is signed in there. Rejects with `openid.unreachable`.
+   */
+  async begin(
+    redirectUri: string,
+    { asksAgain }: { readonly asksAgain: boolean },
+  ): Promise<{ readonly url: URL; readonly attempt: Attempt }> {
     const configuration = await this.#discover();
     const [state, nonce, verifier] = [client.randomState(), client.randomNonce(), client.randomPKCECodeVerifier()];
     const { scopes_supported: offered = ['email', 'profile'] } = configuration.serverMetadata();
@@ -52,6 +58,7 @@ export class SignOn {
       scope: [...new Set(['openid', ...scopes])].join(' '),
       code_challenge: await client.calculatePKCECodeChallenge(verifier),
       code_challenge_method: 'S256',
+      ...(asksAgain && { prompt: 'login' }),
     });
     return { url, attempt: { state, nonce, verifier, redirectUri } };
   }
@@ -61,7 +68,8 @@ export class SignOn {
    * with `access.denied` or `openid.unreachable`.
    */
   async finish({ state, nonce, verifier, redirectUri }: Attempt, query: string): Promise<JwtClaims> {
-    const configuration = await this.#discover();
+    // The library keeps the provider's keys with the configuration, and would refuse a new key for up to a minute.
+    const configuration = await discover(this.#settings, this.#clock);
     try {
       const checks = { expectedState: state, expectedNonce: nonce, pkceCodeVerifier: verifier, idTokenExpected: true };
       const tokens = await client.authorizationCodeGrant(configuration, new URL(redirectUri + query), checks);
@@ -83,7 +91,7 @@ export class SignOn {
     keepFor(discoveryMs.afterSuccess);
     this.#configuration = discover(this.#settings, this.#clock).catch((cause: unknown) => {
       keepFor(discoveryMs.afterFailure);
-      throw findUnreachable(cause) ?? unreachable(this.#settings.issuer, cause);
+      throw cause;
     });
     return this.#configuration;
   }
@@ -99,7 +107,9 @@ async function discover(
   // `providerFetch` requires TLS itself, but allows a provider on this machine to do without.
   const execute = [client.allowInsecureRequests, client.enableNonRepudiationChecks];
   const options = { execute, [client.customFetch]: markFailures };
-  return client.discovery(new URL(issuer), clientId, undefined, authenticationWith(clientSecret), options);
+  return client
+    .discovery(new URL(issuer), clientId, undefined, authenticationWith(clientSecret), options)
+    .catch((cause: unknown) => Promise.reject(findUnreachable(cause) ?? unreachable(issuer, cause)));
 }
 
 /** Basic authentication is the default of the standard. */

@@ -5,8 +5,9 @@ import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { RoleTrust } from '../../clients/admin/role-service.ts';
-import { IssuerKeys } from './issuer-keys.ts';
+import { clusterKeys, discoveredKeys, type IssuerKeys } from './issuer-keys.ts';
 import type { JwtClaims } from './jwt-claims.ts';
+import type { KnownIssuers } from './known-issuers.ts';
 
 /** Only signatures with a private key count. With `none` or HMAC, anybody could make a token from the public key. */
 const algorithms = ['RS', 'PS', 'ES']
@@ -18,8 +19,10 @@ const maxIssuers = 256;
 export class TokenVerifier {
   readonly #clock: Clock;
   readonly #issuers = new BoundedMap<string, IssuerKeys>(maxIssuers);
+  readonly #known: KnownIssuers;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, known: KnownIssuers = {}) {
+    this.#known = known;
     this.#clock = clock;
   }
 
@@ -66,7 +69,7 @@ export class TokenVerifier {
       return { ...payload, sub: payload.sub };
     };
     if (jwks !== undefined) return await check(createLocalJWKSet(JSON.parse(jwks)));
-    const keys = getOrCreate(this.#issuers, `${issuer} ${ca}`, () => new IssuerKeys(issuer, ca, this.#clock));
+    const keys = getOrCreate(this.#issuers, `${issuer} ${ca}`, () => this.#keysOf(issuer, ca));
     try {
       return await check(await keys.current());
     } catch (error) {
@@ -74,6 +77,13 @@ export class TokenVerifier {
         throw error;
       return await check(await keys.latest());
     }
+  }
+
+  #keysOf(issuer: string, ca: string | undefined): IssuerKeys {
+    const { signOn, kubernetes } = this.#known;
+    if (ca !== undefined) return discoveredKeys(issuer, ca, this.#clock);
+    if (issuer === kubernetes?.issuer) return clusterKeys(kubernetes, this.#clock);
+    return discoveredKeys(issuer, issuer === signOn?.issuer ? signOn.ca : undefined, this.#clock);
   }
 }
 

@@ -21,6 +21,7 @@ import {
 import type { Policy } from '../../store/access/policy.ts';
 import { StepBudget } from '../../store/access/step-budget.ts';
 import type { ObjectStore, Tags } from '../../store/object/store.ts';
+import type { KnownIssuers } from '../openid/known-issuers.ts';
 import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
 import { limitToEdge, needsOwnCopy, requireGranted } from './edge-requests.ts';
 import { accessDenied, lacking, s3Error } from './errors.ts';
@@ -46,6 +47,7 @@ export type AuthorizerOptions = AuthenticatorOptions & {
   readonly store: ObjectStore;
   /** Reads the policy and ACL of a bucket. If this option is missing, bucket policies and ACLs have no effect. */
   readonly accessOf?: AccessOf | undefined;
+  readonly issuers?: KnownIssuers | undefined;
 };
 
 /**

@@ -31,15 +31,29 @@ export const roleOptions = {
     'scopes to ask for; by default openid, and email, profile and groups if offered',
   ),
   oidcCa: optional(path, "authorities (PEM) that sign the provider's certificate, if the system does not trust them"),
+  kubernetesAccessDir: optional(
+    path,
+    "directory with a service account's token and ca.crt; lets roles trust the pods of that cluster",
+  ),
+  kubernetesUrl: optional(issuerUrl, "that cluster's API server, if it is not https://kubernetes.default.svc"),
   roleGroups: { ...optional(names, 'group whose members have the role; repeat it for more'), flag: 'group' },
   roleSubjects: {
     ...optional(names, 'subject that has the role, such as system:serviceaccount:ml:trainer; * is a wildcard'),
     flag: 'subject',
   },
   roleKeys: { ...optional(list(accessKeyId), 'access keys that may assume the role'), flag: 'key' },
-  roleIssuer: { ...optional(issuerUrl, "issuer of the tokens; by default the server's oidc-issuer"), flag: 'issuer' },
+  roleIssuer: {
+    ...optional(
+      issuerUrl,
+      "issuer of the tokens; by default the server's oidc-issuer, or its cluster for service accounts",
+    ),
+    flag: 'issuer',
+  },
   roleAudiences: {
-    ...optional(names, "audience that a token must name; by default the server's oidc-client-id"),
+    ...optional(
+      names,
+      "audience that a token must name; by default the server's oidc-client-id, or `copyset` in its cluster",
+    ),
     flag: 'audience',
   },
   groupsClaim: optional(anyText('CLAIM'), 'the JWT claim that lists the groups, if it is not `groups`'),

@@ -40,6 +40,8 @@ export const serverOptionNames = [
   'oidcClientSecretFile',
   'oidcScopes',
   'oidcCa',
+  'kubernetesAccessDir',
+  'kubernetesUrl',
   'metricsListen',
   'hostDomains',
   'trustedProxies',

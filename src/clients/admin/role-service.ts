@@ -42,7 +42,10 @@ export type RoleStatus = RoleTrust & {
   readonly limits?: TeamLimits | undefined;
 };
 
-/** Without `issuer` and `audiences`, groups and subjects refer to the provider of the console's single sign-on. */
+/**
+ * Without `issuer` and `audiences`, service accounts refer to the server's Kubernetes cluster. Groups and other
+ * subjects refer to the provider of the console's single sign-on.
+ */
 export type NewRole = Partial<RoleTrust> & LimitChange & { readonly name: string; readonly policy: string };
 
 /** A given list replaces the role's list. An empty text removes `groupsClaim`, `ca` or `jwks`. */

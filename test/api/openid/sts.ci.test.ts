@@ -175,6 +175,39 @@ test('a new key of the provider is fetched, and its failures are bounded and cou
   expect(metrics).toMatch(/^copyset_role_sessions_total\{(?=.*web_identity).*"failed".*\} [1-9]/m);
 });
 
+test("a server in Kubernetes fetches the cluster's keys with its current token, which no other issuer gets", async () => {
+  await using cluster = await TestProvider.start();
+  await using other = await TestProvider.start();
+  const iss = 'https://kubernetes.default.svc.cluster.local';
+  const kubernetesAccessDir = join(a.directory, '..', 'api-access');
+  await mkdir(kubernetesAccessDir);
+  await writeFile(join(kubernetesAccessDir, 'ca.crt'), cluster.ca);
+  const renewToken = async () => {
+    const token = await cluster.podToken({ iss, sub: 'system:serviceaccount:storage:copyset' });
+    await writeFile(join(kubernetesAccessDir, 'token'), token);
+    cluster.fault = (response) => {
+      response.req.url = response.req.url?.replace('/openid/v1', '');
+      return response.req.headers.authorization !== `Bearer ${token}` && Boolean(response.writeHead(401).end());
+    };
+  };
+  await renewToken();
+  await using site = await TestSite.start('c', { threads: 1, kubernetesAccessDir, kubernetesUrl: cluster.issuer });
+  const resultOf = async (role: string, token: Promise<string>) =>
+    (await assumeWithToken(site.server.endpoint, role, await token)).result;
+  const role = { name: 'pods', policy: s3Policy, subjects: [podSubject] };
+  await expect(site.admin.createRole({ ...role, groups: ['ml'] })).rejects.toThrow('one issuer');
+  await site.admin.createRole(role);
+  expect(await resultOf('pods', cluster.podToken({ iss }))).toBe('200');
+  expect(await resultOf('pods', cluster.podToken({ iss, aud: iss }))).toBe('403 AccessDenied');
+  cluster.rotate();
+  await renewToken();
+  await expect.poll(() => resultOf('pods', cluster.podToken({ iss }))).toBe('200');
+
+  other.fault = (response) => response.req.headers.authorization !== undefined && Boolean(response.destroy());
+  await site.admin.createRole({ ...role, name: 'other', ...podTrust(other) });
+  expect(await resultOf('other', other.podToken())).toBe('200');
+});
+
 test('AssumeRole needs a trusted permanent key, and its credentials end with that key', async () => {
   const nothing = policy({ Action: 's3:ListAllMyBuckets' });
   const trusted = await a.admin.createKey({ name: 'trusted', policy: nothing });

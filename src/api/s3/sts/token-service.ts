@@ -20,7 +20,7 @@ import { mayAssumeRoles } from '../../../store/access/decide.ts';
 import { StepBudget } from '../../../store/access/step-budget.ts';
 import { teamOf } from '../../../store/access/teams.ts';
 import { type Grant, issueTemporaryCredentials } from '../../../store/access/temporary-credentials.ts';
-import { holderOf, isTrusted, type JwtClaims } from '../../openid/jwt-claims.ts';
+import { describeClaims, holderOf, isTrusted, type JwtClaims } from '../../openid/jwt-claims.ts';
 import type { TokenVerifier } from '../../openid/token-verifier.ts';
 import type { AuthorizerOptions } from '../authorizer.ts';
 import { isoTime } from '../fields/values.ts';
@@ -113,7 +113,8 @@ export class TokenService {
     // Clients send the content of the token's file as it is, with its last line break.
     const token = request.parameters.get('WebIdentityToken')?.trim() ?? '';
     if (token === '') throw stsError('ValidationError', 'WebIdentityToken is missing');
-    this.#verifier ??= import('../../openid/token-verifier.ts').then((it) => new it.TokenVerifier(this.#options.clock));
+    const { clock, issuers } = this.#options;
+    this.#verifier ??= import('../../openid/token-verifier.ts').then((it) => new it.TokenVerifier(clock, issuers));
     const verifier = await this.#verifier;
     const unverified = readToken(verifier, token);
     // Every later refusal is the same to the sender, who must not learn whether the role exists.
@@ -132,7 +133,7 @@ export class TokenService {
     });
     const holder = holderOf(claims);
     request.outcome.accessKeyId = `${found.role.accessKeyId}/${holder}`;
-    if (!isTrusted(trust, claims)) throw refuse(`the role does not trust the subject ${claims.sub}`);
+    if (!isTrusted(trust, claims)) throw refuse(`the role does not trust ${describeClaims([trust], claims)}`);
     return {
       ...(await this.#issue(found, { ...asked, holder, subject: claims.sub }, request)),
       SubjectFromWebIdentityToken: claims.sub,
