@@ -17,7 +17,6 @@ const execute = promisify(execFile);
 
 /** The files that the compiler does not write. */
 const copied = [
-  'bin/{copyset,runtime}.mjs',
   'src/store/kv/etcd/generated',
   'console/dist/*',
   '{README.md,CHANGELOG.md,LICENSE,docs}',
@@ -49,23 +48,25 @@ export async function buildPackage(folder: string): Promise<void> {
   for await (const path of glob(copied, { cwd: root })) {
     await cp(join(root, path), join(folder, path), { recursive: true });
   }
-  for (const { file, module } of otherReferences) {
-    const text = await readFile(join(folder, file), 'utf8');
-    if (!text.includes(`'${module}.ts'`)) throw new Error(`${file} no longer names ${module}.ts; update this script`);
-    await writeFile(join(folder, file), text.replace(`'${module}.ts'`, `'${module}.js'`));
-  }
   const { packages } = await readJson<{ packages: LockedPackages }>(join(root, 'package-lock.json'));
   await copyDependencies(packages, folder);
   const manifest = packageManifest(await readJson<Manifest>(join(root, 'package.json')), packages);
   await writeFile(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
 }
 
-async function compile(folder: string): Promise<void> {
+/** Writes the JavaScript of the package. `flags` are for the compiler. */
+export async function compile(folder: string, ...flags: readonly string[]): Promise<void> {
   const project = fileURLToPath(new URL('tsconfig.json', import.meta.url));
   try {
-    await execute(process.execPath, [packaged('tsc'), '--project', project, '--outDir', resolve(folder)]);
+    await execute(process.execPath, [packaged('tsc'), '--project', project, '--outDir', resolve(folder), ...flags]);
   } catch (cause) {
     throw new Error(`the package does not compile:\n${(cause as { stdout?: string }).stdout}`, { cause });
+  }
+  for (const path of ['bin/copyset.mjs', 'bin/runtime.mjs']) await cp(join(root, path), join(folder, path));
+  for (const { file, module } of otherReferences) {
+    const text = await readFile(join(folder, file), 'utf8');
+    if (!text.includes(`'${module}.ts'`)) throw new Error(`${file} no longer names ${module}.ts; update this script`);
+    await writeFile(join(folder, file), text.replace(`'${module}.ts'`, `'${module}.js'`));
   }
 }
 

@@ -5,7 +5,7 @@ import { findProgram, type Missing, output } from '../../api/s3/stock-clients/su
 
 /** Helm and kubectl. */
 export const clients = ['kubernetes-helm=4.2', 'kubernetes-client=1.34'];
-/** A control plane with one node. */
+/** The control plane, and the programs of a machine. */
 export const servers = ['kubernetes-server=1.34', 'kubernetes-node=1.34'];
 
 /** Returns the folder with the programs of these packages. */

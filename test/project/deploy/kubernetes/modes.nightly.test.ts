@@ -1,0 +1,210 @@
+/** Installs the Helm chart in each of its modes. */
+import { randomBytes } from 'node:crypto';
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { root } from '../../../../tools/process.ts';
+import { controlAddress } from './cluster.ts';
+import { describeOnKubernetes, secret } from './namespace.ts';
+
+const objects = 20;
+const storage = { volumes: 3 };
+const rootKey = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-site-test' };
+
+describeOnKubernetes('The modes of the chart', (namespace) => {
+  type Store = { endpoint: string; readonly accessKeyId: string; readonly secretAccessKey: string };
+
+  /** As a client in the cluster. */
+  async function copyset(store: Store, ...args: readonly string[]): Promise<string> {
+    const key = [`AWS_ACCESS_KEY_ID=${store.accessKeyId}`, `AWS_SECRET_ACCESS_KEY=${store.secretAccessKey}`];
+    return namespace.run(
+      'env',
+      ...key,
+      process.execPath,
+      `${root}bin/copyset.mjs`,
+      ...args,
+      '--endpoint',
+      store.endpoint,
+    );
+  }
+
+  /** Uploads through the service, runs `disturb`, and reads everything back. */
+  async function expectDurable(store: Store, disturb: () => Promise<unknown>): Promise<void> {
+    const [source, target] = [join(namespace.folder, 'source'), join(namespace.folder, 'target')];
+    for (const path of [source, target]) await rm(path, { recursive: true, force: true });
+    await mkdir(source);
+    const contents = Array.from({ length: objects }, (_, at) => randomBytes(10_000 * (at + 1)));
+    for (const [at, content] of contents.entries()) await writeFile(join(source, `${at}`), content);
+    await copyset(store, 'cp', '-r', source, 's3://models/data');
+    await disturb();
+    await copyset(store, 'cp', '-r', 's3://models/data', target);
+    for (const [at, content] of contents.entries())
+      expect(content.equals(await readFile(join(target, `${at}`)))).toBe(true);
+  }
+
+  const makeBucket = (pod: string, bucket: string) =>
+    namespace.kubectl('exec', pod, '-c', 'copyset', '--', 'copyset', 'bucket', 'create', bucket);
+
+  test('by default, three pods run etcd, and survive the loss of the first data claim and a new installation', async () => {
+    const keyFile = join(namespace.folder, 'master-key');
+    await namespace.run(process.execPath, `${root}bin/copyset.mjs`, 'encryption', 'create-master-key', keyFile);
+    await namespace.apply(
+      secret('files', { key: await readFile(keyFile, 'utf8'), backup: randomBytes(32).toString('hex') }),
+    );
+    const files = { masterKey: { existingSecret: 'files' }, backupKey: { existingSecret: 'files', key: 'backup' } };
+    const endpoint = await namespace.install('managed', { storage, ...files });
+    const readKeys = async () =>
+      JSON.parse(await namespace.kubectl('get', 'secret', 'managed-keys', '-o', 'json')).data;
+    const keys = await readKeys();
+    const site = { endpoint, accessKeyId: atob(keys.accessKeyId), secretAccessKey: atob(keys.secretAccessKey) };
+    await namespace.expectHealthy('managed', 3);
+    await makeBucket('managed-0', 'models');
+    await expectDurable(site, async () => {
+      await namespace.kubectl('delete', 'pvc/data-managed-0', 'pod/managed-0');
+      await namespace.expectHealthy('managed', 3);
+    });
+    await expectDurable(site, async () => {
+      await namespace.run('helm', 'uninstall', 'managed', '--wait');
+      await expect
+        .poll(() => namespace.kubectl('get', 'statefulsets,pods', '-o', 'name'), { timeout: 300_000 })
+        .toBe('');
+      site.endpoint = await namespace.install('managed', { storage, ...files });
+    });
+    expect(await readKeys()).toEqual(keys);
+    await namespace.run('helm', 'uninstall', 'managed', '--wait');
+  });
+
+  test('a member of a fleet is warmed, and its next pod serves the model while the site is stopped', async () => {
+    const values = { mode: 'single', storage, rootKey: { existingSecret: 'cached' } };
+    await namespace.apply(secret('cached', rootKey));
+    await namespace.install('cached', values);
+    const atSite = (line: string) => namespace.kubectl('exec', 'cached-0', '--', 'copyset', ...line.split(' '));
+    await makeBucket('cached-0', 'models');
+    const { token, accessKeyId, secretAccessKey } = JSON.parse(await atSite('edge add gpu --buckets models --json'));
+    await namespace.apply(secret('gpu', { token }));
+    const resources = { requests: { cpu: '10m', memory: '64Mi' } };
+    const fleet = { enabled: true, existingSecret: 'gpu', budget: '64MiB', resources };
+    await namespace.install('cached', { ...values, fleet });
+    const rollout = (verb: string, ...flags: string[]) =>
+      namespace.kubectl('rollout', verb, 'ds/cached-fleet', ...flags);
+    await rollout('status', '--timeout=3m');
+    const address = await namespace.kubectl('get', 'service', 'cached-fleet', '-o', 'jsonpath={.spec.clusterIP}');
+    const member = { endpoint: `http://${address}:9000`, ...rootKey };
+    await expectDurable(member, async () => {
+      await atSite(`warmup s3://models/data --edge gpu --machines ${namespace.cluster.machines[0]}`);
+      await namespace.kubectl('delete', 'statefulset/cached', '--cascade=foreground');
+      await rollout('restart');
+      await rollout('status', '--timeout=3m');
+      // Only the edge's own key works without the site.
+      Object.assign(member, { accessKeyId, secretAccessKey });
+    });
+    await namespace.run('helm', 'uninstall', 'cached', '--wait');
+  });
+
+  let single: Store;
+
+  test('a store with several volumes survives the deletion of its pod', async () => {
+    const endpoint = await namespace.install('copyset', { mode: 'single', storage });
+    const key = await namespace.kubectl('exec', 'copyset-0', '-c', 'copyset', '--', 'cat', '/data/root-key.json');
+    single = { endpoint, ...(JSON.parse(key) as Omit<Store, 'endpoint'>) };
+    await makeBucket('copyset-0', 'models');
+    await expectDurable(single, async () => {
+      await namespace.kubectl('delete', 'pod', 'copyset-0');
+      await namespace.kubectl('rollout', 'status', 'statefulset/copyset', '--timeout=3m');
+    });
+  });
+
+  test('a single server keeps its shape when it is upgraded or installed again', async () => {
+    await expectDurable(single, async () => {
+      await namespace.install('copyset', { storage });
+      await expect(namespace.install('copyset', { storage, replicaCount: 3 })).rejects.toThrow(
+        'a single server has one pod',
+      );
+      await namespace.run('helm', 'uninstall', 'copyset', '--wait');
+      single.endpoint = await namespace.install('copyset', { storage });
+    });
+    expect(await namespace.kubectl('get', 'statefulset/copyset', '-o', 'jsonpath={.spec.replicas}')).toBe('1');
+  });
+
+  /** Installs a release whose catalog is in the etcd of the cluster. */
+  async function installSite(name: string, values: object): Promise<Store> {
+    await namespace.apply(secret(name, { url: `etcd://${controlAddress}:2379/${namespace.name}-${name}`, ...rootKey }));
+    const secrets = { catalog: { existingSecret: name }, rootKey: { existingSecret: name } };
+    const endpoint = await namespace.install(name, { ...secrets, ...values });
+    await makeBucket(`${name}-0`, 'models');
+    return { endpoint, ...rootKey };
+  }
+
+  /** Replaces all pods while curl, which never retries, writes through the service. */
+  async function updateWhileWriting(name: string, { endpoint, accessKeyId, secretAccessKey }: Store): Promise<void> {
+    const signed = ['--aws-sigv4', 'aws:amz:us-east-1:s3', '--user', `${accessKeyId}:${secretAccessKey}`];
+    const put = ['-sS', '--fail-with-body', '-X', 'PUT', '-H', 'x-amz-content-sha256: UNSIGNED-PAYLOAD', ...signed];
+    await namespace.kubectl('rollout', 'restart', `statefulset/${name}`);
+    let isDone = false;
+    const writeUntilDone = async () => {
+      while (!isDone)
+        await namespace.run('curl', ...put, '--data', randomBytes(5_000).toString('hex'), `${endpoint}/models/key`);
+    };
+    const rollout = namespace.kubectl('rollout', 'status', `statefulset/${name}`, '--timeout=5m').finally(() => {
+      isDone = true;
+    });
+    await Promise.all([rollout, writeUntilDone()]);
+  }
+
+  test('three pods with their own disks form a site, and no request fails during an update', async () => {
+    await namespace.kubectl(
+      'label',
+      'nodes',
+      '--all',
+      '--overwrite',
+      'topology.kubernetes.io/zone=east',
+      'example.com/rack=12',
+    );
+    const site = await installSite('site', {
+      topology: { zoneLabel: 'topology.kubernetes.io/zone', rackLabel: 'example.com/rack' },
+      replicaCount: 3,
+      storage: { volumes: 1, size: '1Gi', data: { size: '1Gi' } },
+    });
+    await namespace.expectHealthy('site', 3);
+    const nodes = JSON.parse(await namespace.kubectl('exec', 'site-0', '--', 'copyset', 'status', '--json')).nodes;
+    expect(nodes).toMatchObject([0, 1, 2].map(() => ({ zone: 'east', rack: '12' })));
+    await expectDurable(site, async () => {
+      await namespace.kubectl('delete', 'pod', 'site-1');
+      await namespace.kubectl('rollout', 'status', 'statefulset/site', '--timeout=3m');
+    });
+    await namespace.expectHealthy('site', 3);
+    await expectDurable(site, () => updateWhileWriting('site', site));
+    await namespace.expectHealthy('site', 3);
+    await expectDurable(site, async () => {
+      await namespace.kubectl('delete', 'pod', 'site-0', 'site-1', 'site-2');
+      await namespace.kubectl('rollout', 'status', 'statefulset/site', '--timeout=3m');
+    });
+    await namespace.run('helm', 'uninstall', 'site', '--wait');
+  });
+
+  test('two pods without disks share volumes at an S3 endpoint, and no request fails during an update', async () => {
+    await makeBucket('copyset-0', 'volumes');
+    const { accessKeyId, secretAccessKey } = single;
+    const credentials = `aws_access_key_id = ${accessKeyId}\naws_secret_access_key = ${secretAccessKey}\n`;
+    await namespace.apply(secret('storage', { credentials }));
+    const parameters = `endpoint=${single.endpoint}&credentials=/etc/copyset/storage/credentials`;
+    const pair = await installSite('pair', {
+      replicaCount: 2,
+      storage: { urls: [1, 2, 3].map((number) => `s3://volumes/v${number}?${parameters}`) },
+      extraVolumes: [{ name: 'storage', secret: { secretName: 'storage' } }],
+      extraVolumeMounts: [{ name: 'storage', mountPath: '/etc/copyset/storage' }],
+    });
+    await expectDurable(pair, () => updateWhileWriting('pair', pair));
+    await namespace.expectHealthy('pair', 2);
+    await namespace.run('helm', 'uninstall', 'pair', '--wait');
+  });
+
+  test('a single server grows into a site, and keeps its root key', async () => {
+    await expectDurable(single, async () => {
+      await namespace.install('copyset', { storage, mode: 'managed', replicaCount: 1 });
+      await namespace.install('copyset', { storage, replicaCount: 3 });
+      await namespace.expectHealthy('copyset', 3);
+    });
+    await namespace.run('helm', 'uninstall', 'copyset', '--wait');
+  });
+});
