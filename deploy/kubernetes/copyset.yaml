@@ -1,5 +1,5 @@
 # One server with four volumes, for `kubectl apply -f`. Rendered from the Helm chart:
-#   helm template copyset deploy/helm/copyset --set mode=single
+#   helm template copyset deploy/helm/copyset --set mode=single,setup.enabled=false
 ---
 # Source: copyset/templates/poddisruptionbudget.yaml
 apiVersion: policy/v1
@@ -120,7 +120,7 @@ spec:
         app.kubernetes.io/version: 0.3.0
         helm.sh/chart: copyset-0.3.0
       annotations:
-        checksum/config: 65a862afafd04b4a41e106f417741137abefadb65946ddb980ed7a4962aca424
+        checksum/config: 022a1acf64007d2eb3b8acd07489396391733b7485b3cf58eb2a97c28bb3d810
     spec:
       serviceAccountName: copyset
       automountServiceAccountToken: false
@@ -168,7 +168,7 @@ spec:
           resources:
             requests:
               cpu: "1"
-              memory: 3Gi
+              memory: 4Gi
           volumeMounts:
             - { name: config, mountPath: /etc/copyset/copyset.yaml, subPath: copyset.yaml, readOnly: true }
             - { name: tmp, mountPath: /tmp }
@@ -190,7 +190,7 @@ spec:
           - ReadWriteOnce
         resources:
           requests:
-            storage: 10Gi
+            storage: 20Gi
     - metadata:
         name: volume-1
       spec:

@@ -1,13 +1,47 @@
-# Without any values, a new release is a site of three pods, and an installed release keeps its mode and its number of
-# pods. See docs/operating/kubernetes.md, above all if your tool runs `helm template`, as Argo CD does.
+# Without any values, a release is a site of three pods on three machines. See docs/operating/kubernetes.md.
 
 # Where the metadata is:
 #   managed   in etcd, which the pods run themselves
-#   external  in the database of `catalog.existingSecret`, which selects this mode
-#   single    in one server with several volumes; `replicaCount: 1` selects this mode for a new release
-mode: ""
-# By default 3 for a new managed site, and 1 in the other modes.
+#   external  in the database of `catalog.existingSecret`
+#   single    in one server with several volumes
+mode: managed
+# By default 3, or 1 for a single server. Drain a pod before you lower this.
 replicaCount: null
+
+# A job creates and updates what the next three values name. Whatever you remove here stays in the store.
+buckets: {}
+#  models: {}
+#  runs: { copies: 3, quota: 20TiB, versioning: true }
+#  archive: { erasure: 4+2 }
+
+# Each access key is stored with the endpoint in the Secret NAME-key-KEY. The rights of a key or a role are the sum of
+# `read` and `write` (lists of buckets), `admin` (read-only or full) and `policy`.
+keys: {}
+#  trainer: { read: [models], write: [runs] }
+#  inference: { read: [models], useFleet: true }
+#  logs: { policy: { Statement: [{ Effect: Allow, Action: "s3:PutObject", Resource: "arn:aws:s3:::runs/logs/*" }] } }
+
+# A role is for `serviceAccounts` of this cluster, or for the `groups` and `subjects` of an OpenID provider, which is
+# `config.oidc-issuer` unless the role has an `issuer`. It can also have `audiences`, `groupsClaim` and `issuerCa` (PEM).
+# `copyClusterKeys` stores the cluster's public keys in the role; that is the default if its issuer has no public name.
+# See docs/operating/single-sign-on.md.
+roles: {}
+#  trainer: { write: [runs], serviceAccounts: ["ml:trainer"] }
+#  admins: { admin: full, groups: [storage-admins] }
+
+# The job and the pod of `helm test`. They may run commands in the store's pods, and write the Secrets of this release.
+setup:
+  enabled: true
+  # The endpoint in the Secrets, if your certificate does not cover NAME.NAMESPACE.svc.
+  endpoint: ""
+  # How long `helm test` waits for the store to become safe.
+  testSeconds: 120
+  # For example, to keep out the sidecar of a service mesh, with which the job would never end.
+  podAnnotations: {}
+  resources:
+    requests:
+      cpu: 10m
+      memory: 128Mi
 
 image:
   repository: copyset
@@ -25,16 +59,16 @@ storage:
   size: 100Gi
   storageClass: ""
   accessModes: [ReadWriteOnce]
-  # The data directory, with the metadata. etcd needs a fast disk, and 20Gi to use its whole quota.
+  # The data directory, with the metadata. etcd needs a fast disk, and twice its quota of 8 GiB to defragment.
   data:
-    size: 10Gi
+    size: 20Gi
     storageClass: ""
   # Volumes that all pods reach, instead of PVCs. docs/operating/nodes.md explains the URLs.
   urls: []
   #  - s3://copyset/v1?endpoint=https://ceph1:7480&credentials=/etc/copyset/ceph/credentials
 
 catalog:
-  # A Secret with the URL of PostgreSQL or etcd. Without it, the pods keep the metadata themselves.
+  # A Secret with the URL of PostgreSQL or etcd, for `mode: external`.
   existingSecret: ""
   key: url
 
@@ -43,7 +77,7 @@ rootKey:
   existingSecret: ""
 
 siteKey:
-  # A Secret with the field `siteKey`, which admits pods to a managed site: `openssl rand -hex 32`. By default the chart
+  # A Secret with the field `siteKey`, which admits pods to a managed site: `openssl rand -hex 32`. By default the job
   # generates this key and the root key, in the Secret NAME-keys.
   existingSecret: ""
 
@@ -56,6 +90,10 @@ backupKey:
   # A Secret with the file from `copyset backup create-key`, for `config.backup-url`. See docs/operating/back-up.md.
   existingSecret: ""
   key: key
+
+# Lets the store's pods use the network of their machines, with the ports 9000 to 9005 and 9101. No NetworkPolicy
+# protects them there.
+hostNetwork: false
 
 # Lets only the site's own pods reach the node port and etcd.
 networkPolicy:
@@ -151,8 +189,8 @@ scheduler:
 # A cache that the GPU machines share, as the DaemonSet and the Service NAME-fleet. See docs/operating/fleets.md.
 fleet:
   enabled: false
-  # A Secret with the field `token`, which `copyset edge add` prints.
-  existingSecret: ""
+  # The buckets to cache. Whoever controls one of the machines can read their unencrypted objects.
+  buckets: []
   # The disk space on each machine, such as 500GiB.
   budget: ""
   # Each machine keeps its cache in a new directory below this one, which should be on a fast local disk.
@@ -174,6 +212,15 @@ serviceMonitor:
   enabled: false
   interval: 30s
   labels: {}
+# The alert rules and the dashboard cover all stores that a Prometheus scrapes, so enable them in only one release.
+prometheusRule:
+  enabled: false
+  labels: {}
+# A ConfigMap, which the sidecar of Grafana's chart finds by its label.
+dashboard:
+  enabled: false
+  labels:
+    grafana_dashboard: "1"
 
 podDisruptionBudget:
   enabled: true
@@ -184,12 +231,11 @@ serviceAccount:
   name: ""
   annotations: {}
 
-# This covers a small store with the 16 data threads of a large machine. With `threads: 2` in `config`, 2Gi is enough.
-# See docs/operating/limits.md.
+# Unless you name the memory here, a pod requests enough for ten million objects on a large machine: 12Gi in a managed
+# site, and 4Gi in the other modes. 3Gi is enough for a trial. See docs/operating/limits.md.
 resources:
   requests:
     cpu: "1"
-    memory: 3Gi
 nodeSelector: {}
 tolerations: []
 # By default, pods with disks must run on different machines, and pods without disks prefer to. A `podAntiAffinity`

@@ -62,7 +62,10 @@ class ControlPlane {
 
   /** Only the address of the extender and the path of the credentials differ from the chart's Deployment. */
   async startScheduler(extenderUrl: string): Promise<void> {
-    const values = ['catalog.existingSecret=c,rootKey.existingSecret=r', 'scheduler.enabled=true,scheduler.image=i'];
+    const values = [
+      'mode=external,catalog.existingSecret=c,rootKey.existingSecret=r',
+      'scheduler.enabled=true,scheduler.image=i',
+    ];
     const set = [...values, 'scheduler.existingSecret=s,adminService.enabled=true,adminService.tlsSecret=t'].flatMap(
       (value) => ['--set', value],
     );

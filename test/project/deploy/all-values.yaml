@@ -1,5 +1,12 @@
 # Uses every value of the Helm chart that fits two nodes without disks, and volumes at an S3 endpoint.
+mode: external
 replicaCount: 2
+buckets: {models: {}, runs: {copies: 1, quota: 1TiB, versioning: true}}
+keys: {trainer: {read: [models], write: [runs], useFleet: true}}
+roles: {pods: {read: [models], serviceAccounts: ["ml:*"]}, admins: {admin: full, groups: [admins]}}
+setup: {endpoint: "https://s3.example.com", podAnnotations: {a: b}}
+prometheusRule: {enabled: true, labels: {release: prometheus}}
+dashboard: {enabled: true}
 imagePullSecrets: [{name: registry}]
 catalog: {existingSecret: catalog}
 rootKey: {existingSecret: root}
@@ -18,7 +25,7 @@ service: {type: NodePort, nodePort: 30900, annotations: {a: b}}
 scheduler: {enabled: true, image: "kube-scheduler:v1.34.1", existingSecret: scheduler, weight: 3}
 fleet:
   enabled: true
-  existingSecret: fleet
+  buckets: [models]
   budget: 500GiB
   hostPath: /mnt/nvme
   tlsSecret: fleet-tls

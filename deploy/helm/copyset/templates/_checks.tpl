@@ -1,34 +1,28 @@
-{{- /* Rejects values that cannot work together, or that do not fit the installed release. */ -}}
+{{- /* Rejects values that cannot work together. */ -}}
 {{- define "copyset.check" -}}
 {{- include "copyset.checkShape" . -}}
 {{- include "copyset.checkKeys" . -}}
 {{- include "copyset.checkServices" . -}}
+{{- include "copyset.checkSetup" . -}}
 {{- end -}}
 
 {{- define "copyset.checkShape" -}}
-{{- $mode := include "copyset.mode" . -}}
-{{- $installed := include "copyset.installedMode" . -}}
+{{- $mode := .Values.mode -}}
 {{- $replicas := int (include "copyset.replicas" .) -}}
 {{- if and (eq $mode "external") (not .Values.catalog.existingSecret) -}}
-{{- fail "this release has its catalog in an external database: set catalog.existingSecret" -}}
+{{- fail "mode external needs the URL of the database: set catalog.existingSecret" -}}
 {{- end -}}
 {{- if and (ne $mode "external") .Values.catalog.existingSecret -}}
-{{- fail (printf "mode %s uses no external database: clear mode or catalog.existingSecret" $mode) -}}
+{{- fail (printf "mode %s uses no external database: set mode=external, after `copyset catalog migrate` if the store exists" $mode) -}}
 {{- end -}}
-{{- if and (gt $replicas 1) (ne $mode "external") (has "single" (list $mode $installed)) -}}
+{{- if and (gt $replicas 1) (eq $mode "single") -}}
 {{- fail "a single server has one pod: to make it a site, upgrade with mode=managed and replicaCount=1, and raise replicaCount afterwards" -}}
 {{- end -}}
-{{- if has (list $installed $mode) (list (list "managed" "single") (list "external" "managed")) -}}
-{{- fail (printf "this release has mode %s, which cannot become %s: clear mode" $installed $mode) -}}
-{{- end -}}
-{{- if and (eq $installed "managed") (eq $mode "external") (not .Values.mode) -}}
-{{- fail "this site runs its own etcd: move the catalog with `copyset catalog migrate` first, and then set mode=external" -}}
-{{- end -}}
 {{- if and .Values.storage.urls (ne $mode "external") -}}
-{{- fail "storage.urls leaves no disk for the metadata: set catalog.existingSecret" -}}
+{{- fail "storage.urls leaves no disk for the metadata: set mode=external and catalog.existingSecret" -}}
 {{- end -}}
 {{- $volumes := len (.Values.storage.urls | default list) | default (mul $replicas .Values.storage.volumes) -}}
-{{- if gt (int (.Values.config).replicas) (int $volumes) -}}
+{{- if gt (int .Values.config.replicas) (int $volumes) -}}
 {{- fail (printf "config.replicas asks for more copies than the %d volumes can hold: lower it, or add volumes" $volumes) -}}
 {{- end -}}
 {{- if and (eq $mode "managed") .Values.podDisruptionBudget.enabled -}}
@@ -39,18 +33,18 @@
 {{- end -}}
 {{- end -}}
 {{- range $level := list "zone" "rack" -}}
-{{- if and (get ($.Values.topology | default dict) (print $level "Label")) (hasKey $.Values.config $level) -}}
+{{- if and (get $.Values.topology (print $level "Label")) (hasKey $.Values.config $level) -}}
 {{- fail (printf "topology.%sLabel and config.%s both name the %s: clear one" $level $level $level) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
 
 {{- define "copyset.checkKeys" -}}
-{{- $mode := include "copyset.mode" . -}}
+{{- $mode := .Values.mode -}}
 {{- if and (eq $mode "external") (not .Values.rootKey.existingSecret) -}}
 {{- fail "the nodes of a site need the same root key: set rootKey.existingSecret" -}}
 {{- end -}}
-{{- if and (ne $mode "managed") (or (.Values.siteKey).existingSecret .Values.tls.site) -}}
+{{- if and (ne $mode "managed") (or .Values.siteKey.existingSecret .Values.tls.site) -}}
 {{- fail (printf "mode %s has no site key and no authority: clear siteKey.existingSecret and tls.site" $mode) -}}
 {{- end -}}
 {{- if and .Values.tls.site .Values.tls.existingSecret -}}
@@ -64,7 +58,7 @@
 {{- fail (printf "%s.existingSecret and config.%s both name the key: clear one" $value $option) -}}
 {{- end -}}
 {{- end -}}
-{{- $hasBackupKey := or (.Values.backupKey).existingSecret (hasKey .Values.config "backup-key-file") -}}
+{{- $hasBackupKey := or .Values.backupKey.existingSecret (hasKey .Values.config "backup-key-file") -}}
 {{- range .Values.extraEnv }}{{ $hasBackupKey = or $hasBackupKey (eq .name "COPYSET_BACKUP_KEY_FILE") }}{{ end -}}
 {{- if and (hasKey .Values.config "backup-url") (not $hasBackupKey) -}}
 {{- fail "backups need a key: set backupKey.existingSecret" -}}
@@ -72,11 +66,11 @@
 {{- end -}}
 
 {{- define "copyset.checkServices" -}}
-{{- $adminSecret := or (.Values.adminService).tlsSecret .Values.tls.existingSecret -}}
-{{- if and (.Values.adminService).enabled (not (or $adminSecret .Values.tls.site)) -}}
+{{- $adminSecret := or .Values.adminService.tlsSecret .Values.tls.existingSecret -}}
+{{- if and .Values.adminService.enabled (not (or $adminSecret .Values.tls.site)) -}}
 {{- fail "the admin API needs a certificate: set adminService.tlsSecret, tls.existingSecret or tls.site" -}}
 {{- end -}}
-{{- if and (.Values.siteService).enabled (not (index (.Values.config | default dict) "site-address")) -}}
+{{- if and .Values.siteService.enabled (not (index .Values.config "site-address")) -}}
 {{- fail "other sites need the host and port at which they reach siteService: set config.site-address" -}}
 {{- end -}}
 {{- range $name := list "service" "siteService" "adminService" -}}
@@ -85,18 +79,49 @@
 {{- fail (printf "a Service of the type ClusterIP has no node port: change %s.type, or clear %s.nodePort" $name $name) -}}
 {{- end -}}
 {{- end -}}
-{{- if (.Values.scheduler).enabled -}}
-{{- if or (eq (include "copyset.mode" .) "single") (not (and (.Values.adminService).enabled $adminSecret)) -}}
+{{- if .Values.scheduler.enabled -}}
+{{- if or (eq .Values.mode "single") (not (and .Values.adminService.enabled $adminSecret)) -}}
 {{- fail "the scheduler needs a site of nodes and its admin API: use several pods, and set adminService.enabled and adminService.tlsSecret" -}}
 {{- end -}}
 {{- if not (and .Values.scheduler.image .Values.scheduler.existingSecret) -}}
 {{- fail "the scheduler needs an image and an access key: set scheduler.image and scheduler.existingSecret" -}}
 {{- end -}}
 {{- end -}}
-{{- if and (.Values.fleet).enabled (not (and (.Values.fleet).existingSecret (.Values.fleet).budget)) -}}
-{{- fail "the fleet needs the token from `copyset edge add`, and disk space: set fleet.existingSecret and fleet.budget" -}}
+{{- $policy := .Values.networkPolicy -}}
+{{- if and .Values.hostNetwork (or $policy.enabled $policy.s3From $policy.adminFrom $policy.sitesFrom $policy.metricsFrom) -}}
+{{- fail "a NetworkPolicy does not protect pods with hostNetwork: clear networkPolicy, and use the machines' firewall" -}}
 {{- end -}}
 {{- if and .Values.ingress.enabled (not .Values.ingress.hosts) -}}
 {{- fail "the ingress needs the name under which clients reach it: set ingress.hosts" -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "copyset.checkSetup" -}}
+{{- $release := include "copyset.release" . | fromYaml -}}
+{{- if not .Values.setup.enabled -}}
+{{- if or $release.buckets $release.keys $release.roles $release.fleet -}}
+{{- fail "buckets, keys, roles and the fleet are created by the setup job: set setup.enabled" -}}
+{{- end -}}
+{{- if or $release.generated.siteKey $release.generated.rootKey -}}
+{{- fail "without the setup job, nothing generates keys: set siteKey.existingSecret and rootKey.existingSecret" -}}
+{{- end -}}
+{{- end -}}
+{{- if and .Values.fleet.enabled (not (and .Values.fleet.buckets .Values.fleet.budget)) -}}
+{{- fail "the fleet needs buckets to cache, and disk space: set fleet.buckets and fleet.budget" -}}
+{{- end -}}
+{{- range $name, $bucket := .Values.buckets -}}
+{{- if and $bucket.copies $bucket.erasure -}}
+{{- fail (printf "buckets.%s has both copies and erasure: clear one" $name) -}}
+{{- end -}}
+{{- end -}}
+{{- range $name, $key := .Values.keys -}}
+{{- if and $key.useFleet (not $.Values.fleet.enabled) -}}
+{{- fail (printf "keys.%s.useFleet needs a fleet: set fleet.enabled" $name) -}}
+{{- end -}}
+{{- end -}}
+{{- range $name, $role := .Values.roles -}}
+{{- if and (hasKey $role "serviceAccounts") (or $role.groups $role.subjects $role.issuer) -}}
+{{- fail (printf "roles.%s can trust only one issuer: give the serviceAccounts a role of their own" $name) -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}

@@ -7,6 +7,49 @@
 {{- end -}}
 {{- end -}}
 
+{{- define "copyset.keysSecret" -}}
+{{ include "copyset.fullname" . }}-keys
+{{- end -}}
+
+{{- define "copyset.fleetName" -}}
+{{ include "copyset.fullname" . | trunc 48 | trimSuffix "-" }}-fleet
+{{- end -}}
+
+{{- define "copyset.replicas" -}}
+{{- .Values.replicaCount | default (eq .Values.mode "single" | ternary 1 3) -}}
+{{- end -}}
+
+{{- /* The name of a pod, followed by this domain, leads to that pod wherever it runs. */ -}}
+{{- define "copyset.podDomain" -}}
+{{ include "copyset.fullname" . }}-pods.{{ .Release.Namespace }}.svc
+{{- end -}}
+
+{{- define "copyset.peers" -}}
+{{- range $at := until (int (include "copyset.replicas" .)) -}}
+{{ if $at }},{{ end }}{{ include "copyset.fullname" $ }}-{{ $at }}.{{ include "copyset.podDomain" $ }}:9001
+{{- end -}}
+{{- end -}}
+
+{{- define "copyset.endpoint" -}}
+{{- $scheme := or .Values.tls.existingSecret .Values.tls.site | empty | ternary "http" "https" -}}
+{{- $service := printf "%s://%s.%s.svc:%v" $scheme (include "copyset.fullname" .) .Release.Namespace .Values.service.port -}}
+{{- .Values.setup.endpoint | default $service -}}
+{{- end -}}
+
+{{- /* The Node.js of the image. */ -}}
+{{- define "copyset.node" -}}
+/usr/lib/copyset/node_modules/node/bin/node
+{{- end -}}
+
+{{- /* Kubernetes takes a limit without a request for both, so the default applies only if neither is set. */ -}}
+{{- define "copyset.resources" -}}
+{{- $resources := deepCopy (.Values.resources | default dict) -}}
+{{- if not ($resources.limits).memory -}}
+{{- $_ := merge $resources (dict "requests" (dict "memory" (eq .Values.mode "managed" | ternary "12Gi" "4Gi"))) -}}
+{{- end -}}
+{{- toYaml $resources -}}
+{{- end -}}
+
 {{- define "copyset.selector" -}}
 app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride }}
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -19,8 +62,8 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
 {{- define "copyset.hasNetworkPolicy" -}}
-{{- $policy := .Values.networkPolicy | default dict -}}
-{{- if kindIs "bool" $policy.enabled | ternary $policy.enabled (eq (include "copyset.mode" .) "managed") }}true{{ end -}}
+{{- $policy := .Values.networkPolicy -}}
+{{- if kindIs "bool" $policy.enabled | ternary $policy.enabled (eq .Values.mode "managed") }}true{{ end -}}
 {{- end -}}
 
 {{- define "copyset.labels" -}}
@@ -43,7 +86,7 @@ requirement, because the site counts each pod as a node that fails on its own.
 */ -}}
 {{- define "copyset.affinity" -}}
 {{- $affinity := deepCopy (.Values.affinity | default dict) -}}
-{{- if and (gt (int (include "copyset.replicas" .)) 1) (not (hasKey $affinity "podAntiAffinity")) -}}
+{{- if and (ne .Values.mode "single") (not (hasKey $affinity "podAntiAffinity")) -}}
 {{- $pods := dict "matchLabels" (include "copyset.selector" . | fromYaml) -}}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $pods -}}
 {{- $required := dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term) -}}

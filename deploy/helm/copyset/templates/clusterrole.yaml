@@ -1,4 +1,4 @@
-{{- if or (.Values.topology).zoneLabel (.Values.topology).rackLabel -}}
+{{- if or .Values.topology.zoneLabel .Values.topology.rackLabel -}}
 {{- $name := printf "%s-%s" .Release.Namespace (include "copyset.fullname" .) -}}
 # Lets the pods read the labels of their Kubernetes nodes.
 apiVersion: rbac.authorization.k8s.io/v1

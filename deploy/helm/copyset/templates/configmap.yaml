@@ -6,47 +6,14 @@ metadata:
   labels: {{- include "copyset.labels" . | nindent 4 }}
 data:
   copyset.yaml: |
-    {{- if .Values.storage.urls }}
-    volumes: {{- toYaml .Values.storage.urls | nindent 6 }}
-    {{- else }}
-    volumes:
-      {{- range $at := until (int .Values.storage.volumes) }}
-      - /volumes/v{{ add1 $at }}/copyset
-      {{- end }}
-    {{- end }}
-    {{- if .Values.tls.existingSecret }}
-    tls-cert: /etc/copyset/tls/tls.crt
-    tls-key: /etc/copyset/tls/tls.key
-    {{- end }}
-    {{- if .Values.tls.site }}
-    tls: site
-    tls-names:
-      {{- range list (include "copyset.fullname" .) (print (include "copyset.fullname" .) "-admin") }}
-      - {{ . }}
-      - {{ . }}.{{ $.Release.Namespace }}
-      - {{ . }}.{{ $.Release.Namespace }}.svc
-      - {{ . }}.{{ $.Release.Namespace }}.svc.cluster.local
-      {{- end }}
-      {{- range .Values.tls.names }}
-      - {{ quote . }}
-      {{- end }}
-    {{- end }}
-    {{- if (.Values.masterKey).existingSecret }}
-    master-key-file: /etc/copyset/master-key/key
-    {{- end }}
-    {{- if (.Values.backupKey).existingSecret }}
-    backup-key-file: /etc/copyset/backup-key/key
-    {{- end }}
-    {{- if not (or (.Values.adminService).enabled (hasKey .Values.config "admin-listen")) }}
-    admin-listen: 127.0.0.1:9003
-    {{- end }}
-    {{- if and .Values.ingress.enabled (not (hasKey .Values.config "s3-url")) }}
-    s3-url: {{ if .Values.ingress.tls }}https{{ else }}http{{ end }}://{{ first .Values.ingress.hosts }}
-    {{- end }}
-    {{- with .Values.config }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
-  {{- if or (.Values.topology).zoneLabel (.Values.topology).rackLabel }}
-  read-topology.mjs: |
-    {{- .Files.Get "files/read-topology.mjs" | trim | nindent 4 }}
+    {{- include "copyset.config" . | trim | nindent 4 }}
+  {{- if ne .Values.mode "single" }}
+  # What depends on the number of pods is here and not in their template, so that growth restarts none of them.
+  pods: {{ include "copyset.replicas" . | quote }}
+  {{- end }}
+  {{- if eq .Values.mode "managed" }}
+  peers: {{ include "copyset.peers" . }}
+  {{- end }}
+  {{- if or .Values.topology.zoneLabel .Values.topology.rackLabel }}
+  {{- (.Files.Glob "scripts/{kubernetes,read-topology}.ts").AsConfig | nindent 2 }}
   {{- end }}

@@ -1,6 +1,6 @@
-{{- if (.Values.fleet).enabled -}}
+{{- if .Values.fleet.enabled -}}
 {{- $fleet := .Values.fleet -}}
-{{- $name := printf "%s-fleet" (include "copyset.fullname" . | trunc 48 | trimSuffix "-") -}}
+{{- $name := include "copyset.fleetName" . -}}
 {{- $selector := include "copyset.fleetSelector" . | fromYaml -}}
 {{- $labels := merge (dict) $selector (include "copyset.labels" . | fromYaml) -}}
 {{- $user := .Values.podSecurityContext | default dict -}}
@@ -57,7 +57,7 @@ spec:
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           env:
             - name: COPYSET_TOKEN
-              valueFrom: { secretKeyRef: { name: {{ $fleet.existingSecret }}, key: token } }
+              valueFrom: { secretKeyRef: { name: {{ $name }}, key: token } }
             - name: COPYSET_MACHINE
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             - name: POD_IP
@@ -68,7 +68,7 @@ spec:
             - { name: COPYSET_MEMBER_ADDRESS, value: "$(POD_IP):9006" }
             # The pods of tenants share the network between the members.
             - { name: COPYSET_ENCRYPT_BLOCKS, value: "on" }
-            {{- with (.Values.config).region }}
+            {{- with .Values.config.region }}
             - { name: COPYSET_REGION, value: {{ quote . }} }
             {{- end }}
             {{- if $fleet.tlsSecret }}
@@ -86,7 +86,14 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 120
           livenessProbe:
-            httpGet: { path: /healthz, port: metrics }
+            # A member reads its token only at the start, so it also restarts if the setup job has stored another one.
+            exec:
+              command:
+                - sh
+                - -ec
+                - |
+                  [ ! -s /fleet/token ] || [ "$(cat /fleet/token)" = "$COPYSET_TOKEN" ]
+                  {{ include "copyset.node" . }} -e 'process.exit((await fetch("http://127.0.0.1:9101/healthz")).ok ? 0 : 1)'
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
@@ -98,16 +105,19 @@ spec:
           volumeMounts:
             - { name: cache, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
+            - { name: token, mountPath: /fleet, readOnly: true }
             {{- if $fleet.tlsSecret }}
             - { name: tls, mountPath: /etc/copyset/tls, readOnly: true }
             {{- end }}
       volumes:
         - name: cache
           hostPath:
-            path: {{ printf "%s/%s.%s" ($fleet.hostPath | default "/var/lib/copyset-fleets") $name .Release.Namespace | quote }}
+            path: {{ printf "%s/%s.%s" $fleet.hostPath $name .Release.Namespace | quote }}
             type: DirectoryOrCreate
         - name: tmp
           emptyDir: {}
+        - name: token
+          secret: { secretName: {{ $name }}, optional: true }
         {{- with $fleet.tlsSecret }}
         - name: tls
           secret: { secretName: {{ . }} }
@@ -155,7 +165,7 @@ spec:
     # A member forwards requests to the site, so it admits the same clients.
     {{- range $value, $port := dict "s3From" 9000 "metricsFrom" 9101 }}
     - ports: [{ port: {{ $port }} }]
-      {{- with get ($.Values.networkPolicy | default dict) $value }}
+      {{- with get $.Values.networkPolicy $value }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- end }}

@@ -1,5 +1,5 @@
-{{- $policy := .Values.networkPolicy | default dict -}}
-{{- if include "copyset.hasNetworkPolicy" . -}}
+{{- $policy := .Values.networkPolicy -}}
+{{- if and (include "copyset.hasNetworkPolicy" .) (not .Values.hostNetwork) -}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -15,7 +15,7 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "copyset.selector" . | nindent 14 }}
-    {{- if (.Values.fleet).enabled }}
+    {{- if .Values.fleet.enabled }}
     - ports: [{ port: 9002 }]
       from:
         - podSelector:

@@ -20,7 +20,7 @@ spec:
       {{- with .Values.service.nodePort }}
       nodePort: {{ . }}
       {{- end }}
-{{- if (.Values.siteService).enabled }}
+{{- if .Values.siteService.enabled }}
 ---
 # Other sites call any pod here. The pods end the TLS connections themselves.
 apiVersion: v1
@@ -42,7 +42,7 @@ spec:
       nodePort: {{ . }}
       {{- end }}
 {{- end }}
-{{- if (.Values.adminService).enabled }}
+{{- if .Values.adminService.enabled }}
 ---
 # The admin API and the web console of any pod. The pods end the TLS connections themselves.
 apiVersion: v1

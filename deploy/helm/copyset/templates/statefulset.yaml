@@ -1,26 +1,24 @@
 {{- $name := include "copyset.fullname" . -}}
-{{- $mode := include "copyset.mode" . -}}
+{{- $mode := .Values.mode -}}
 {{- $isManaged := eq $mode "managed" -}}
-{{- $replicas := int (include "copyset.replicas" .) -}}
-{{- $hasSeveralPods := gt $replicas 1 -}}
-{{- /* `helm upgrade --reuse-values` does not add the defaults of a newer chart. */ -}}
-{{- $waitSeconds := int (.Values.safeStopSeconds | default 3600) -}}
+{{- $isSite := ne $mode "single" -}}
+{{- $waitSeconds := int .Values.safeStopSeconds -}}
 {{- $keysSecret := include "copyset.keysSecret" . -}}
 {{- $keyFiles := dict "master-key" .Values.masterKey "backup-key" .Values.backupKey -}}
 {{- $hasClaims := not .Values.storage.urls -}}
-{{- $readsTopology := or (.Values.topology).zoneLabel (.Values.topology).rackLabel -}}
-{{- $adminTlsSecret := and (.Values.adminService).enabled .Values.adminService.tlsSecret -}}
+{{- $readsTopology := or .Values.topology.zoneLabel .Values.topology.rackLabel -}}
+{{- $adminTlsSecret := and .Values.adminService.enabled .Values.adminService.tlsSecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "copyset.labels" . | nindent 4 }}
 spec:
-  replicas: {{ $replicas }}
+  replicas: {{ include "copyset.replicas" . }}
   serviceName: {{ $name }}-pods
   # The nodes of a site need each other for writes, so none waits for another one to be ready.
   podManagementPolicy: Parallel
-  {{- if $hasSeveralPods }}
+  {{- if $isSite }}
   # During an update, the other nodes get time to use the volumes of a restarted node before the next one stops.
   minReadySeconds: 10
   {{- end }}
@@ -30,7 +28,7 @@ spec:
     metadata:
       labels: {{- merge (dict) (include "copyset.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
-        checksum/config: {{ include (print $.Template.BasePath "/configmap.yaml") . | sha256sum }}
+        checksum/config: {{ include "copyset.config" . | sha256sum }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       {{- with .Values.imagePullSecrets }}
@@ -39,8 +37,12 @@ spec:
       serviceAccountName: {{ include "copyset.serviceAccount" . }}
       automountServiceAccountToken: false
       enableServiceLinks: false
+      {{- if .Values.hostNetwork }}
+      hostNetwork: true
+      dnsPolicy: ClusterFirstWithHostNet
+      {{- end }}
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      terminationGracePeriodSeconds: {{ add .Values.terminationGracePeriodSeconds ($hasSeveralPods | ternary $waitSeconds 0) }}
+      terminationGracePeriodSeconds: {{ add .Values.terminationGracePeriodSeconds ($isSite | ternary $waitSeconds 0) }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
@@ -61,17 +63,17 @@ spec:
         - name: read-topology
           image: {{ include "copyset.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [/usr/lib/copyset/node_modules/node/bin/node, /chart/read-topology.mjs]
+          command: [{{ include "copyset.node" . }}, /chart/read-topology.ts]
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           env:
             - { name: MACHINE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
-            - { name: ZONE_LABEL, value: {{ quote (.Values.topology).zoneLabel }} }
-            - { name: RACK_LABEL, value: {{ quote (.Values.topology).rackLabel }} }
-            - { name: NODE_EXTRA_CA_CERTS, value: /api-access/ca.crt }
-          resources: {{- toYaml .Values.resources | nindent 12 }}
+            - { name: ZONE_LABEL, value: {{ quote .Values.topology.zoneLabel }} }
+            - { name: RACK_LABEL, value: {{ quote .Values.topology.rackLabel }} }
+            {{- include "copyset.scriptEnv" . | nindent 12 }}
+          resources: {{- include "copyset.resources" . | nindent 12 }}
           volumeMounts:
             - { name: config, mountPath: /chart, readOnly: true }
-            - { name: api-access, mountPath: /api-access, readOnly: true }
+            - { name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       {{- end }}
       containers:
@@ -85,7 +87,7 @@ spec:
             - name: COPYSET_CATALOG
               valueFrom: { secretKeyRef: { name: {{ . }}, key: {{ $.Values.catalog.key }} } }
             {{- end }}
-            {{- if ne $mode "single" }}
+            {{- if $isSite }}
             - name: COPYSET_NODE_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: COPYSET_MACHINE
@@ -94,10 +96,11 @@ spec:
             {{- if $isManaged }}
             - name: COPYSET_NODE_ADDRESS
               value: $(COPYSET_NODE_NAME).{{ include "copyset.podDomain" . }}:9001
+            # Each start reads the current list, so an empty first pod asks all others before it founds a site.
             - name: COPYSET_NODE_PEERS
-              value: {{ include "copyset.peers" . }}
+              valueFrom: { configMapKeyRef: { name: {{ $name }}, key: peers } }
             - name: COPYSET_SITE_KEY
-              valueFrom: { secretKeyRef: { name: {{ (.Values.siteKey).existingSecret | default $keysSecret }}, key: siteKey } }
+              valueFrom: { secretKeyRef: { name: {{ .Values.siteKey.existingSecret | default $keysSecret }}, key: siteKey } }
             {{- if not .Values.rootKey.existingSecret }}
             - name: COPYSET_FIRST_ROOT_ACCESS_KEY_ID
               valueFrom: { secretKeyRef: { name: {{ $keysSecret }}, key: accessKeyId } }
@@ -111,7 +114,7 @@ spec:
             - name: COPYSET_ROOT_SECRET_KEY
               valueFrom: { secretKeyRef: { name: {{ . }}, key: secretAccessKey } }
             {{- end }}
-            {{- if (.Values.adminService).enabled }}
+            {{- if .Values.adminService.enabled }}
             - { name: COPYSET_ADMIN_LISTEN, value: "0.0.0.0:9003" }
             {{- end }}
             {{- if $adminTlsSecret }}
@@ -122,24 +125,24 @@ spec:
           ports:
             - { name: s3, containerPort: 9000 }
             - { name: metrics, containerPort: 9101 }
-            {{- if (.Values.adminService).enabled }}
+            {{- if .Values.adminService.enabled }}
             - { name: admin, containerPort: 9003 }
             {{- end }}
-            {{- if (.Values.siteService).enabled }}
+            {{- if .Values.siteService.enabled }}
             - { name: sites, containerPort: 9002 }
             {{- end }}
-            {{- if ne $mode "single" }}
+            {{- if $isSite }}
             - { name: nodes, containerPort: 9001 }
             {{- end }}
             {{- if $isManaged }}
             - { name: etcd-clients, containerPort: 9004 }
             - { name: etcd-peers, containerPort: 9005 }
             {{- end }}
-          {{- if $hasSeveralPods }}
+          {{- if $isSite }}
           lifecycle:
             # The node keeps serving until the other nodes have all their copies, and then until the Service has
-            # stopped sending clients to it.
-            preStop: { exec: { command: [sh, -c, "copyset node wait --timeout {{ $waitSeconds }}s; sleep 5"] } }
+            # stopped sending clients to it. A sole pod has nobody to wait for.
+            preStop: { exec: { command: [sh, -c, "grep -qx 1 /chart/pods || copyset node wait --timeout {{ $waitSeconds }}s; sleep 5"] } }
           {{- end }}
           startupProbe:
             httpGet: { path: /healthz, port: metrics }
@@ -157,9 +160,12 @@ spec:
             httpGet: { path: "/readyz?readonlycode=200", port: metrics }
             periodSeconds: 2
             timeoutSeconds: 5
-          resources: {{- toYaml .Values.resources | nindent 12 }}
+          resources: {{- include "copyset.resources" . | nindent 12 }}
           volumeMounts:
             - { name: config, mountPath: /etc/copyset/copyset.yaml, subPath: copyset.yaml, readOnly: true }
+            {{- if $isSite }}
+            - { name: config, mountPath: /chart, readOnly: true }
+            {{- end }}
             - { name: tmp, mountPath: /tmp }
             - { name: data, mountPath: /data }
             {{- if $hasClaims }}
@@ -174,7 +180,7 @@ spec:
             - { name: admin-tls, mountPath: /etc/copyset/admin-tls, readOnly: true }
             {{- end }}
             {{- range $file, $source := $keyFiles }}
-            {{- if ($source).existingSecret }}
+            {{- if $source.existingSecret }}
             - { name: {{ $file }}, mountPath: /etc/copyset/{{ $file }}, readOnly: true }
             {{- end }}
             {{- end }}
@@ -205,11 +211,11 @@ spec:
           secret: { secretName: {{ . }} }
         {{- end }}
         {{- range $file, $source := $keyFiles }}
-        {{- if ($source).existingSecret }}
+        {{- if $source.existingSecret }}
         - name: {{ $file }}
           secret:
             secretName: {{ $source.existingSecret }}
-            items: [{ key: {{ $source.key | default "key" | quote }}, path: key }]
+            items: [{ key: {{ $source.key | quote }}, path: key }]
         {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
