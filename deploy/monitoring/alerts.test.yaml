@@ -133,6 +133,16 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetNodeDown"}', value: 1 }
 
+  - name: nodes keep different settings
+    interval: 1m
+    input_series:
+      - { series: 'copyset_settings_differ{job="copyset"}', values: "1x120" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 100m
+        exp_samples:
+          - { labels: '{alertname="CopysetSettingsDiffer"}', value: 1 }
+
   - name: a node that is down hides no other problem
     interval: 1m
     input_series:

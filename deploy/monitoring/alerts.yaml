@@ -139,6 +139,14 @@ groups:
           summary: "{{ $labels.job }} reports {{ $value }} problems that did not repair themselves"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetproblem
 
+      - alert: CopysetSettingsDiffer
+        expr: max by (job) (copyset_settings_differ) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The nodes of {{ $labels.job }} differ in options that belong to the site"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetsettingsdiffer
+
       - alert: CopysetDataLost
         expr: max by (job) (copyset_lost_objects) > 0
         for: 1m

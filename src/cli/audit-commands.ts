@@ -19,6 +19,7 @@ const recordedFrom: Partial<Record<Command['name'], 'start' | 'confirmation' | '
   'encryption rotate': 'start',
   'node init': 'success',
   'node join': 'success',
+  'node reconnect': 'success',
   'node rekey': 'start',
 };
 

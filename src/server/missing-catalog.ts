@@ -7,7 +7,7 @@ import type { JobProgress } from '../base/jobs/job-progress.ts';
 import { silentLog } from '../base/observe/log.ts';
 import { shellWord } from '../base/shell-word.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
-import { slowDiskHint } from '../clients/admin/managed-members.ts';
+import { movedNodesAdvice, slowDiskHint } from '../clients/admin/managed-members.ts';
 import { type OperationName, operationNames, operations } from '../clients/admin/operations.ts';
 import { describeSystemDisk } from '../clients/admin/system-disk.ts';
 import type { ManagedNode } from '../store/managed-etcd/managed-node.ts';
@@ -142,9 +142,11 @@ function refusal(node: ManagedNode, { startProblem: delay, isCatalogLocked }: Mo
 
 function adviceOf({ file, directory, disks: { suspects } }: ManagedNode): string {
   if (suspects.length > 0) return slowDiskHint(suspects);
-  const voters = file.record.nodes.filter(({ client }) => file.voters.includes(client)).map(({ name }) => name);
+  const nodes = file.record.nodes.map((node) => (node.id === file.self.id ? file.self : node));
+  const voters = nodes.filter(({ client }) => file.voters.includes(client)).map(({ name }) => name);
   return (
     `most members of etcd (on ${voters.join(', ')}) must run and reach each other. ` +
+    `${movedNodesAdvice(`copyset node reconnect NEW_ADDRESSES --dir ${shellWord(directory)}`)}. ` +
     `\`copyset catalog recover --dir ${shellWord(directory)}\` names the next step`
   );
 }

@@ -5,6 +5,7 @@ import type { OwnCluster } from '../api/openid/known-issuers.ts';
 import type { SignOnSettings } from '../api/openid/sign-on.ts';
 import type { CertificateFiles } from '../api/s3/http/certificate-files.ts';
 import type { InitialVolumes } from '../base/config/initial-volumes.ts';
+import type { InheritedValues } from '../base/config/site-settings.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { NameHash } from '../base/hash.ts';
 import type { JobRunner } from '../base/jobs/runner.ts';
@@ -53,6 +54,8 @@ type OwnOptions = {
   readonly outerRunner?: JobRunner | undefined;
   /** Set by a caller that starts the server again after a failure. */
   readonly lasting?: LastingParts;
+  /** What a joining node inherits from this one, and what `status` compares. */
+  readonly siteSettings?: InheritedValues;
   readonly peerSettings?: PeerSettings | undefined;
   /** Set if the node signs the certificate of `tls` itself. */
   readonly siteTls?: SiteTls | undefined;

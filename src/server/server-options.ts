@@ -2,6 +2,7 @@
 
 import { resolve } from 'node:path';
 import type { ServerValues } from '../base/config/server-values.ts';
+import { type InheritedValues, inheritedNames, scopes } from '../base/config/site-settings.ts';
 import { readValue, secretKey } from '../base/config/value.ts';
 import { absoluteLocation } from '../base/config/volume-location.ts';
 import { isDamagedKey } from '../base/encryption/checked-text.ts';
@@ -22,12 +23,22 @@ export async function serverOptions(options: ServerValues): Promise<ServerOption
   const read = {
     rootKey: await rootKeyOf(options),
     tls: tlsOf({ ...options, ...signed }),
+    siteSettings: inheritedValuesOf(options),
     signOn: await signOnOf(options),
     kubernetes: await ownClusterOf(options),
     adminTls: adminTlsOf(adminTlsCert, adminTlsKey, options.tlsClientCa),
     ...(await backupsOf(backupUrl, backupKeyFile)),
   };
   return { directory: resolve(dir), copies: replicas, ...rest, ...read, ...managed };
+}
+
+function inheritedValuesOf(options: ServerValues): InheritedValues {
+  const entries = inheritedNames.map((name) => {
+    const value = options[name];
+    const isPath = typeof value === 'string' && (scopes[name] === 'file' || name === 'backupUrl');
+    return [name, isPath ? absoluteLocation(value) : value];
+  });
+  return Object.fromEntries(entries);
 }
 
 /** A server never creates the key itself, because it would be lost together with the store. */

@@ -6,6 +6,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import type { BlockMemory } from '../base/block-memory.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
 import { placesOf } from '../base/config/initial-volumes.ts';
+import { comparedSettings } from '../base/config/site-settings.ts';
 import { isUrl } from '../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { blake3Engine } from '../base/hash.ts';
@@ -173,6 +174,7 @@ async function startInto(
     console: consoleService(consoleHost),
     signOn: options.signOn,
     kubernetesIssuer: options.kubernetes?.issuer,
+    settings: options.siteSettings && comparedSettings(options.siteSettings),
     memory: () => ({
       availableBytes: availableMemory(),
       budgetBytes: options.memoryBytes,

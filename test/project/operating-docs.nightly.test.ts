@@ -42,6 +42,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'project/deploy/docker-image.release.nightly.test.ts': [/^docker /],
   'project/deploy/helm-chart.release.nightly.test.ts': [/^(helm|kubectl) /],
   'features/edge/model.sampled.nightly.test.ts': [/^copyset edge /, /^copyset warmup .*copyset-edge$/],
+  'store/managed-etcd/change-addresses.nightly.test.ts': [/^copyset node reconnect /],
   'store/cluster/dev-site.nightly.test.ts': ['npm start -- --nodes 3'],
   'features/sites/dev-sites.nightly.test.ts': [/^npm start -- --sites /],
   'store/cluster/node-commands.virtual.nightly.test.ts': [/^copyset node (drain|forget|replace) /],

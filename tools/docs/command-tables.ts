@@ -12,6 +12,7 @@ import {
   variableOf,
 } from '../../src/base/config/options.ts';
 import { serverOptionNames } from '../../src/base/config/server-values.ts';
+import { scopes } from '../../src/base/config/site-settings.ts';
 import { commands } from '../../src/cli/program.ts';
 import { type Command, commandsOf } from '../../src/clients/terminal/command.ts';
 import { headings } from '../../src/clients/terminal/headings.ts';
@@ -47,5 +48,11 @@ function optionRow(name: OptionName): readonly string[] {
   const { type, text } = options[name];
   const flag = hasFlag(name) ? `\`${`${flagOf(name)} ${type.form}`.trim()}\`` : '';
   const variable = hasVariable(name) ? `\`${variableOf(name)}\`` : '';
-  return [flag, variable, defaultText(name), serverOptions.includes(name) ? 'yes' : '', text];
+  return [
+    flag,
+    variable,
+    defaultText(name),
+    serverOptions.includes(name) ? scopes[name as keyof typeof scopes] : '',
+    text,
+  ];
 }

@@ -37,6 +37,7 @@ import { dateService, withClocks } from './clocks.ts';
 import { dependsOnOneNode } from './code-problems.ts';
 import { prepareCodedClass } from './coded-classes.ts';
 import { objectCopies } from './copies.ts';
+import { settingsIssues } from './differing-settings.ts';
 import { earlyWarnings } from './early-warnings.ts';
 import { encryptionProblems, encryptionService, encryptionStatus, keyReport } from './encryption.ts';
 import { jobIssues } from './failing-jobs.ts';
@@ -214,6 +215,7 @@ async function storeStatus(
     ...siteIssues(parts, status, byNode),
     ...memoryIssues(status.memory),
     ...allAuditIssues(parts, byNode),
+    ...settingsIssues([[parts.cluster?.name ?? '', parts], ...byNode]),
   ];
   const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...features.issues, ...ofServices];
   const explained = withSystemDisks(issues, await allSystemDiskIssues(parts, byNode, options));

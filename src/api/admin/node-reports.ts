@@ -19,6 +19,7 @@ export function ownReport(parts: ServiceParts): NodeReport {
     jobs: jobs.running(),
     failingJobs: parts.failingJobs().slice(0, maxListedJobs),
     auditTrouble: parts.auditTrouble?.(),
+    settings: parts.settings,
     missing: positions.missing,
     restored: positions.restored,
     observed: observations(),

@@ -1,6 +1,7 @@
 /** The parts of a running server that the admin service uses. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { ComparedSettings } from '../../base/config/site-settings.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { FailingJob } from '../../base/jobs/runner.ts';
 import type { ConsoleService } from '../../clients/admin/console-service.ts';
@@ -59,6 +60,7 @@ export type ServiceParts = {
   readonly systemDisk?: SystemDiskGauge | undefined;
   /** Says why the audit log cannot be written, if that is so. */
   readonly auditTrouble?: () => string | undefined;
+  readonly settings?: ComparedSettings | undefined;
   /** What each team has asked of this node in the last minute. */
   readonly teamUsage: () => readonly TeamUsage[];
   /** Opens the volume in a directory. Creates the volume, unless the directory already has a volume of this store. */

@@ -1,4 +1,4 @@
-/** The commands that create a site with managed etcd, add nodes to it, and replace its key. */
+/** The commands that create a site with managed etcd, add nodes to it, and replace its key or its addresses. */
 
 import { resolve } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -95,6 +95,26 @@ const nodeRekey = defineCommand({
   },
 });
 
+const nodeReconnect = defineCommand({
+  name: 'node reconnect',
+  text: 'tell this node where the nodes of its site are, after most of them have got new addresses',
+  arguments: [{ name: 'addresses', text: 'the new addresses of all nodes, as `HOST,...` or `HOST:NODE_PORT,...`' }],
+  options: ['dir', 'json'],
+  run: async ({ args: [given = ''], options }, context) => {
+    refuseRemote(context, 'node reconnect');
+    const directory = resolve(options.dir);
+    const { saveNewAddresses } = await import('../../store/managed-etcd/moving/new-addresses.ts');
+    await becomeFileOwner(directory);
+    const addresses = await saveNewAddresses(directory, given.split(','));
+    const next = 'Run the same command on the other nodes. Restart each node when its machine has the new address.';
+    context.output.value(
+      { addresses },
+      () => `This node will look for its site at ${addresses.join(', ')}.\n${next}\n`,
+    );
+    return exitCodes.ok;
+  },
+});
+
 function rekeySteps(siteKey: string, otherNodes: readonly string[]): string {
   return `1. Enter it on every other node that you trust (the site has: ${otherNodes.join(', ') || 'none'}), over SSH or
    another way that the thief cannot read. With Kubernetes, also put it into the Secret.
@@ -114,4 +134,4 @@ async function secretFrom(argument: string, { terminal }: CommandContext): Promi
   return await terminal.readLine();
 }
 
-export const newNodeCommands: readonly Command[] = [nodeInit, nodeJoin, nodeInvite, nodeRekey];
+export const newNodeCommands: readonly Command[] = [nodeInit, nodeJoin, nodeInvite, nodeRekey, nodeReconnect];

@@ -1,7 +1,9 @@
 /** The decisions of `copyset catalog recover`. This file has no I/O; examine-catalog.ts collects the facts. */
+
 import { shellWord } from '../../base/shell-word.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { issueCodes } from '../../clients/admin/issue-codes.ts';
+import { movedNodesAdvice } from '../../clients/admin/managed-members.ts';
 import type { JournalLoss } from '../../store/startup/catalog/accepted-loss.ts';
 
 /** The state of a catalog. `message` describes it in full sentences. */
@@ -171,8 +173,9 @@ function majoritySteps(silent: readonly string[], { copyset }: Commands): readon
     ];
   }
   const command = copyset('catalog replace-etcd --lost', silent.join());
+  const ifMoved = movedNodesAdvice(copyset('node reconnect NEW_ADDRESSES'));
   return [
-    { text: `Start or reconnect these nodes, which loses nothing: ${silent.join(', ')}.` },
+    { text: `Start or reconnect these nodes, which loses nothing: ${silent.join(', ')}. ${ifMoved}.` },
     { text: `Only if they are lost for good and switched off, ${action}`, loses, command },
   ];
 }

@@ -8,6 +8,7 @@ import { type KeptOptionName, keptOptionNames, nodeConfigName } from '../../base
 import type { Option } from '../../base/config/option.ts';
 import { flagOf, keyOf, type OptionName, options as table, variableOf } from '../../base/config/options.ts';
 import { serverOptionNames } from '../../base/config/server-values.ts';
+import type { InheritedValues } from '../../base/config/site-settings.ts';
 import { managedCatalog } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { isLoopback } from '../../clients/admin/wire.ts';
@@ -44,7 +45,12 @@ export async function checkConfiguration(given: Given, config: string | undefine
 }
 
 /** Keeps what an earlier command or the operator has written there, unless a flag replaces it. */
-export async function writeConfiguration(directory: string, given: Given, place: NodePlace): Promise<void> {
+export async function writeConfiguration(
+  directory: string,
+  given: Given,
+  place: NodePlace,
+  inherited: InheritedValues = {},
+): Promise<void> {
   const { options, origins } = given;
   const values = chosen(given);
   if (origins.listen === 'default') values.set('listen', options.listen);
@@ -57,6 +63,9 @@ export async function writeConfiguration(directory: string, given: Given, place:
   const path = join(directory, nodeConfigName);
   const document = parseDocument(verifyChecksumLine(await readFile(path, 'utf8').catch(() => firstText), path));
   for (const [name, value] of values) document.set(keyOf(name), print(name, value));
+  // `print` would leave out the passwords in URLs.
+  for (const [name, value] of Object.entries(inherited) as [OptionName, unknown][])
+    document.set(keyOf(name), typeof value === 'number' ? print(name, value) : value);
   await replacePrivateFile(directory, nodeConfigName, withChecksumLine(document.toString({ lineWidth: 0 })));
 }
 

@@ -1,6 +1,8 @@
 /** The work of `node init` and `node join`. It is loaded on demand, because etcd's libraries delay every command. */
 import { resolve } from 'node:path';
+import { present } from '../../base/assert.ts';
 import type { KeptOptionName } from '../../base/config/node-file.ts';
+import type { InheritedValues } from '../../base/config/site-settings.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import { isLoopback } from '../../clients/admin/wire.ts';
@@ -12,16 +14,18 @@ import { parseAddress } from '../../store/managed-etcd/addresses.ts';
 import type { NewNode } from '../../store/managed-etcd/admission/check-machine.ts';
 import { initSite, type NewSite } from '../../store/managed-etcd/admission/init-site.ts';
 import { parseInvitation } from '../../store/managed-etcd/admission/invitation.ts';
-import { joinSite } from '../../store/managed-etcd/admission/join-site.ts';
+import { type JoinOptions, joinSite } from '../../store/managed-etcd/admission/join-site.ts';
 import { fileOwnerBelowRoot, makeDirectoryFor } from '../../store/startup/directory/file-owner.ts';
 import { pathsOf } from '../../store/startup/directory/open-directory.ts';
 import { checkConfiguration, writeConfiguration } from './configure.ts';
+import { type Inheritance, inherit, type OwnSettings, readOwnSettings, refuseMissingFiles } from './inherit.ts';
 import { type Service, serviceOf, startService } from './service.ts';
 
 type SharedName = KeptOptionName | 'dir' | 'config' | 'nodeName' | 'noStart';
 type InitName = SharedName | 'replicas' | 'nameHash' | 'rootAccessKeyId' | 'rootSecretKey' | 'rootSecretKeyFile';
 
-type Machine = NewNode & Call<SharedName>['options'] & { readonly service: Service | undefined };
+type Machine = NewNode &
+  Call<SharedName>['options'] & { readonly service: Service | undefined; readonly own: OwnSettings };
 
 export async function runInit(call: Call<InitName>, { output }: CommandContext): Promise<void> {
   const { options } = call;
@@ -36,8 +40,8 @@ export async function runInit(call: Call<InitName>, { output }: CommandContext):
     output.note('Writes need two volumes, so they fail until another node has joined.');
   const { self, rootKey, invitation, expiresAtMs } = site;
   await start(machine, (isStarted) => {
-    const node = describe(machine, self, isStarted);
-    output.value({ ...node, invitation, expiresAtMs, ...rootKey }, () =>
+    const node = describe(machine, self, machine.own.values);
+    output.value({ ...node, isStarted, invitation, expiresAtMs, ...rootKey }, () =>
       welcome(site, node.endpoint, next(machine, isStarted)),
     );
   });
@@ -51,11 +55,24 @@ export async function runJoin(call: Call<SharedName>, invitation: string, { outp
     if (reason !== shown && !output.lines) output.note(`Waiting: ${reason}.`);
     shown = reason;
   };
-  const self = await joinSite({ ...machine, access, onWaiting });
+  const { own } = machine;
+  let result: Inheritance = { values: {}, keys: [], warnings: [] };
+  const configure: NewNode['configure'] = (place, admission) => {
+    result = inherit(own, present(admission, 'the admission'));
+    return writeConfiguration(machine.directory, call, place, result.values);
+  };
+  const checkFiles: JoinOptions['checkFiles'] = (files) => refuseMissingFiles(own, files);
+  const self = await joinSite({ ...machine, access, onWaiting, checkFiles, configure });
+  const { values, keys: inherited, warnings } = result;
   await start(machine, (isStarted) => {
-    const node = describe(machine, self, isStarted);
-    const joined = `Node ${self.name} has joined the site. Its endpoint is ${node.endpoint}`;
-    output.value(node, () => `${joined}\n${next(machine, isStarted)}\n`);
+    const node = describe(machine, self, { ...own.values, ...values });
+    const lines = [
+      `Node ${self.name} has joined the site. Its endpoint is ${node.endpoint}`,
+      ...(inherited.length > 0 ? [`It has inherited these options: ${inherited.join(', ')}.`] : []),
+      ...warnings.map((warning) => `Warning: ${warning}`),
+      next(machine, isStarted),
+    ];
+    output.value({ ...node, isStarted, inherited, warnings }, () => `${lines.join('\n')}\n`);
   });
 }
 
@@ -70,10 +87,12 @@ async function untilInterrupted<T>(work: (signal: AbortSignal) => Promise<T>): P
 async function machineOf(call: Call<SharedName>): Promise<Machine> {
   const directory = resolve(call.options.dir);
   const service = await serviceOf(directory);
-  await checkConfiguration(call, service?.config ?? call.options.config);
+  const config = service?.config ?? call.options.config;
+  await checkConfiguration(call, config);
   const owner = service?.user ?? (await fileOwnerBelowRoot(directory));
   const configure: NewNode['configure'] = (place) => writeConfiguration(directory, call, place);
-  return { ...call.options, directory, service, owner, configure };
+  const own = await readOwnSettings({ directory, config, owner }, call.options);
+  return { ...call.options, directory, service, owner, own, configure };
 }
 
 /** `report` is called even if the start fails, because the node exists by then. */
@@ -90,10 +109,14 @@ async function start(machine: Machine, report: (isStarted: boolean) => void): Pr
   }
 }
 
-function describe({ directory, listen, tls }: Machine, { name, address }: NewSite['self'], isStarted: boolean) {
+function describe(
+  { directory, listen }: Machine,
+  { name, address }: NewSite['self'],
+  { tls, tlsCert }: InheritedValues,
+) {
   const host = ['0.0.0.0', '::'].includes(listen.host) ? parseAddress(address).host : listen.host;
-  const endpoint = urlOf({ host, port: listen.port }, tls === undefined ? 'http' : 'https');
-  return { node: name, directory, address, endpoint, isStarted };
+  const endpoint = urlOf({ host, port: listen.port }, (tls ?? tlsCert) === undefined ? 'http' : 'https');
+  return { node: name, directory, address, endpoint };
 }
 
 function next({ directory, config, service, owner }: Machine, isStarted: boolean): string {

@@ -80,6 +80,10 @@ export const issueCodes = {
     'The disk of a data directory is full or read-only.',
     'Free space on it, or mount it writable.',
   ),
+  'node.settings_differ': warning(
+    'Nodes differ in options that belong to the site.',
+    'Give them the same values, and restart the nodes that you have changed.',
+  ),
   'node.slow': warning('A node is much slower than the others.', 'Check its network, its CPU load and its disks.'),
 
   'clock.ahead': warning(

@@ -70,3 +70,8 @@ function withoutRedundancy({ voters, wantedVoters, change }: ManagedMembers): Is
       : `${risk} ${change ?? 'It spreads to three nodes by itself when they are up and out of maintenance.'}`,
   );
 }
+
+/** `command` is the command line with the flags that name the store. */
+export function movedNodesAdvice(command = 'copyset node reconnect NEW_ADDRESSES'): string {
+  return `If the nodes have new addresses, run \`${command}\` on each, and restart it`;
+}

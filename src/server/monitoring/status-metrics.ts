@@ -71,6 +71,9 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineVolumes(gauge, own);
   defineClasses(gauge);
   defineNodes(gauge);
+  gauge('copyset_settings_differ', '1 if nodes differ in options that belong to the site.', ({ issues }) => [
+    { value: Number(issues.some(({ code }) => code === 'node.settings_differ')) },
+  ]);
   defineWarnings(gauge, own);
   defineMemory(gauge);
   defineBackups(gauge, own);

@@ -1,5 +1,6 @@
 /** The calls between nodes, apart from those to volumes (volume/node). */
 
+import type { ComparedSettings } from '../../base/config/site-settings.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { FailingJob } from '../../base/jobs/runner.ts';
 import type { ServerMemory } from '../../base/memory-needs.ts';
@@ -67,6 +68,7 @@ export type NodeReport = {
   readonly unlisted?: readonly UnlistedVolume[];
   /** The usage of the last minute. */
   readonly teams?: readonly TeamUsage[];
+  readonly settings?: ComparedSettings | undefined;
   readonly keys?: KeyReport | undefined;
   /** The IP addresses of the node's machine. */
   readonly addresses?: readonly string[];

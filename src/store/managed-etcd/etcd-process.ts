@@ -36,6 +36,8 @@ export type EtcdRun = EtcdHost & {
   /** The member's folder, relative to the data directory. It is created if it is missing. */
   readonly folder: string;
   readonly flags: readonly string[];
+  /** For a moved member: the proxy through which it calls the others, and further addresses of its peer port. */
+  readonly relay?: { readonly url: string; readonly alsoAt: readonly string[] } | undefined;
 };
 
 /** `wasKilled` means that another process ended etcd, which says nothing about its data. */
@@ -77,7 +79,7 @@ export async function runEtcd(run: EtcdRun): Promise<EtcdProcess> {
   await makeDirectory(resolve(run.directory, run.folder));
   const flags = [...memberFlags(run), ...(await writeCredentials(run)), ...run.flags];
   // In its own process group, etcd does not get the terminal's Ctrl-C, and so can stop after the store.
-  const options = { cwd: '/', env: etcdEnvironment(), detached: true };
+  const options = { cwd: '/', env: { ...etcdEnvironment(), HTTPS_PROXY: run.relay?.url }, detached: true };
   const child = spawn(program.path, flags, { ...options, stdio: ['ignore', 'ignore', 'pipe'] });
   // A clean stop could keep the ports from the next Copyset for seconds.
   stopWithThisProcess(child, 'KILL');
@@ -102,15 +104,16 @@ export async function runEtcd(run: EtcdRun): Promise<EtcdProcess> {
   return { exited, stop };
 }
 
-function memberFlags({ program, directory, folder, self, bindHost, quotaBytes }: EtcdRun): string[] {
+function memberFlags({ program, directory, folder, self, bindHost, quotaBytes, relay }: EtcdRun): string[] {
   const bound = (advertised: string) => `https://${address.print({ ...parseAddress(advertised), host: bindHost })}`;
+  const peerUrls = [bound(self.peer), ...(relay?.alsoAt ?? []).map((each) => `https://${each}`)];
   const experimental = partsOf(program.version).minor < 6 ? 'experimental-' : '';
   return [
     `--name=${self.name}`,
     `--data-dir=${resolve(directory, folder)}`,
     `--listen-client-urls=${bound(self.client)}`,
     `--advertise-client-urls=https://${self.client}`,
-    `--listen-peer-urls=${bound(self.peer)}`,
+    `--listen-peer-urls=${peerUrls.join()}`,
     `--initial-advertise-peer-urls=https://${self.peer}`,
     `--quota-backend-bytes=${quotaBytes ?? defaultQuotaBytes}`,
     // etcd keeps this many commits in memory. The default before 3.6 is ten times as many.

@@ -1,7 +1,7 @@
 /**
  * Keeps site.json up to date, so that a node finds its catalog at the next start. Each round copies the site record and
  * the list of voters. If no known voter answers, the other nodes are asked, because the voters may all have changed
- * while this node was off.
+ * or moved while this node was off.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -12,20 +12,33 @@ import { readMemberChanges } from '../catalog/member-changes.ts';
 import { changeSiteRecord, readSiteRecord, type SiteRecord } from '../catalog/records/site.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { ManagedNode } from './managed-node.ts';
+import { withAnswer } from './moving/moved-node.ts';
+import { forgetNewAddresses, readNewAddresses } from './moving/new-addresses.ts';
 import { votersCall } from './site-calls.ts';
 
 const pauseMs = 1_000;
-const nodesPerSearch = 5;
+const nodesPerSearch = 12;
 
-export function followSite(node: ManagedNode): void {
-  node.handle(votersCall.handle(() => ({ cluster: node.file.cluster, voters: node.file.voters })));
+/** Call this first, so that a node which has moved can hear of a recovery before it starts its member. */
+export async function findMovedNodes(node: ManagedNode): Promise<void> {
+  node.handle(votersCall.handle(() => ({ self: node.self, cluster: node.file.cluster, voters: node.file.voters })));
+  await askNodes(node, await readNewAddresses(node.directory), {});
+}
+
+/** `peers` are further addresses to ask at. */
+export function followSite(node: ManagedNode, peers: readonly string[] = []): void {
+  // Addresses that are given to a node while it serves are meant for its next start.
+  let isFirstContact = true;
   const round: Round = async ({ signal }) => {
     if (node.file.halted !== undefined) return;
     try {
       await refreshSiteFile(node, { signal });
+      if (isFirstContact) await forgetNewAddresses(node.directory);
+      isFirstContact = false;
     } catch (error) {
       if (!isCopysetError(error, 'kv.unreachable', 'timeout')) throw error;
-      await searchVoters(node, { signal });
+      const known = node.file.record.nodes.map(({ address }) => address);
+      await askNodes(node, [...known, ...peers, ...(await readNewAddresses(node.directory))], { signal });
     }
   };
   node.stack.use(
@@ -43,7 +56,7 @@ export async function refreshSiteFile(node: ManagedNode, call: CallOptions): Pro
   const withSelf = (current: SiteRecord) => ({
     ...current,
     nodes: current.nodes.map((each) => {
-      const { awaitsStart: _, ...started } = each;
+      const { awaitsStart: _, listedPeers: __, ...started } = each;
       return each.id === self.id ? { ...started, ...self } : each;
     }),
   });
@@ -76,14 +89,12 @@ function forgotten(name: string): string {
   );
 }
 
-/** The answers may be outdated too, so they only add candidates. The next successful round removes the wrong ones. */
-async function searchVoters(node: ManagedNode, call: CallOptions): Promise<void> {
-  const others = node.file.record.nodes.filter(({ id }) => id !== node.self.id);
-  const ask = async ({ address }: (typeof others)[number]) => {
-    const { cluster, voters } = await node.ask(address, votersCall, undefined, call);
-    await node.update((file) =>
-      file.cluster === cluster ? { ...file, voters: [...new Set([...file.voters, ...voters])] } : file,
-    );
+/** The next successful round removes the wrong voters that the answers may add. */
+async function askNodes(node: ManagedNode, addresses: readonly string[], call: CallOptions): Promise<void> {
+  const others = [...new Set(addresses)].filter((address) => address !== node.self.address);
+  const ask = async (address: string) => {
+    const answer = await node.ask(address, votersCall, undefined, call);
+    await node.update((file) => withAnswer(file, answer));
   };
   await Promise.allSettled(shuffled(systemRandom, others).slice(0, nodesPerSearch).map(ask));
 }

@@ -12,7 +12,16 @@ import { hourMs, MiB } from '../../base/units.ts';
 import { isUnwritable, type SystemDiskStatus } from '../../clients/admin/system-disk.ts';
 import { type SystemDiskGauge, systemDiskGauge } from '../startup/directory/system-disk.ts';
 import type { OwnMember, SiteFile } from '../startup/site/site-file.ts';
-import { type EtcdExit, type EtcdHost, hasMemberData, newMemberFolder, runEtcd } from './etcd-process.ts';
+import {
+  type EtcdExit,
+  type EtcdHost,
+  hasMemberData,
+  newMemberFolder,
+  runEtcd,
+  writeCredentials,
+} from './etcd-process.ts';
+import { withListedPeers } from './moving/moved-node.ts';
+import { needsRelay, openRelay } from './moving/relay.ts';
 
 /**
  * - `none`: the node has no member.
@@ -54,6 +63,7 @@ export class LocalMember {
   #waitsForSpace = false;
   #isEmpty = false;
   #isJoining = false;
+  #hasRelay = false;
   #isClosed = false;
 
   constructor(node: MemberHost) {
@@ -103,6 +113,16 @@ export class LocalMember {
   async stop(): Promise<void> {
     using _ = await this.#turn.acquire(1);
     await this.#stop();
+  }
+
+  /** Records `listedPeers`. Without any, the move is over, and the member restarts to get rid of its relay. */
+  async answerAs(listedPeers: readonly string[] | undefined): Promise<void> {
+    using _ = await this.#turn.acquire(1);
+    await this.#node.update((file) => withListedPeers(file, listedPeers));
+    await writeCredentials(this.#node);
+    if (listedPeers !== undefined || !this.#hasRelay || this.#supervision === undefined) return;
+    await this.#stop();
+    this.#start(undefined);
   }
 
   /** Stops the member and removes it from site.json. Returns the absolute path of its folder, which is kept. */
@@ -172,7 +192,10 @@ export class LocalMember {
 
   async #run({ folder }: OwnMember, flags: readonly string[], signal: AbortSignal): Promise<EtcdExit> {
     const { program, directory, self, bindHost, tls, log, quotaBytes } = this.#node;
-    const etcd = await runEtcd({ program, directory, self, bindHost, tls, log, quotaBytes, folder, flags });
+    using stack = new DisposableStack();
+    const relay = needsRelay(this.#node.file) ? await openRelay(stack, this.#node) : undefined;
+    this.#hasRelay = relay !== undefined;
+    const etcd = await runEtcd({ program, directory, self, bindHost, tls, log, quotaBytes, folder, flags, relay });
     const stop = () => void etcd.stop();
     signal.addEventListener('abort', stop);
     if (signal.aborted) stop();

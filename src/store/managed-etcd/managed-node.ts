@@ -22,12 +22,14 @@ import { type NodeCredentials, nodeCredentials } from '../startup/site/authority
 import { openSiteCatalog, refuseOldCopy } from '../startup/site/site-catalog.ts';
 import { readSiteFile, type SiteFile, writeSiteFile } from '../startup/site/site-file.ts';
 import { loadSiteKey } from '../startup/site/site-key.ts';
-import { type AddressSettings, parseAddress } from './addresses.ts';
+import type { AddressSettings } from './addresses.ts';
 import { defaultQuotaBytes, type EtcdHost } from './etcd-process.ts';
 import { checkEtcdVersion, type EtcdProgram, findEtcd } from './etcd-program.ts';
 import { LocalMember } from './local-member.ts';
 import { MemberDisks } from './members/member-disks.ts';
 import type { DamagedMembers } from './members/parts.ts';
+import { atAddresses, certifiedHosts, withListedPeers } from './moving/moved-node.ts';
+import { readNewAddresses } from './moving/new-addresses.ts';
 import { placeStartingNode } from './place-starting-node.ts';
 import { callNode, nodeIdCall, openEntrance, restartStoreCall, siteEntrance } from './site-calls.ts';
 
@@ -73,9 +75,10 @@ export async function openManagedNode(stack: AsyncDisposableStack, options: Mana
   const program = await findEtcd();
   if (file.member !== undefined) checkEtcdVersion(program.version, file.etcdVersion ?? program.version);
   const others = file.record.nodes.flatMap(({ id, address }) => (id === file.self.id ? [] : address));
-  const { addresses, bind } = await placeStartingNode(options, { previous: file.self, others });
+  const named = await readNewAddresses(directory);
+  const { addresses, bind } = await placeStartingNode(options, { previous: file.self, others, named });
   if (addresses.address !== file.self.address) await refuseSecondCopy(file.self, siteKey);
-  const tls = await nodeCredentials(siteKey, [parseAddress(addresses.peer).host]);
+  const tls = await nodeCredentials(siteKey, certifiedHosts(file.self));
   const port = stack.adopt(await openRpcPort({ listen: bind, log }), (opened) => opened.close());
   const node = new ManagedNode({
     stack,
@@ -89,9 +92,8 @@ export async function openManagedNode(stack: AsyncDisposableStack, options: Mana
     port,
     bindHost: bind.host,
   });
-  const self = { ...file.self, ...addresses, directory };
-  const voters = file.voters.map((voter) => (voter === file.self.client ? self.client : voter));
-  await node.update(() => ({ ...file, self, voters, etcdVersion: program.version }));
+  const moved = atAddresses(file, addresses);
+  await node.update(() => ({ ...moved, self: { ...moved.self, directory }, etcdVersion: program.version }));
   return node;
 }
 
@@ -115,7 +117,8 @@ export class ManagedNode implements EtcdHost {
   readonly runner: JobRunner;
   readonly siteKey: string;
   readonly program: EtcdProgram;
-  readonly tls: NodeCredentials;
+  /** It is signed again when the member's hosts change. */
+  tls: NodeCredentials;
   readonly bindHost: string;
   readonly port: RpcPort;
   readonly member: LocalMember;
@@ -192,9 +195,12 @@ export class ManagedNode implements EtcdHost {
   /** Changes site.json durably. Changes run one after the other, and `change` may throw to refuse. */
   async update(change: (file: SiteFile) => SiteFile): Promise<void> {
     using _ = await this.#writing.acquire(1);
-    const next = change(this.#file);
+    const changed = change(this.#file);
+    const next = changed.member?.id === this.#file.member?.id ? changed : withListedPeers(changed, undefined);
     if (JSON.stringify(next) === JSON.stringify(this.#file)) return;
     await writeSiteFile(this.directory, next);
+    const hosts = certifiedHosts(next.self);
+    if (hosts.join() !== certifiedHosts(this.self).join()) this.tls = await nodeCredentials(this.siteKey, hosts);
     this.#file = next;
   }
 

@@ -3,23 +3,40 @@
  * node must not take that for a move: it would keep the wrong address, and after a power cut all nodes would do so.
  */
 import { CopysetError } from '../../base/errors.ts';
+import { movedNodesAdvice } from '../../clients/admin/managed-members.ts';
 import type { NodeAddresses } from '../catalog/records/site.ts';
-import { isWildcard } from '../cluster/node-address.ts';
-import { type AddressSettings, type NodePlace, parseAddress, placeNode } from './addresses.ts';
+import { isWildcard, resolveHost } from '../cluster/node-address.ts';
+import { type AddressSettings, checkPortIsFree, type NodePlace, parseAddress, placeNode } from './addresses.ts';
 import { blockedPorts } from './admission/port-checks.ts';
 
-type Known = { readonly previous: NodeAddresses; readonly others: readonly string[] };
+type Known = {
+  readonly previous: NodeAddresses;
+  readonly others: readonly string[];
+  /** The addresses that `node reconnect` was given. */
+  readonly named?: readonly string[];
+};
 
-/** Like `placeNode`, but rejects with `precondition_failed` if it has guessed a new host and reaches no other node. */
-export async function placeStartingNode(settings: AddressSettings, { previous, others }: Known): Promise<NodePlace> {
+/**
+ * Like `placeNode`, but rejects with `precondition_failed` if it has guessed a new host that the operator has not
+ * named, and reaches no other node.
+ */
+export async function placeStartingNode(settings: AddressSettings, known: Known): Promise<NodePlace> {
+  const { previous, named = [] } = known;
+  const others = [...named, ...known.others];
   const place = await placeNode(settings, { previous, others });
-  const { host } = parseAddress(previous.address);
+  await checkPortIsFree({ ...place.bind, port: 0 }, 'this node').catch((cause: unknown) => {
+    const problem = `This machine does not have the address ${place.bind.host}`;
+    const advice = 'If that has changed for good, correct the option listen or node-listen';
+    throw new CopysetError('request.invalid', `${problem}. ${advice}. ${movedNodesAdvice()}`, { cause });
+  });
+  const [before, now] = [parseAddress(previous.address).host, parseAddress(place.addresses.address).host];
   const isGuessed = settings.nodeAddress === undefined && isWildcard(place.bind.host);
-  if (!isGuessed || others.length === 0 || parseAddress(place.addresses.address).host === host) return place;
-  if ((await blockedPorts(others, {})).length < others.length) return place;
+  if (!isGuessed || others.length === 0 || now === before) return place;
+  const namedHosts = await Promise.all(named.map((each) => resolveHost(parseAddress(each).host)));
+  if (namedHosts.flat().includes(now) || (await blockedPorts(others, {})).length < others.length) return place;
   throw new CopysetError(
     'precondition_failed',
-    `This machine does not have its address ${host}, and reaches no other node. Start the node again when that ` +
-      'network is up. If the address has changed for good, start another node first, or set node-address',
+    `This machine does not have its address ${before}, and reaches no other node. Start the node again when that ` +
+      `network is up. ${movedNodesAdvice()}`,
   );
 }

@@ -64,6 +64,7 @@ export class SimulatedSite {
     const coordinator = new MemberCoordinator(parts);
     const own = {
       self: { name: machine.name, peer: machine.address, client: machine.address },
+      answerAs: async () => undefined,
       avoid: () => undefined,
       join: ({ id }: { id: string }) => this.#act(process, 'join', () => this.etcd.start(machine, id)),
       setAside: () => this.#act(process, 'setAside', () => this.#setAside(machine)),

@@ -8,6 +8,7 @@ import {
   bucket,
   clientOf,
   expectIntact,
+  patience,
   untilReplaced,
   untilVoters,
   untilWritten,
@@ -49,7 +50,9 @@ test(
     await expectIntact(writes, clientOf(site, c));
 
     b.host += '01';
-    await untilReplaced(b, () => undefined, ['--listen', new URL(b.endpoint).host]);
+    await b.stop();
+    await b.start(['--listen', new URL(b.endpoint).host]);
+    await expect.poll(async () => (await b.file()).self.listedPeers, patience).toBeUndefined();
     await untilVoters(a, 'a b c');
 
     await untilReplaced(c, (folder) => writeFile(`${folder}/member/snap/db`, Buffer.alloc(65_536, 'damage')));

@@ -26,6 +26,8 @@ export type SiteNode = NodeAddresses & {
   readonly id: string;
   /** The path of the data directory, by which a repeated `node join` is recognized. */
   readonly directory?: string | undefined;
+  /** After a move, the peer addresses under which etcd may list the node's member. Absent once that is only `peer`. */
+  readonly listedPeers?: readonly string[] | undefined;
   /** Set from `node join` until the machine starts. */
   readonly awaitsStart?: boolean | undefined;
 };

@@ -1,8 +1,10 @@
 /** The site's side of `node invite` and `node join`. Admitting a node never changes the members of etcd. */
 import { timingSafeEqual } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { filesAmong, type InheritedValues } from '../../../base/config/site-settings.ts';
 import { address as addressType, nodeName } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { failureOf, runAudited } from '../../../base/observe/audit.ts';
@@ -14,6 +16,7 @@ import { collectRecords } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { RpcContext, RpcHandlers } from '../../rpc/rpc.ts';
 import { domainOfNode } from '../../startup/failure-domain.ts';
+import { defaultMasterKeyFile } from '../../startup/master-key-file.ts';
 import { invitationSecret } from '../../startup/site/site-key.ts';
 import type { ManagedNode, ServingStore } from '../managed-node.ts';
 import { openEntrance } from '../site-calls.ts';
@@ -30,13 +33,18 @@ import { nameApplicant } from './name-applicant.ts';
 import { blockedPorts } from './port-checks.ts';
 
 type Check = (record: SiteRecord, proof: Proof) => void;
-type Admitting = { readonly node: ManagedNode; readonly store: ServingStore; readonly check: Check };
+type Admitting = {
+  readonly node: ManagedNode;
+  readonly store: ServingStore;
+  readonly check: Check;
+  readonly settings: InheritedValues;
+};
 
 /** Opens the node port to the current invitation. Until the store serves, callers learn only that they must wait. */
-export function answerApplicants(node: ManagedNode): void {
+export function answerApplicants(node: ManagedNode, settings: InheritedValues = {}): void {
   const handlersWith = (who: string, check: Check): RpcHandlers => {
     const admitting = (): Admitting => {
-      if (node.store !== undefined) return { node, store: node.store, check };
+      if (node.store !== undefined) return { node, store: node.store, check, settings };
       throw new CopysetError('busy', `node ${node.self.name} is starting, or waits for its catalog`);
     };
     return {
@@ -91,7 +99,7 @@ async function invite(node: ManagedNode, call: CallOptions): Promise<Invited> {
   );
 }
 
-async function offer({ node, store, check }: Admitting, proof: Proof, call: CallOptions): Promise<Offer> {
+async function offer({ node, store, check, settings }: Admitting, proof: Proof, call: CallOptions): Promise<Offer> {
   const record = await readSiteRecord(store.kv, call);
   check(record, proof);
   const live = await liveNames(store.kv, call);
@@ -101,7 +109,7 @@ async function offer({ node, store, check }: Admitting, proof: Proof, call: Call
   // A node that has just failed must not keep its successor from joining.
   const closed = await blockedPorts(ports, call);
   const open = ports.filter((port) => !closed.includes(port));
-  return { storeId: store.storeId, etcdVersion: node.program.version, ports: open };
+  return { storeId: store.storeId, etcdVersion: node.program.version, ports: open, files: filesAmong(settings) };
 }
 
 /** The answer contains the root key and the site key. */
@@ -155,7 +163,10 @@ async function admit(admitting: Admitting, application: Application, call: CallO
   node.log.info('Admitted a node to the site.', { node: self.name, address: self.address });
   const { cluster, voters } = node.file;
   const keys = { siteKey: node.siteKey, rootKey: store.rootKey() };
-  return { self, cluster, voters, record, ...keys, hasDisks: known.disks.has(self.name) };
+  const { settings } = admitting;
+  const masterKey = defaultMasterKeyFile(node.directory);
+  const defaultMasterKey = settings.masterKeyFile === undefined && existsSync(masterKey) ? masterKey : undefined;
+  return { self, cluster, voters, record, ...keys, settings, defaultMasterKey, hasDisks: known.disks.has(self.name) };
 }
 
 /** Refuses a machine that could not work as a node: its ports are blocked, or it lacks a zone or rack that all have. */

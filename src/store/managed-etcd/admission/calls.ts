@@ -1,4 +1,5 @@
 /** The calls with which a machine joins a site. join-site.ts has the steps. */
+import type { InheritedValues } from '../../../base/config/site-settings.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import type { AccessKey } from '../../access/credentials.ts';
 import type { NodeAddresses } from '../../catalog/records/site.ts';
@@ -15,6 +16,8 @@ export type Offer = {
   readonly etcdVersion: string;
   /** The ports of the site that are open now, each as `host:port`. The new node must reach all of them. */
   readonly ports: readonly string[];
+  /** The options that name files. The others can contain passwords, and so come with the audited admission. */
+  readonly files: InheritedValues;
 };
 
 export type Applicant = NodeLabels & {
@@ -37,6 +40,9 @@ export type Admission = Pick<SiteFile, 'self' | 'cluster' | 'voters' | 'record'>
   readonly rootKey: AccessKey;
   /** Whether the site counts any disks as this node's. */
   readonly hasDisks: boolean;
+  readonly settings: InheritedValues;
+  /** The master key file that the admitting node has at its default place, if any. */
+  readonly defaultMasterKey: string | undefined;
 };
 
 export const offerCall = jsonOperation<Proof, Offer>('site.offer');

@@ -1,4 +1,5 @@
 /** The checks that `node init` and `node join` make before they change anything. */
+
 import { access, constants, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { raceAbort } from '../../../base/async/abort.ts';
@@ -25,6 +26,7 @@ import {
 } from '../../startup/volumes/volumes.ts';
 import { assertEmpty } from '../../volume/file/open-file-volume.ts';
 import { type AddressSettings, boundAddresses, checkPortIsFree, type NodePlace } from '../addresses.ts';
+import type { Admission } from './calls.ts';
 
 /** What `node init` and `node join` need to know about the machine. */
 export type NewNode = AddressSettings &
@@ -35,7 +37,7 @@ export type NewNode = AddressSettings &
     /** The user who will run the node, if root prepares it for another one. */
     readonly owner?: FileOwner | undefined;
     /** Writes the configuration. It is called after all checks, and before the node can be started. */
-    readonly configure?: ((place: NodePlace) => Promise<void>) | undefined;
+    readonly configure?: ((place: NodePlace, admission?: Admission) => Promise<void>) | undefined;
   };
 
 export type Found = { readonly store: StoreFile | undefined; readonly site: SiteFile | undefined };

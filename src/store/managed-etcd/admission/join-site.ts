@@ -44,6 +44,8 @@ import { blockedPorts, greetAtPorts } from './port-checks.ts';
 export type JoinOptions = NewNode & {
   /** An invitation, or the site key with the node ports of some nodes. */
   readonly access: Invitation | { readonly siteKey: string; readonly addresses: readonly string[] };
+  /** Rejects if this machine lacks a file that the site's options name. */
+  readonly checkFiles?: (files: Offer['files']) => Promise<void>;
   /** Called with the reason while the site cannot answer. */
   readonly onWaiting?: (reason: string) => void;
 };
@@ -74,6 +76,7 @@ export async function joinSite(options: JoinOptions, call: CallOptions = {}): Pr
   await checkPorts(options, place);
   const offer = await callSite(options, offerCall, {}, call);
   checkEtcdVersion(version, offer.etcdVersion);
+  await options.checkFiles?.(offer.files);
   const joining = { ...options, ...found, place };
   const admission = await apply(joining, offer, call);
   await makeDirectoryFor(directory, owner);
@@ -122,7 +125,7 @@ async function writeNode(joining: Joining, storeId: StoreId, admission: Admissio
   // A node that was forgotten adds its disks again, like a new one.
   const { initialised = false, volumes = [] } = (admission.hasDisks && store) || {};
   await writeStoreFile(home, { storeId, initialised, volumes, catalog: managedCatalog, node: self.name });
-  await joining.configure?.(joining.place);
+  await joining.configure?.(joining.place, admission);
   // The folder of a member that is dropped here stays, because a replaced cluster may have later writes.
   const { member, etcdVersion } = site?.self.id === self.id && site.cluster === cluster ? site : {};
   await writeSiteFile(directory, { self, cluster, voters, record, member, etcdVersion });

@@ -163,7 +163,6 @@ export class MemberCoordinator {
     if (step.kind === 'add') return etcd.addLearner(callee.client, step.node.peer, call);
     const member = facts.members.find(({ id }) => id === step.member.id);
     assert(member !== undefined, 'a step names a member that etcd has listed');
-    if (step.kind === 'update') await etcd.update(callee.client, { id: member.id, peerAddress: step.peer }, call);
     // The commit may have taken long, so the learner must answer once more.
     if (step.kind === 'promote' && (await statusOf(this.#parts, member, call)) !== undefined)
       await etcd.promote(callee.client, member.id, call);

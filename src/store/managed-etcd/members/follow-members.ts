@@ -76,6 +76,7 @@ async function tend(
       id,
       join: async (learner) => (isCurrent() ? node.member.join(learner) : undefined),
       setAside: async () => (isCurrent() ? setAside(node, { hasVoted: memory.learner !== id }) : undefined),
+      answerAs: async (peers) => (isCurrent() ? node.member.answerAs(peers) : undefined),
       avoid: (addresses) => {
         node.avoidedVoters = addresses;
       },

@@ -6,17 +6,20 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { readMemberChanges, updateMemberChanges } from '../../catalog/member-changes.ts';
+import type { SiteNode } from '../../catalog/records/site.ts';
 import type { EtcdMember } from '../../kv/etcd/control.ts';
 import { answerOf, clientsLeaveMs, type MemberParts } from './parts.ts';
 
 export type OwnMemberParts = MemberParts & {
-  readonly self: { readonly name: string; readonly peer: string; readonly client: string };
+  readonly self: Pick<SiteNode, 'name' | 'peer' | 'client' | 'listedPeers'>;
   /** The id of the member in the data directory, if there is one. */
   readonly id: string | undefined;
   /** Records the id, and starts etcd in a new directory. `initialCluster` is the value of etcd's flag of that name. */
   readonly join: (learner: { readonly id: string; readonly initialCluster: string }) => Promise<void>;
   /** Keeps this node's calls to the catalog away from these client addresses. */
   readonly avoid: (addresses: readonly string[]) => void;
+  /** Records `listedPeers`, and gives the member a certificate for them. */
+  readonly answerAs: (listedPeers: SiteNode['listedPeers']) => Promise<void>;
   /** Stops the member, and forgets its id. */
   readonly setAside: () => Promise<void>;
 };
@@ -36,7 +39,9 @@ export async function tendOwnMember(parts: OwnMemberParts, call: CallOptions): P
     const entries = members.map((each) => `${each === learner ? self.name : each.id}=https://${each.peerAddress}`);
     return parts.join({ id: learner.id, initialCluster: entries.join() });
   }
-  if (!members.some((member) => member.id === id)) return parts.setAside();
+  const own = members.find((member) => member.id === id);
+  if (own === undefined) return parts.setAside();
+  if (!own.isLearner) await recordAddress(parts, { own, members }, call);
   const others = members.filter((member) => member.id !== id && !member.isLearner);
   const intact = others.filter((member) => !damaged.has(member.id));
   if (damaged.has(id)) await handOver(parts, intact, call);
@@ -49,6 +54,28 @@ export async function tendOwnMember(parts: OwnMemberParts, call: CallOptions): P
     parts.log.warn('The member of etcd could not be defragmented, which needs free space for a copy of it.', { error });
   }
   await updateMemberChanges(kv, (now) => (now.defragmenting === id ? { defragmenting: undefined } : {}), call);
+}
+
+/**
+ * Takes one step to make etcd list a moved voter at its new address. The voter answers under both addresses until most
+ * voters know the new one, so a crash at any point leaves it reachable.
+ */
+async function recordAddress(
+  { etcd, cluster, self, answerAs, log }: OwnMemberParts,
+  { own, members }: { readonly own: EtcdMember; readonly members: readonly EtcdMember[] },
+  call: CallOptions,
+): Promise<void> {
+  if (own.peerAddress === self.peer && self.listedPeers === undefined) return;
+  // The member must have caught up, so that it knows the addresses of those that have finished before it.
+  if ((await answerOf(etcd.members(self.client, cluster, call))) === undefined) return;
+  if (own.peerAddress === self.peer) return await answerAs(undefined);
+  // etcd lists no address twice, so members that have swapped theirs first step aside to a name that only relays know.
+  const isTaken = members.some(({ peerAddress }) => peerAddress === self.peer);
+  const peerAddress = isTaken ? `member-${own.id}.invalid:1` : self.peer;
+  await answerAs([...new Set([own.peerAddress, peerAddress])]);
+  if (own.peerAddress === peerAddress) return;
+  log.info("Changing the address of this node's member of etcd.", { from: own.peerAddress, to: peerAddress });
+  await etcd.update(self.client, { id: own.id, peerAddress }, call);
 }
 
 /** A damaged member must not lead, because the leader sends its file to every member that is new or far behind. */

@@ -9,7 +9,7 @@ import { now } from '../../timeline.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk } from '../desk.ts';
 import { checkCopies, checkFixture, type Fixture, manyFiles, newFixture, someFiles } from '../fixtures.ts';
-import { installGuest, startGuest } from '../guests.ts';
+import { changeOptions, installGuest, startGuest } from '../guests.ts';
 
 function otherNodes(desk: Desk): [Desk, Desk] {
   return desk.site.nodes.filter((node) => node !== desk.node).map((node) => desk.at(node)) as [Desk, Desk];
@@ -56,6 +56,19 @@ export const nodes: Topic = {
   needsHealth: true,
   commands: {
     'node ls': {
+      'and a node with other settings': onlyInDrills(async (desk) => {
+        const guest = await extraNode(desk);
+        for (const percent of [33, undefined]) {
+          await guest.stop();
+          await changeOptions(guest, { 'mass-delete-percent': percent });
+          await guest.start();
+          const isReported = percent !== undefined;
+          await desk.untilStatus(
+            isReported ? 'the warning' : 'the end of the warning',
+            ({ issues }) => issues.some(({ code }) => code === 'node.settings_differ') === isReported,
+          );
+        }
+      }),
       'all nodes': async (desk) => {
         const up = (await desk.value<NodeStatus[]>('node ls')).filter(({ state }) => state === 'up');
         for (const { name } of desk.site.nodes)
@@ -225,6 +238,20 @@ export const managed: Topic = {
     'node join': {
       'a second node': onlyInDrills(async (desk) => {
         const { second, fixture } = await siteOfTwo(desk);
+        await checkFixture(second, fixture);
+      }),
+    },
+    'node reconnect': {
+      'after all nodes have got another port': onlyInDrills(async (desk) => {
+        const { first, second, fixture } = await siteOfTwo(desk);
+        const addressOf = ({ node }: Desk) => `${node.host.address}:9011`;
+        await first.refused('node reconnect a:b', /not an address/);
+        for (const each of [second, first]) await each.stop();
+        for (const each of [first, second]) {
+          await changeOptions(each, { 'node-listen': addressOf(each) });
+          await each.change(`node reconnect ${[first, second].map(addressOf).join()}`);
+          await each.start();
+        }
         await checkFixture(second, fixture);
       }),
     },

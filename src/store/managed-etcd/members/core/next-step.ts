@@ -4,7 +4,7 @@
  * 1. A recorded removal is finished. It is never cancelled, because its call may still be on its way.
  * 2. A learner is promoted, removed or awaited. No voter changes meanwhile, because a promotion may be on its way.
  * 3. A voter that will not come back is removed. No learner is added while a voter is down or damaged.
- * 4. A voter whose node has a new address is replaced. A sole voter only records the address.
+ * 4. A working voter whose node has a new address is awaited, because it records that address itself.
  * 5. A learner is added, to grow, to succeed a voter that leaves, or to reach another failure domain.
  * 6. A surplus voter is removed.
  * 7. A file with many free pages is defragmented.
@@ -23,7 +23,6 @@ import { memberToDefragment } from './space.ts';
 
 export type Step =
   | { readonly kind: 'add'; readonly node: NodeFacts }
-  | { readonly kind: 'update'; readonly member: MemberFacts; readonly peer: string }
   | { readonly kind: 'promote' | 'remove' | 'defragment'; readonly member: MemberFacts };
 
 /** A learner may show no progress for this long, or for longer if the catalog is large. */
@@ -38,11 +37,10 @@ export function nextStep(facts: Facts): Step | undefined {
   if (learner !== undefined) return stepForLearner(learner, facts);
   const voters = votersOf(facts);
   if (!voters.every((voter) => isWorking(voter, facts))) return firstSafeRemoval(deadVoters(facts), facts);
-  const moved = voters.find(hasMoved);
-  if (moved?.node !== undefined && voters.length === 1) return { kind: 'update', member: moved, peer: moved.node.peer };
+  if (voters.some(hasMoved)) return undefined;
   const [node] = newcomers(facts);
   if (node !== undefined) return { kind: 'add', node };
-  const surplus = moved ?? surplusVoter(facts);
+  const surplus = surplusVoter(facts);
   if (surplus !== undefined && canSpareVoter(facts, surplus)) return { kind: 'remove', member: surplus };
   const member = memberToDefragment(facts);
   return member && { kind: 'defragment', member };

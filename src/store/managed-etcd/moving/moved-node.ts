@@ -1,0 +1,42 @@
+/** How site.json changes when a node has new addresses. This file has no I/O. */
+import type { NodeAddresses, SiteNode } from '../../catalog/records/site.ts';
+import { hostOf } from '../../kv/members.ts';
+import type { SiteFile } from '../../startup/site/site-file.ts';
+
+/** Returns the file of a node that starts at these addresses. */
+export function atAddresses(file: SiteFile, addresses: NodeAddresses): SiteFile {
+  const { peer, client, listedPeers = [peer] } = file.self;
+  const hasMoved = file.member !== undefined && addresses.peer !== peer;
+  return {
+    ...file,
+    self: { ...file.self, ...addresses, ...(hasMoved && { listedPeers }) },
+    voters: file.voters.map((voter) => (voter === client ? addresses.client : voter)),
+  };
+}
+
+export function withListedPeers(file: SiteFile, listedPeers: SiteNode['listedPeers']): SiteFile {
+  const { listedPeers: _, ...self } = file.self;
+  return { ...file, self: { ...self, ...(listedPeers && { listedPeers }) } };
+}
+
+/**
+ * A member's certificate names only the hosts under which etcd may list it. etcd does not check whom a message is for,
+ * so a member that has taken over the address of another one would otherwise get that one's messages.
+ */
+export function certifiedHosts({ peer, listedPeers = [peer] }: SiteNode): string[] {
+  return listedPeers.map(hostOf);
+}
+
+/** Records where another node is, and which voters it knows. Those may be outdated too, so they are only added. */
+export function withAnswer(file: SiteFile, answer: Pick<SiteFile, 'self' | 'cluster' | 'voters'>): SiteFile {
+  const { self: other } = answer;
+  if (other.id === file.self.id) return file;
+  const nodes = file.record.nodes.map((node) => [other, file.self].find(({ id }) => id === node.id) ?? node);
+  const record = { ...file.record, nodes };
+  if (answer.cluster !== file.cluster) return { ...file, record };
+  const former = file.record.nodes.find(({ id }) => id === other.id)?.client;
+  const kept = file.voters.filter((voter) => voter !== former || nodes.some(({ client }) => client === voter));
+  // A node that has just moved still has the old addresses of the others.
+  const named = answer.voters.filter((voter) => other.listedPeers === undefined || voter === other.client);
+  return { ...file, record, voters: [...new Set([...kept, ...named])] };
+}

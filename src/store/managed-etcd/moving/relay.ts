@@ -1,0 +1,70 @@
+/**
+ * etcd calls its members at the addresses in its own list, and needs a quorum to change that list. So if most members
+ * have moved, they cannot find each other. A moved member therefore calls the others through this HTTP proxy, which
+ * connects each listed address to the place where that member is now. TLS stays between the two members.
+ */
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { type AddressInfo, connect } from 'node:net';
+import { pipeline } from 'node:stream';
+import { throwIfBug } from '../../../base/errors.ts';
+import { isLoopback } from '../../../clients/admin/wire.ts';
+import type { SiteNode } from '../../catalog/records/site.ts';
+import { isWildcard } from '../../cluster/node-address.ts';
+import type { SiteFile } from '../../startup/site/site-file.ts';
+import { checkPortIsFree, parseAddress } from '../addresses.ts';
+import type { EtcdRun } from '../etcd-process.ts';
+
+type MovedNode = { readonly file: SiteFile; readonly bindHost: string };
+
+const maxConnections = 256;
+const connectTimeoutMs = 2_000;
+
+/** `voters` may be outdated, so only the voter of a site with one or two nodes can be sure that it is alone. */
+export function needsRelay({ self, voters, record }: SiteFile): boolean {
+  return self.listedPeers !== undefined && (voters.length > 1 || record.nodes.length > 2);
+}
+
+/** The proxy listens on loopback, and leads only to the peer ports of the site. `stack` closes it. */
+export async function openRelay(stack: DisposableStack, node: MovedNode): Promise<EtcdRun['relay']> {
+  const server = createServer((_, response) => response.destroy());
+  server.maxConnections = maxConnections;
+  server.on('connect', ({ url = '' }, caller) => {
+    const target = nodeListedAt(url, node.file);
+    if (target === undefined) return void caller.destroy();
+    const callee = connect({ ...parseAddress(target.peer), noDelay: true, timeout: connectTimeoutMs });
+    callee.on('timeout', () => callee.destroy());
+    callee.on('connect', () => {
+      callee.setTimeout(0);
+      caller.write('HTTP/1.1 200 OK\r\n\r\n');
+    });
+    const close = () => {
+      caller.destroy();
+      callee.destroy();
+    };
+    pipeline(caller, callee, close);
+    pipeline(callee, caller, close);
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  stack.defer(() => void server.close());
+  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, alsoAt: await formerLoopbacks(node) };
+}
+
+function nodeListedAt(address: string, { record, self }: SiteFile): SiteNode | undefined {
+  const others = record.nodes.filter(({ id }) => id !== self.id);
+  return (
+    others.find(({ listedPeers }) => listedPeers?.includes(address)) ?? others.find(({ peer }) => peer === address)
+  );
+}
+
+/** Go uses no proxy for loopback addresses. A machine never loses those, so the member keeps listening there. */
+async function formerLoopbacks({ file, bindHost }: MovedNode): Promise<string[]> {
+  const free = new Set<string>();
+  for (const listed of file.self.listedPeers ?? []) {
+    const address = listed.replace(/^localhost:/, '127.0.0.1:');
+    const { host, port } = parseAddress(address);
+    if (!isLoopback(host) || host === bindHost || isWildcard(bindHost)) continue;
+    await checkPortIsFree({ host, port }, 'etcd').then(() => free.add(address), throwIfBug);
+  }
+  return [...free];
+}

@@ -1,0 +1,146 @@
+/** Follows docs/operating/change-addresses.md. The nodes are killed during writes, and return at other addresses. */
+import { readFile } from 'node:fs/promises';
+import { expect, test } from 'vitest';
+import { postgres, whyNoPostgres } from '../../../tools/engines/postgres.ts';
+import { untilReported } from '../../support/advice.ts';
+import { CopysetProgram } from '../../support/dev-process.ts';
+import { run } from '../cluster/machines/machine.ts';
+import { Network, whyNoNetwork } from '../cluster/machines/network.ts';
+import { ServedSite } from '../cluster/served-site.ts';
+import { type Machine, ManagedSite } from './managed-site.ts';
+import { bucket, clientOf, expectIntact, patience, untilVoters, untilWritten, writeTo } from './members-support.ts';
+import { skipWithoutEtcd } from './needs-etcd.ts';
+import { untilStatusFails } from './recovery.ts';
+
+skipWithoutEtcd();
+
+const timeoutMs = 600_000;
+const page = await readFile(new URL('../../../docs/operating/change-addresses.md', import.meta.url), 'utf8');
+const commands = [...page.matchAll(/^ {4}(.*)$/gm)].map(([, line = '']) => line.split(' '));
+
+/** Kills all nodes during writes, calls `move`, and checks that the returning nodes have kept everything. */
+async function expectMove(
+  site: ManagedSite,
+  returning: readonly [Machine, ...Machine[]],
+  move: () => Promise<unknown>,
+) {
+  const [first] = returning;
+  const { cluster } = await first.file();
+  using before = writeTo(site, first);
+  await untilWritten(before);
+  await Promise.all(site.machines.map((machine) => machine.stop('SIGKILL')));
+  before[Symbol.dispose]();
+  await move();
+  for (const machine of returning)
+    await expect.poll(async () => (await machine.file()).self.listedPeers, patience).toBeUndefined();
+  await expect.poll(() => expectIntact(before, clientOf(site, first)), patience).toBeUndefined();
+  using after = writeTo(site, first);
+  await untilWritten(after);
+  expect(await first.file()).toMatchObject({ cluster });
+}
+
+test(
+  'on loopback, nodes with new hosts and ports find each other by themselves',
+  async () => {
+    await using site = await ManagedSite.create({ disks: 1 });
+    const a = await site.init('a');
+    await clientOf(site, a).createBucket(bucket);
+    const [b, c] = await Promise.all([site.join('b'), site.join('c')]);
+    await untilVoters(a, 'a b c');
+    await expectMove(site, [a, b, c], async () => {
+      const starts = site.machines.map((machine) => {
+        machine.host = machine.host.replace(/\d+$/, '10$&');
+        return machine.start(['--listen', new URL(machine.endpoint).host, '--node-listen', `${machine.host}:19001`]);
+      });
+      await Promise.all(starts);
+    });
+    await untilVoters(a, 'a b c');
+  },
+  timeoutMs,
+);
+
+/** A node with the default addresses, in a network namespace of its own. */
+async function addNode(network: Network, site: ManagedSite, name: string) {
+  const [{ pid, address }, machine] = [await network.add(name), site.machine(name)];
+  const under = ['nsenter', `--target=${pid}`, '--net'];
+  const copyset = async (...args: string[]) => {
+    const program = new CopysetProgram([...args, '--dir', machine.directory], { under });
+    expect(await program.ended, program.err).toBe(0);
+    return JSON.parse(program.out);
+  };
+  machine.host = address;
+  const flags = ['--node-name', name, '--listen', '0.0.0.0:19000', '--volumes', machine.volumes.join()];
+  const created = await copyset('node', ...(site.invitation === '' ? ['init'] : ['join', site.invitation]), ...flags);
+  if (site.invitation === '') {
+    site.invitation = created.invitation;
+    site.rootKey = { accessKeyId: created.accessKeyId, secretAccessKey: created.secretAccessKey };
+  }
+  const start = () => machine.start([], { under });
+  await start();
+  const moveTo = async (host: string) => {
+    machine.host = host;
+    await run([...under, 'sh', '-ec', `ip address flush dev eth0; ip address add ${host}/24 dev eth0`]);
+    await run(['ip', 'neighbour', 'flush', 'all']);
+  };
+  const followPage = async () => {
+    for (const [program, ...args] of commands) await (program === 'systemctl' ? start() : copyset(...args));
+  };
+  return { machine, start, moveTo, followPage };
+}
+
+test.skipIf(whyNoNetwork() !== undefined)(
+  "machines move to another network, one of them late, and then take each other's addresses",
+  async () => {
+    await using network = await Network.create();
+    await run(['ip', 'address', 'add', '10.2.0.1/24', 'dev', 'switch1']);
+    await using site = await ManagedSite.create({ disks: 1 });
+    const a = await addNode(network, site, 'a');
+    await clientOf(site, a.machine).createBucket(bucket);
+    const [b, c] = await Promise.all([addNode(network, site, 'b'), addNode(network, site, 'c')]);
+    await untilVoters(a.machine, 'a b c');
+
+    await expectMove(site, [a.machine, b.machine], async () => {
+      await Promise.all([a.moveTo('10.2.0.11'), b.moveTo('10.2.0.12'), c.moveTo('10.2.0.13')]);
+      await expect(a.start()).rejects.toThrow('copyset node reconnect');
+      const followAdvice = async () => {
+        await untilStatusFails(a.machine, 'copyset node reconnect');
+        expect((await a.machine.run('catalog', 'recover')).out).toContain('copyset node reconnect');
+        await b.followPage();
+      };
+      await Promise.all([a.followPage(), followAdvice()]);
+    });
+    await c.followPage();
+    await untilVoters(a.machine, 'a b c');
+
+    await expectMove(site, [c.machine, a.machine, b.machine], async () => {
+      await Promise.all([a.moveTo('10.2.0.12'), b.moveTo('10.2.0.13'), c.moveTo('10.2.0.11')]);
+      await Promise.all([a, b, c].map((node) => node.followPage()));
+    });
+    await untilVoters(a.machine, 'a b c');
+    await expect.poll(() => a.machine.status(), patience).toMatchObject({ problems: [] });
+  },
+  timeoutMs,
+);
+
+test.skipIf(whyNoPostgres() !== undefined)(
+  'nodes on PostgreSQL only restart, and a forgotten option is reported',
+  async () => {
+    await using stack = new AsyncDisposableStack();
+    const database = stack.adopt(await postgres.start(), (each) => each.stop());
+    const site = stack.use(await ServedSite.create(String(database.options.catalog)));
+    const start = (name: string, host: string, ...more: string[]) =>
+      site.start(name, { args: ['--volumes', '1', '--threads', '0', '--node-listen', `${host}:0`, ...more] });
+    const [a, b] = [await start('a', '127.0.1.1'), await start('b', '127.0.1.2')];
+    const body = Buffer.alloc(200_000, 'x');
+    await a.client.createBucket(bucket);
+    await expect.poll(() => a.client.put(bucket, 'before', body).then(() => true), patience).toBe(true);
+    await Promise.all([a.stop(), b.stop()]);
+    const [moved] = await Promise.all([
+      start('a', '127.0.2.1', '--trusted-proxies', '127.0.2.9'),
+      start('b', '127.0.2.2'),
+    ]);
+    await expect.poll(() => moved.client.put(bucket, 'after', body).then(() => true), patience).toBe(true);
+    expect((await moved.client.get(bucket, 'before'))?.body.equals(body)).toBe(true);
+    expect((await untilReported('node.settings_differ', moved.directory)).message).toContain('trusted-proxies');
+  },
+);
