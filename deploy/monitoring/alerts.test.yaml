@@ -74,6 +74,17 @@ tests:
           - { labels: '{alertname="CopysetTooFewCatalogMembers", job="a"}', value: 1 }
           - { labels: '{alertname="CopysetCatalogLarge", job="b"}', value: 1 }
 
+  - name: the catalog of one site is full
+    interval: 1m
+    input_series:
+      - { series: 'copyset_catalog_full{job="a"}', values: "1x10" }
+      - { series: 'copyset_catalog_full{job="b"}', values: "0x10" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="CopysetCatalogFull", job="a"}', value: 1 }
+
   - name: all servers are down
     interval: 1m
     input_series:

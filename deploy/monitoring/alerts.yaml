@@ -70,6 +70,14 @@ groups:
           summary: "The catalog uses {{ $value | humanizePercentage }} of etcd's quota"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcataloglarge
 
+      - alert: CopysetCatalogFull
+        expr: max by (job) (copyset_catalog_full) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Writes are rejected, because the catalog has reached etcd's quota or its disk is full
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcatalogfull
+
       - alert: CopysetForeignCatalogMember
         expr: max by (job, member) (copyset_catalog_member_foreign) == 1
         for: 1m

@@ -3,6 +3,8 @@
  * generated from this table.
  */
 
+import { becauseOf, isObstacle, obstacles } from './obstacles.ts';
+
 /** What the caller should do: correct the request, retry, wait, repair data, or report a bug. */
 export type ErrorKind = 'request' | 'retry' | 'wait' | 'repair' | 'bug';
 
@@ -29,7 +31,7 @@ export const errorCodes = {
   closed: { kind: 'retry', hint: 'try again; if only one object fails, check it with `copyset object verify`' },
   not_serving: { kind: 'wait', hint: 'start the server, for instance with `copyset dev` or `systemctl start copyset`' },
   read_only: { kind: 'wait', hint: '`copyset status` shows the cause; writes resume automatically' },
-  'disk.full': { kind: 'wait', hint: 'free space or add a volume; deletes still work' },
+  'disk.full': { kind: 'wait', hint: 'free space or inodes, or add a volume; deletes still work' },
   'disk.io': { kind: 'repair', hint: 'check the disk and its cable; its blocks are re-replicated to other volumes' },
   'disk.not_found': { kind: 'request', hint: 'the path does not exist' },
   'disk.exists': { kind: 'request', hint: 'the path already exists' },
@@ -111,7 +113,9 @@ export class CopysetError extends Error {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.name = 'CopysetError';
     this.code = code;
-    this.details = options.details ?? {};
+    const { cause, details = {} } = options;
+    const obstacle = cause instanceof CopysetError ? cause.details.obstacle : undefined;
+    this.details = isObstacle(obstacle) ? { ...becauseOf(obstacle), ...details } : details;
   }
 
   get kind(): ErrorKind {
@@ -119,7 +123,8 @@ export class CopysetError extends Error {
   }
 
   get hint(): string {
-    return errorCodes[this.code].hint;
+    const { obstacle } = this.details;
+    return (isObstacle(obstacle) ? obstacles[obstacle] : errorCodes[this.code]).hint;
   }
 }
 
@@ -143,10 +148,9 @@ export function toCopysetError(error: unknown): CopysetError {
   }
   const code = error instanceof Error ? localDiskCode(error) : undefined;
   if (code !== undefined) {
-    const hint = 'check that the system disk has free space and inodes, and is writable; `copyset doctor` does that';
     return new CopysetError(code, `a local file cannot be used: ${(error as Error).message}`, {
       cause: error,
-      details: { hint },
+      details: becauseOf('system.disk'),
     });
   }
   return new CopysetError('bug', error instanceof Error ? error.message : String(error), { cause: error });

@@ -1,8 +1,9 @@
 /** Makes the commands that `status` recommends work in the shell in which `status` ran. */
+
+import { causesOf, type Findings } from '../clients/admin/causes.ts';
 import type { Issue, Remedy } from '../clients/admin/issues.ts';
 
-type Advised = {
-  readonly issues: readonly Issue[];
+type Advised = Findings & {
   readonly node?: string | undefined;
   readonly group?: { readonly self: string } | undefined;
 };
@@ -10,6 +11,7 @@ type Advised = {
 export type Printing = {
   /** The flags with which the operator has named the store, such as `--config FILE`. */
   readonly flags: readonly string[];
+  /** Whether to show every issue with its code, instead of one for each cause. */
   readonly showsCodes: boolean;
 };
 
@@ -18,7 +20,7 @@ export type Printing = {
  * find no store, or change another one.
  */
 export function adviceOf(status: Advised, { flags, showsCodes }: Printing) {
-  const { issues } = status;
+  const issues = showsCodes ? status.issues : causesOf(status);
   const runsHere = ({ line, node = status.node, site = status.group?.self }: Remedy) =>
     line.startsWith('copyset ') && node === status.node && site === status.group?.self;
   const print = ({ code, message, commands }: Issue) => {

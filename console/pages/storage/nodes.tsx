@@ -72,7 +72,7 @@ function NodeCard({ node, store, job }: StorageProps & { readonly node: NodeStat
   const { database } = store;
   const members = database?.members.filter(({ nodes }) => nodes.includes(name)) ?? [];
   const details = [
-    endpoint.replace(/^\w+:\/\//, ''),
+    endpoint.replace(/^\w+:\/\//, '') || node.address,
     name === store.node && 'this node',
     isCoordinator && 'coordinator',
     ...members.map((member) => database && `with ${describeMember(database, member)} (${member.state})`),
@@ -112,10 +112,11 @@ function NodeCard({ node, store, job }: StorageProps & { readonly node: NodeStat
 }
 
 function noteOn(
-  { state, absence, cannotReach, disks, hasWrongClock, awaitsStart, address }: NodeStatus,
+  { state, absence, cannotReach, disks, hasWrongClock, awaitsStart, isLeftOut, address }: NodeStatus,
   diskCount: number,
 ): string | undefined {
   if (awaitsStart) return `It has joined at ${address} and has the keys of the site, but has not started.`;
+  if (isLeftOut) return 'It has been missing since the catalog was recovered. Let it join again, or replace it.';
   if (hasWrongClock) return 'Its clock is far from those of the other nodes, so it is not ready.';
   if (absence?.lostInMs !== undefined)
     return `Unless it returns within ${printDuration(absence.lostInMs)}, its copies are restored on the other nodes.`;

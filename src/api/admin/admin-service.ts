@@ -5,8 +5,9 @@ import { CopysetError } from '../../base/errors.ts';
 import type { JobControl, JobRequest } from '../../base/jobs/jobs.ts';
 import { type CacheTierStatus, describeTierTrouble } from '../../clients/admin/cache-tiers.ts';
 import { databaseIssues } from '../../clients/admin/catalog-database.ts';
+import { withIssues } from '../../clients/admin/causes.ts';
 import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
-import { type Issue, issue, withIssues } from '../../clients/admin/issues.ts';
+import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { SiteStatus } from '../../clients/admin/site-status.ts';
 import { withSystemDisks } from '../../clients/admin/system-disk.ts';
 import { busiestTeams } from '../../clients/admin/teams.ts';
@@ -23,6 +24,7 @@ import { scrub } from '../../store/maintenance/scrubber.ts';
 import type { Holdings } from '../../store/replica/core/may-fail.ts';
 import { summarizeHoldings } from '../../store/replica/holdings.ts';
 import type { SurvivalQuestion } from '../../store/replica/survival.ts';
+import { fullPostgres } from '../../store/startup/catalog/shared-catalog.ts';
 import { requireIntact } from '../../store/startup/catalog/verify-catalog.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { accessKeyService } from './access-key-service.ts';
@@ -169,13 +171,14 @@ async function storeStatus(
   const measured = { lost, volumes, catalog: catalogStatus, ...site };
   const classes = await classStatuses(storage, { ...measured, buckets, question, space }, options);
   const features = await joinReports(parts.features, buckets, options);
+  const readOnly = catalog.readOnlyIssue() ?? (reports.some((each) => each.isPostgresFull) ? fullPostgres : undefined);
   const storeIssues = storeProblems({
     storage,
     ...measured,
     buckets,
     classes,
     restored: reports.flatMap((report) => report.restored),
-    readOnly: catalog.readOnlyIssue(),
+    readOnly,
     garbageObstacle: reports.find(({ garbageObstacle }) => garbageObstacle !== undefined)?.garbageObstacle,
     backupUrl: features.fields.backups?.url,
     topology: parts.cluster && currentRelabeling(storage, parts.cluster.nodes).problem,
@@ -183,7 +186,7 @@ async function storeStatus(
   const observed = { volumes, own: parts, reports: byNode };
   const { issues: earlyIssues, ...early } = await earlyWarnings(storage, observed, options);
   const services = await serviceHealth(parts, { passes, reports: byNode }, options);
-  const state = catalog.readOnlyIssue() === undefined ? parts.serving() : 'read-only';
+  const state = readOnly === undefined ? parts.serving() : 'read-only';
   const facts = { ...measured, underReplicatedBlocks, repairSummary: question.holdings.backlog, state, classes };
   const isOneDisk = sharesOneDisk(volumes, site);
   const unbalanced = isOneDisk ? [] : await unbalancedVolumes(storage, volumes, options);
@@ -295,7 +298,7 @@ async function siteStatus(
 ): Promise<SiteStatus | undefined> {
   const { cluster, storage } = parts;
   if (cluster === undefined) return undefined;
-  const nodes = nodeStatuses(cluster, reports, volumes);
+  const nodes = nodeStatuses(cluster, reports, volumes, parts.admittedNodes?.());
   const isRebalancing = question.holdings.layouts.some(({ moving }) => moving.size > 0);
   const database =
     members &&

@@ -1,8 +1,9 @@
 /** Reports damaged records of the catalog, and members that differ without a majority. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { withIssues } from '../../clients/admin/causes.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { issue, withIssues } from '../../clients/admin/issues.ts';
+import { issue } from '../../clients/admin/issues.ts';
 import { describeDamage } from '../../store/startup/catalog/verify-catalog.ts';
 import type { ServiceParts } from './service-parts.ts';
 

@@ -2,9 +2,10 @@
 
 import { counted } from '../../base/counted.ts';
 import { dayMs } from '../../base/units.ts';
+import { addIssues } from '../../clients/admin/causes.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { DateService, UnconfirmedDate } from '../../clients/admin/date-service.ts';
-import { addIssues, type Issue, issue } from '../../clients/admin/issues.ts';
+import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { NodeStatus } from '../../clients/admin/site-status.ts';
 import type { ServiceParts } from './service-parts.ts';
 

@@ -4,8 +4,8 @@ import { bodyOf } from '../../../test/support/bodies.ts';
 import { type TimedSite, withTimedSite } from '../../../test/support/timed-site.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { dayMs } from '../../base/units.ts';
+import { withIssues } from '../../clients/admin/causes.ts';
 import type { Observations } from '../../clients/admin/early-warnings.ts';
-import { withIssues } from '../../clients/admin/issues.ts';
 import { allDuties } from '../../store/maintenance/duties.ts';
 import { GrowthRecorder, readGrowth } from '../../store/maintenance/growth.ts';
 import { SlowWatch } from '../../store/maintenance/slow-watch.ts';
@@ -15,7 +15,14 @@ const nothing: Observations = { slow: [], diskErrors: [] };
 
 /** The warnings of node1, if each volume has this much free space. */
 async function warningsOf({ storage, disks }: TimedSite, volume: object, others: Record<string, Observations> = {}) {
-  const volumes = disks.map(({ id }, at) => ({ id, name: `v${at}`, state: 'active', freeBytes: 1e12, ...volume }));
+  const volumes = disks.map(({ id }, at) => ({
+    id,
+    name: `v${at}`,
+    path: '/disk',
+    state: 'active',
+    freeBytes: 1e12,
+    ...volume,
+  }));
   const reports = new Map(Object.entries(others).map(([node, observed]) => [node, { observed }]));
   const own = { cluster: { name: 'node1' }, observations: () => nothing };
   const early = await earlyWarnings(storage, { volumes: volumes as WarningSources['volumes'], own, reports });

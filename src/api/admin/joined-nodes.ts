@@ -1,10 +1,12 @@
 /** A machine gets the site's keys when it joins. So `status` lists it from then on, even if it never starts. */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { addIssues } from '../../clients/admin/causes.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { addIssues, issue } from '../../clients/admin/issues.ts';
+import { issue } from '../../clients/admin/issues.ts';
 import type { NodeStatus } from '../../clients/admin/site-status.ts';
 import { findSiteRecord, type SiteNode } from '../../store/catalog/records/site.ts';
 import type { ServiceParts } from './service-parts.ts';
+import { nodeWithoutLease } from './site-status.ts';
 
 export async function withJoinedNodes(
   status: StoreStatus,
@@ -26,8 +28,7 @@ export async function withJoinedNodes(
 }
 
 function statusOf({ name, address }: SiteNode): NodeStatus {
-  const idle = { isCoordinator: false, isInMaintenance: false, cannotReach: [] };
-  return { name, state: 'down', awaitsStart: true, address, endpoint: '', version: '', disks: 'none', ...idle };
+  return { ...nodeWithoutLease(name, address), awaitsStart: true };
 }
 
 function warningOf({ name, address }: SiteNode) {

@@ -9,6 +9,7 @@ import { unreadLogIssues } from '../../clients/admin/unread-log.ts';
 import { machineAddresses } from '../../store/cluster/node-address.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 import { maxReportedBlocks } from '../../store/replica/readability.ts';
+import { fullPostgres } from '../../store/startup/catalog/shared-catalog.ts';
 import { maxListedJobs } from './failing-jobs.ts';
 import type { ServiceParts } from './service-parts.ts';
 
@@ -31,6 +32,7 @@ export function ownReport(parts: ServiceParts): NodeReport {
     absences: cluster?.coordinator === cluster?.name ? cluster?.absences : undefined,
     ...(cluster && { addresses: machineAddresses(), copiedVolumes: cluster.copiedVolumes }),
     catalogAddresses: cluster?.catalogAddresses,
+    isPostgresFull: parts.catalog.readOnlyIssue() === fullPostgres,
     shortages: storage.repair.room.shortages,
     repairedBlocks: storage.repaired.blocks,
     unreadable: storage.unreadable.own.values().take(maxReportedBlocks).toArray(),

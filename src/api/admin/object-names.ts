@@ -5,6 +5,7 @@ import { isCopysetError } from '../../base/errors.ts';
 import type { Finding, JobKind, JobProgress } from '../../base/jobs/job-progress.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { AdminCall } from '../../clients/admin/caller.ts';
+import { causesOf } from '../../clients/admin/causes.ts';
 import type { ObjectPath, StoreStatus } from '../../clients/admin/contract.ts';
 import { messagesOf } from '../../clients/admin/issues.ts';
 import type { LostObject } from '../../clients/admin/object-data.ts';
@@ -134,7 +135,7 @@ async function hiddenFields(
   const { bucket, massDeletion, kind, findings } = value;
   if (Array.isArray(value.issues)) {
     const issues = value.issues.map(withoutJobDetails);
-    return { issues, ...(value.warnings && { warnings: messagesOf(issues, 'warning') }) };
+    return { issues, ...(value.warnings && { warnings: messagesOf(causesOf({ ...value, issues }), 'warning') }) };
   }
   if (massDeletion !== undefined && (await mayList(bucket ?? '')) !== true)
     return { massDeletion: { ...massDeletion, prefix: hidden } };

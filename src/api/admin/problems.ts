@@ -54,6 +54,7 @@ export function storeProblems({
   backupUrl,
 }: ProblemSources): Issue[] {
   const explained = offlineWithNode(volumes, nodes);
+  const ofSpace = spaceProblem(catalog.space);
   const lostNodes = nodes.flatMap(({ name, state, disks }) => (disks === 'lost' && state === 'down' ? name : []));
   return [
     ...(readOnly === undefined ? [] : [readOnly]),
@@ -80,7 +81,7 @@ export function storeProblems({
         `Volume ${id} may have lost files, or was restored from an old copy. Searching for its missing blocks.`,
       ),
     ),
-    ...[spaceProblem(catalog.space)].filter((problem) => problem !== undefined),
+    ...(ofSpace === undefined || ofSpace.code === readOnly?.code ? [] : [ofSpace]),
     ...singleJournal(volumes, catalog),
     ...failedJournals(catalog),
   ];

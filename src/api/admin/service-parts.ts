@@ -11,6 +11,7 @@ import type { GroupStatus } from '../../clients/admin/group-service.ts';
 import type { TeamUsage } from '../../clients/admin/teams.ts';
 import type { AccessKey, Account } from '../../store/access/credentials.ts';
 import type { CacheTier } from '../../store/cache/cache-tier.ts';
+import type { SiteNode } from '../../store/catalog/records/site.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import type { BackgroundJobs } from '../../store/maintenance/background-jobs.ts';
@@ -28,7 +29,7 @@ import type { Feature } from './feature.ts';
 
 export type ServiceParts = {
   /** In a site with managed etcd, all nodes that have joined, including those that have never started. */
-  readonly admittedNodes?: () => readonly { readonly name: string }[];
+  readonly admittedNodes?: () => readonly SiteNode[];
   /** `admittedNodes` is up to a second old unless this is called. */
   readonly refreshAdmittedNodes?: (call: CallOptions) => Promise<void>;
   readonly storage: Storage;

@@ -16,7 +16,10 @@ export function shortageIssues(reports: readonly NodeReport[]): Issue[] {
 
 function describe(cause: Shortage['cause'], where: string, offer: Offer): string {
   if (cause === 'rejects')
-    return `Repair waits, because writes fail on ${where}. Check if the disk is read-only, over a quota or broken.`;
+    return (
+      `Repair waits, because writes fail on ${where}. ` +
+      'Check if the disk is read-only, out of inodes, over a quota or broken.'
+    );
   const problem =
     cause === 'full'
       ? `Repair waits for room on ${where}.`

@@ -3,11 +3,13 @@
 import { defaultBalancerWeight } from '../../base/config/balancer-options.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
+import { describeAbsence, leftOutIssue } from '../../clients/admin/causes.ts';
 import type { VolumeStatus } from '../../clients/admin/contract.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { BalancedNode } from '../../clients/admin/node-service.ts';
-import type { Absence, Backend, NodeStatus } from '../../clients/admin/site-status.ts';
+import type { Backend, NodeStatus } from '../../clients/admin/site-status.ts';
 import type { NodeState } from '../../store/catalog/nodes.ts';
+import type { SiteNode } from '../../store/catalog/records/site.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';
 import { disksByNode } from '../../store/cluster/lost-nodes.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
@@ -15,7 +17,7 @@ import { namedLevel } from '../../store/startup/failure-domain.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-/** `reports` has the other nodes that have just answered. */
+/** `reports` has the other nodes that have just answered. Only a site with its own etcd has `admitted` nodes. */
 export function nodeStatuses(
   {
     nodes,
@@ -25,6 +27,7 @@ export function nodeStatuses(
   }: Pick<Cluster, 'nodes' | 'name' | 'coordinator' | 'absences'>,
   reports: ReadonlyMap<string, NodeReport>,
   volumes: readonly VolumeStatus[],
+  admitted: readonly SiteNode[] = [],
 ): NodeStatus[] {
   const absences = coordinator === asked ? ownAbsences : reports.get(coordinator ?? '')?.absences;
   const live = nodes.filter(({ isLive }) => isLive).map(({ name }) => name);
@@ -50,7 +53,35 @@ export function nodeStatuses(
       backend: backendIn(node),
     }),
   );
-  return statuses.toSorted((left, right) => left.name.localeCompare(right.name, 'en', { numeric: true }));
+  const missing = missingNodes(nodes, volumes, admitted).map((node) => ({
+    ...node,
+    absence: absences?.find((absence) => absence.node === node.name),
+  }));
+  return [...statuses, ...missing].toSorted((left, right) =>
+    left.name.localeCompare(right.name, 'en', { numeric: true }),
+  );
+}
+
+/** A catalog that was recovered, restored or moved has no leases, so it knows the absent nodes only by their disks. */
+function missingNodes(
+  known: readonly NodeState[],
+  volumes: readonly VolumeStatus[],
+  admitted: readonly SiteNode[],
+): NodeStatus[] {
+  const disksOf = Map.groupBy(volumes, ({ node, path }) => (isUrl(path) ? undefined : node));
+  for (const { name } of known) disksOf.delete(name);
+  const isMissed = ({ state, isLost }: VolumeStatus) => state === 'gone' || state === 'suspect' || isLost;
+  return [...disksOf].flatMap(([name, disks]) => {
+    if (name === undefined || !disks.some(isMissed)) return [];
+    const entry = admitted.find((node) => node.name === name);
+    const isLeftOut = entry !== undefined && entry.awaitsStart !== true;
+    return { ...nodeWithoutLease(name, entry?.address ?? ''), ...describeDisks(disks), isLeftOut };
+  });
+}
+
+export function nodeWithoutLease(name: string, address: string): NodeStatus {
+  const idle = { isCoordinator: false, isInMaintenance: false, cannotReach: [] };
+  return { name, state: 'down', address, endpoint: '', version: '', disks: 'none', ...idle };
 }
 
 /** Implements the operation of the same name. */
@@ -101,7 +132,7 @@ export function offlineWithNode(volumes: readonly VolumeStatus[], nodes: readonl
 /** A node without disks that is down is not a problem, because nothing depends on it. */
 export function nodeProblems(nodes: readonly NodeStatus[], volumes: readonly VolumeStatus[]): Issue[] {
   const offline = offlineWithNode(volumes, nodes);
-  return nodes.flatMap(({ name, state, address, disks, absence }) => {
+  return nodes.flatMap(({ name, state, address, disks, absence, isLeftOut }) => {
     const count = offline.filter(({ node }) => node === name).length;
     const missedBy = nodes.flatMap((other) => (other.cannotReach.includes(name) ? other.name : []));
     if (missedBy.length > 0)
@@ -113,7 +144,7 @@ export function nodeProblems(nodes: readonly NodeStatus[], volumes: readonly Vol
       );
     if (disks === 'lost' && state === 'down') {
       const takesBack = volumes.some(({ node, isLost }) => node === name && isLost);
-      const ifBack = takesBack ? 'It is used again if it returns. ' : '';
+      const ifBack = takesBack ? `It is used again if it ${isLeftOut ? 'joins again' : 'returns'}. ` : '';
       return issue(
         'node.lost',
         { node: name },
@@ -123,6 +154,7 @@ export function nodeProblems(nodes: readonly NodeStatus[], volumes: readonly Vol
       );
     }
     if (count === 0) return [];
+    if (isLeftOut) return leftOutIssue([name]);
     if (state === 'starting')
       return issue('node.down', { node: name }, `Node ${name} is starting and has not opened its volumes yet.`);
     return issue(
@@ -156,11 +188,4 @@ export function clonedNodes(reports: ReadonlyMap<string, NodeReport>, volumes: r
       'directory and its volumes, and start it again.';
     return issue('node.cloned', { node }, message);
   });
-}
-
-function describeAbsence({ lostInMs, obstacle }: Partial<Absence> = {}): string {
-  if (obstacle !== undefined) return ` The site waits for it, because ${obstacle}.`;
-  if (lostInMs === undefined) return '';
-  const minutes = Math.max(1, Math.ceil(lostInMs / 60_000));
-  return ` Otherwise its copies are restored on the other nodes in ${counted(minutes, 'minute')}.`;
 }

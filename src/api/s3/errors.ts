@@ -5,6 +5,7 @@
  */
 
 import { CopysetError, type ErrorCode, type ErrorDetails, type ErrorKind, toCopysetError } from '../../base/errors.ts';
+import { isObstacle, obstacles } from '../../base/obstacles.ts';
 import type { Action, Resource } from '../../store/access/action.ts';
 
 type Entry = { readonly status: number; readonly text: string };
@@ -31,7 +32,7 @@ export const s3Codes = {
   IncompleteBody: { status: 400, text: 'The body is shorter than its declared length' },
   InsufficientStorage: {
     status: 503,
-    text: 'No space is left on the disks of the server; reads still work, and usually deletes',
+    text: 'The volumes are out of space or inodes, or have reached a quota; reads still work, and usually deletes',
   },
   InternalError: { status: 500, text: 'An internal error occurred; try again' },
   InvalidAccessKeyId: { status: 403, text: 'The access key id does not exist' },
@@ -97,7 +98,10 @@ export const s3Codes = {
     status: 403,
     text: 'The signature does not match; check the secret access key',
   },
-  SlowDown: { status: 503, text: 'Server overloaded; reduce the request rate and try again' },
+  SlowDown: {
+    status: 503,
+    text: 'The server is busy, or your team has reached one of its limits; reduce the request rate and try again',
+  },
   TooManyLocks: { status: 403, text: 'The access key holds too many Copyset locks' },
   XAmzContentSHA256Mismatch: { status: 400, text: 'The body does not match x-amz-content-sha256' },
 } as const satisfies Record<string, Entry>;
@@ -188,6 +192,9 @@ const safeSubjects: ReadonlySet<unknown> = new Set(['replicated', 'lock', 'edge'
 const texts: Readonly<Partial<Record<ErrorCode, string>>> = {
   'block.unavailable': 'No intact copy of the data can be read at the moment',
   'key.unavailable': 'The encryption key is not available to the server at the moment',
+  'catalog.damaged': "The store's metadata is damaged, and an operator must repair it",
+  'kv.unreachable': "The database with the store's metadata does not answer; try again",
+  'write.not_durable': 'Too few volumes are available to store the data safely; try again',
   'site.unreachable': 'This request needs another site of the bucket, which does not answer; try again',
 };
 
@@ -228,10 +235,12 @@ export function toFailure(thrown: unknown): S3Failure {
   const code = own ?? subjectCode(error) ?? byCode[error.code] ?? byKind[error.kind];
   const { status, text } = s3Codes[code];
   const isSafe = own !== undefined || codesWithSafeMessages.has(error.code) || safeSubjects.has(error.details.what);
-  const message = isSafe ? error.message : (texts[error.code] ?? text);
-  // S3 has no code for data without an intact copy, so our own clients get the store's code in a header.
-  const storeCode = error.code === 'block.unavailable' && { 'x-copyset-error': error.code };
-  const headers = { ...headersOf(code, error.details), ...storeCode };
+  const obstacle = isObstacle(error.details.obstacle) ? error.details.obstacle : undefined;
+  const fixedText = obstacle === undefined ? (texts[error.code] ?? text) : obstacles[obstacle].text;
+  const message = isSafe ? error.message : fixedText;
+  // S3 has no codes for these causes, so our own clients get the store's code in a header.
+  const storeCode = error.code === 'block.unavailable' ? error.code : obstacle;
+  const headers = { ...headersOf(code, error.details), ...(storeCode && { 'x-copyset-error': storeCode }) };
   return { code, status, message, fields: fieldsOf(code, error.details), headers };
 }
 

@@ -26,9 +26,11 @@ export function printNodes({ node: asked, nodes = [], database, survives, volume
     disks,
     hasWrongClock,
     awaitsStart,
+    isLeftOut,
     address,
   }: NodeStatus) => [
     awaitsStart && `joined at ${address}, not started`,
+    isLeftOut && 'missing since the recovery',
     disks !== 'active' && disks !== 'none' && disks,
     isInMaintenance && 'in maintenance',
     hasWrongClock && 'wrong clock',

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { listenOn } from '../../api/s3/http/http-server.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { toCopysetError } from '../../base/errors.ts';
+import { causesOf } from '../../clients/admin/causes.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { openFilesLimit } from '../../server/monitoring/request-metrics.ts';
 import type { ListenAddress, ServerOptions } from '../../server/running-server.ts';
@@ -54,7 +55,9 @@ export async function checkServer(options: Options, status: StoreStatus | undefi
 
 function problemsOf(status: StoreStatus | undefined): Pick<Diagnosis, 'message' | 'code'>[] {
   if (status === undefined) return [];
-  return status.issues.filter(({ severity }) => severity === 'problem').map(({ code, message }) => ({ code, message }));
+  return causesOf(status)
+    .filter(({ severity }) => severity === 'problem')
+    .map(({ code, message }) => ({ code, message }));
 }
 
 /**

@@ -64,6 +64,10 @@ export const issueCodes = {
   'node.down': problem('A node with disks is down, or is still starting.', 'Start it, and wait until it is ready.'),
   'node.unreachable': problem('A running node does not answer other nodes.', 'Repair the network.'),
   'node.lost': problem('The site has given up a node.', 'Start it, or run `copyset node forget`.'),
+  'node.left_out': problem(
+    'A node has been missing since the catalog was recovered.',
+    'Let it join again with a new invitation, or run `copyset node replace`.',
+  ),
   'node.not_started': warning(
     "A machine has joined and has the site's keys, but has not started.",
     'Start it, or run `copyset node forget`.',
@@ -99,7 +103,10 @@ export const issueCodes = {
     'Too few journals work, so writes are rejected.',
     'Bring back their disks, or run `copyset catalog accept-loss --yes`.',
   ),
-  'catalog.disk_full': problem('The disk of the catalog or its journals is full.', 'Free space on that disk.'),
+  'catalog.disk_full': problem(
+    'The disk of the catalog, of its journals or of PostgreSQL is full.',
+    'Free space on that disk.',
+  ),
   'catalog.quota': problem(
     'etcd is close to its quota.',
     'Run `copyset catalog migrate`. For an external etcd, you can also run `etcdctl defrag` or raise the quota.',

@@ -1,6 +1,5 @@
 /** The problems and warnings of `status` as values, so that programs need not read sentences. */
 import { type IssueCode, issueCodes, type Severity } from './issue-codes.ts';
-import { withVolumeNames } from './volume-names.ts';
 
 /** What an issue is about. A volume is given by its id, and everything else by its name. */
 export type Subject = {
@@ -60,25 +59,4 @@ export function issue(code: IssueCode, about: Subject, text: string | ((offer: O
 
 export function messagesOf(issues: readonly Issue[], severity: Severity): string[] {
   return issues.filter((each) => each.severity === severity).map(({ message }) => message);
-}
-
-type WithVolumes = { readonly volumes: readonly { readonly id: string; readonly name: string }[] };
-
-/** Sets the issues of a status, and derives `problems` and `warnings`. Ids of volumes in the texts become names. */
-export function withIssues<Status extends WithVolumes>(status: Status, all: readonly Issue[]) {
-  const named = (text: string) => withVolumeNames(text, status.volumes);
-  const issues = all.map((each) => ({
-    ...each,
-    message: named(each.message),
-    commands: each.commands.map((command) => ({ ...command, line: named(command.line) })),
-  }));
-  return { ...status, issues, problems: messagesOf(issues, 'problem'), warnings: messagesOf(issues, 'warning') };
-}
-
-/** Returns the status with further issues at the end. */
-export function addIssues<Status extends WithVolumes & { readonly issues: readonly Issue[] }>(
-  status: Status,
-  more: readonly Issue[],
-) {
-  return withIssues(status, [...status.issues, ...more]);
 }

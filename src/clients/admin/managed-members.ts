@@ -50,7 +50,7 @@ function slowDisk(disk: SlowDisk): Issue {
 function memberDown(name: string): Issue {
   return issue(
     'catalog.member_down',
-    { member: name },
+    { member: name, node: name },
     (offer) =>
       `The member of etcd on node ${name} does not answer. Start that node or repair the network, and stop no other ` +
       'node that has a member. If the machine is gone for good, add a new node and run ' +

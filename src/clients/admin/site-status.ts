@@ -7,6 +7,8 @@ export type NodeStatus = {
   readonly state: 'up' | 'starting' | 'unreachable' | 'down';
   /** Set for a machine that has joined, but has not started yet. It has no endpoint and no version. */
   readonly awaitsStart?: boolean | undefined;
+  /** Set for a node that has been missing since a recovery of the catalog. It must join again before it can serve. */
+  readonly isLeftOut?: boolean | undefined;
   /** The URL of its S3 API. */
   readonly endpoint: string;
   /** The host and port at which other nodes call it. */

@@ -7,6 +7,7 @@ import { knownNameHash, nameBlock } from '../../base/block-name.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
+import { becauseOf } from '../../base/obstacles.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { type ManifestNodes, walkContent } from '../../store/object/content/manifest.ts';
@@ -206,5 +207,5 @@ export class Fetcher {
 
 /** The error for a block that is evicted or damaged again before it can be read. */
 export function thrashing(): CopysetError {
-  return new CopysetError('busy', 'the edge loses blocks before they are read; raise its budget, or check its disk');
+  return new CopysetError('busy', 'the edge loses blocks before they are read', { details: becauseOf('edge.cache') });
 }

@@ -185,6 +185,14 @@ function defineStore(gauge: StatusGauge): void {
   gauge('copyset_catalog_quota_bytes', 'Size at which etcd accepts only deletes.', ({ catalog: { space } }) =>
     space === undefined ? [] : [{ value: space.quotaBytes }],
   );
+  gauge(
+    'copyset_catalog_full',
+    '1 while the catalog has no room, so that writes are rejected.',
+    ({ state, issues }) => {
+      const lacksRoom = issues.some(({ code }) => code === 'catalog.quota' || code === 'catalog.disk_full');
+      return [{ value: Number(state === 'read-only' && lacksRoom) }];
+    },
+  );
   gauge('copyset_journal_ok', '1 if the journal is up to date.', ({ catalog: { journals } }) =>
     journals.map(({ volume, state }) => ({ value: state === 'ok' ? 1 : 0, labels: { volume } })),
   );

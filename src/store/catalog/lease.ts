@@ -15,6 +15,7 @@ import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { requireFormatLevel } from '../../base/format-level.ts';
 import type { ProcessId } from '../../base/ids.ts';
+import { isObstacle } from '../../base/obstacles.ts';
 import type { Commit, CommitResult, Entry, Expectation, Kv } from '../kv/kv.ts';
 import { type Heartbeat, heartbeatCodec, type LeaseKeys, type LeaseRecord, leaseCodec } from './records/lease.ts';
 import { storeCodec, storeKey } from './records/store-entry.ts';
@@ -175,6 +176,8 @@ export class Lease {
   #lapse: { readonly sinceMs: number; readonly end: PromiseWithResolvers<void> } | undefined;
   /** Why the lease has ended. Invariant: once it is set, it stays set, and no further commit is sent. */
   #reason: CopysetError | undefined;
+  /** The error of the latest heartbeat, if the database has answered it with a reason, such as its quota. */
+  #refusal: CopysetError | undefined;
 
   /** Use `takeLease`. */
   constructor(options: LeaseOptions, taken: { record: Uint8Array; report: HeartbeatReport; started: Moment }) {
@@ -193,6 +196,9 @@ export class Lease {
   get problem(): CopysetError | undefined {
     if (this.#reason !== undefined) return this.#reason;
     if (!this.#checkLapse()) return undefined;
+    const cause = this.#refusal;
+    if (cause !== undefined)
+      return new CopysetError('not_serving', `this node cannot renew its lease: ${cause.message}`, { cause });
     return new CopysetError('not_serving', 'the catalog does not answer, so this node may not be up to date');
   }
 
@@ -305,9 +311,11 @@ export class Lease {
       try {
         await this.commit({ put, ...urgent }, { signal }).finally(() => this.#checkLapse());
         this.#renewed = started;
+        this.#refusal = undefined;
         this.#checkLapse();
         heartbeat.resolve(true);
       } catch (error) {
+        this.#refusal = isCopysetError(error) && isObstacle(error.details.obstacle) ? error : undefined;
         heartbeat.resolve(false);
         throwIfBug(error); // After any other failure, `problem` reports the lapse in time.
       }

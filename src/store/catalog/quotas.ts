@@ -12,6 +12,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, maxNodeSkewMs } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { becauseOf } from '../../base/obstacles.ts';
 import type { Commit, Expectation, Kv, Put } from '../kv/kv.ts';
 import { changeBucket, findBucket } from './buckets.ts';
 import { objectsIn, planNote, QuotaCount, removeNotes } from './quota-count.ts';
@@ -207,7 +208,9 @@ export function refuseIfPaused({ name, pausedUntilMs }: BucketRecord, nowMs: num
   const leftMs = (pausedUntilMs ?? nowMs) - nowMs;
   // A longer pause was begun by a clock that was ahead.
   if (leftMs > 0 && leftMs <= pauseMs + maxNodeSkewMs)
-    throw new CopysetError('busy', `The objects of bucket ${name} are being counted for its new quota`);
+    throw new CopysetError('busy', `The objects of bucket ${name} are being counted for its new quota`, {
+      details: becauseOf('bucket.counting'),
+    });
 }
 
 export async function endPause(kv: Kv, bucket: BucketRecord, nowMs: number, options: CallOptions): Promise<void> {

@@ -9,6 +9,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { WriteOrigin } from '../../base/notifications.ts';
 import type { VersionLock } from '../../base/object-lock.ts';
+import { becauseOf } from '../../base/obstacles.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
 import { earliestDateMs, replacedBytesOf } from './checkpoints.ts';
@@ -168,7 +169,7 @@ async function planNewVersion(
   requireSiteFor(bucket, request.condition);
   if (bucket.restore?.isNew === true)
     throw new CopysetError('read_only', `bucket ${bucket.name} is being restored from a backup`, {
-      details: { hint: 'wait for the restore; if it was interrupted, run `copyset backup restore` again' },
+      details: becauseOf('bucket.restoring'),
     });
   const held = request.condition?.fences && (await planFences(kv, bucket, request.condition.fences, options));
   const found = request.found ?? (await findCurrent(kv, bucket, request.version.key, options));

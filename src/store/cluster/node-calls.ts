@@ -43,6 +43,8 @@ export type NodeReport = {
   /** The volumes for which the node's background work waits. */
   readonly shortages?: readonly Shortage[];
   readonly isStarting?: boolean;
+  /** Whether PostgreSQL has recently refused a commit of this node for lack of space. */
+  readonly isPostgresFull?: boolean;
   readonly jobs: readonly JobProgress[];
   readonly failingJobs?: readonly FailingJob[];
   /** A lower bound for the copies that the node's volumes lack and that are not in the repair queue yet. */

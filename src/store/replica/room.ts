@@ -7,6 +7,7 @@ import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { getOrCreate } from '../../base/memoize.ts';
+import { becauseOf } from '../../base/obstacles.ts';
 import { copysetOf } from '../layout/layout.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
 import type { PutOptions, Volume, VolumeUsage } from '../volume/volume.ts';
@@ -208,5 +209,5 @@ function isOverclaimed({ measured }: VolumeRoom): boolean {
 
 function onlyReserveLeft(volumes: readonly VolumeId[]): CopysetError {
   const message = `volume ${volumes[0]} is nearly full, and its last space is kept for clients`;
-  return new CopysetError('disk.full', message, { details: { volumes: [...volumes] } });
+  return new CopysetError('disk.full', message, { details: { ...becauseOf('volume.reserve'), volumes: [...volumes] } });
 }

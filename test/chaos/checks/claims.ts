@@ -25,6 +25,7 @@ export function checkClaims(world: World, asked: Node, status: StoreStatus): voi
   }
   const claims = [
     ...contradictions(status),
+    ...omissions(status),
     ...(isSettled(world, status) ? [...aboutOutages(world, status), ...aboutTimes(world, status)] : []),
   ];
   timeline.count('check: the claims of status');
@@ -36,6 +37,14 @@ function* contradictions({ safety, underReplicatedBlocks, lost, problems }: Stor
   if (safety === 'safe' && underReplicatedBlocks > 0) yield 'the data is safe, and that blocks lack copies';
   if (safety !== 'lost' && (lost?.objects ?? 0) > 0) yield `the data is ${safety}, and that objects are lost`;
   if (safety === 'lost' && problems.length === 0) yield 'data is lost, and that it has no problem';
+}
+
+function* omissions({ issues, problems, nodes, volumes }: StoreStatus): Iterable<string> {
+  if (problems.length === 0 && issues.some(({ severity }) => severity === 'problem'))
+    yield 'it has no problem, although one of its issues is a problem';
+  for (const { node, path } of volumes.filter(({ state, path }) => state === 'gone' && path.startsWith('/')))
+    if (node !== undefined && nodes?.every(({ name }) => name !== node))
+      yield `${path} on ${node} is offline, but did not count that node`;
 }
 
 function* aboutOutages({ deployment, history }: World, status: StoreStatus): Iterable<string> {

@@ -66,7 +66,7 @@ describe('a site', () => {
 
     await Promise.all([a.stop('SIGKILL'), zoned.stop('SIGKILL')]);
     await expectObjects(c);
-    await expect.poll(problemsOf(d), waiting).toContain('The site waits for it');
+    await expect.poll(problemsOf(d), waiting).toMatch(/^Nodes a and b are down.* The site waits for each of them.*$/);
     expect((await commandOn(d, 'node', 'forget', 'a')).code).not.toBe(0);
   });
 });

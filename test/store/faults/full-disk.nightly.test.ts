@@ -110,6 +110,7 @@ describe.skipIf(whyNoMounts !== undefined)(`full disks (${whyNoMounts ?? 'with s
     disk.fill();
     await objects.putUntilRefused(100);
     expect((await objects.dev.status()).problems.join()).toContain('full; only deletes are accepted');
+    await expect(objects.client.put(bucket, 'refused', Buffer.alloc(100))).rejects.toThrow('metadata is full');
     await objects.verify();
     await objects.delete(150);
     await objects.verify();

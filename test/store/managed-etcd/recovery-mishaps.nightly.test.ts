@@ -3,7 +3,7 @@ import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { recoverSite, surveySite } from '../../../src/store/managed-etcd/recovery/recover-site.ts';
-import { followDiagnosis } from '../../support/advice.ts';
+import { followAdvice, followDiagnosis } from '../../support/advice.ts';
 import { ManagedSite } from './managed-site.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
 import {
@@ -47,7 +47,7 @@ test('an old majority stops when it hears of the recovery, and new machines make
   await site.invite(c);
   const [d, e] = await Promise.all([site.join('d'), site.join('e')]);
   await site.untilVoters(3, [c, d, e]);
-  await c.json('node', 'replace', 'a', 'd');
+  await followAdvice('node.left_out', c.directory, { choose: 'node replace a', fill: { NEW: 'd' } });
   await c.json('node', 'replace', 'b', 'e');
   await expect.poll(() => c.status(), patience).toMatchObject({ safety: 'safe', problems: [] });
   const namesInFile = async () => (await c.file()).record.nodes.map(({ name }) => name).sort();

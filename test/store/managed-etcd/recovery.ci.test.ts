@@ -34,6 +34,7 @@ test('one of three nodes recovers, and the other two serve nothing when they ret
   expect(result.source).not.toHaveProperty('copy');
   expect(result.cluster).not.toBe(files[0]?.cluster);
   await expectObject(c, 'before');
+  expect((await c.status()).nodes?.map(({ state }) => state)).toEqual(['down', 'down', 'up']);
 
   a.launch();
   await expectFenced(a);

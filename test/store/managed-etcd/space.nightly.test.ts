@@ -90,8 +90,14 @@ test('a catalog that has no room left can still be moved', { timeout: timeoutMs 
   const url = String(stack.adopt(await postgres.start(), (engine) => engine.stop()).options.catalog);
   await using site = await ManagedSite.create({ disks: 1 });
   const a = await site.init('a');
+  // A node measures often only if etcd is rather full already.
+  await fillCatalog(a, 0.5 * quotaBytes);
   await restartWithQuota(a, quotaBytes);
   await expect(fillCatalog(a, 2 * quotaBytes)).rejects.toMatchObject({ code: 'disk.full' });
+  let buckets = 0;
+  const create = () => clientOf(site, a).createBucket(`bucket-${buckets++}`).then(String, String);
+  await expect.poll(create, patience).toContain('the quota of etcd');
+  await expect.poll(async () => (await a.status()).problems.join(), patience).toMatch(/rejected.*catalog migrate/);
   expect(await a.run('catalog', 'migrate', url)).toMatchObject({ code: 0 });
   await untilLogged(a, 'The catalog was moved to');
 });

@@ -65,7 +65,9 @@ export async function changeRepository(
 }
 
 export function tooManyChanges({ id }: RepositoryPlace): CopysetError {
-  return new CopysetError('busy', `Too many clients are changing ${id} at once; try again`);
+  return new CopysetError('busy', `Too many clients are changing ${id} at once; try again`, {
+    details: { what: 'hub' },
+  });
 }
 
 /** Throws if clients cannot upload to the repository. */

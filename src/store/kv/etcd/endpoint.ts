@@ -23,6 +23,7 @@ import { abortedError, type CallOptions, raceAbort, throwIfAborted } from '../..
 import { asBuffer } from '../../../base/bytes.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
+import { becauseOf } from '../../../base/obstacles.ts';
 import { MiB } from '../../../base/units.ts';
 import { decodeWatchAnswer, type WatchAnswer } from './answers.ts';
 import {
@@ -310,7 +311,8 @@ const rules: readonly Rule[] = [
 function etcdError(error: ServiceError, endpoint: string): CopysetError {
   const rule = rules.find(({ code, text = '' }) => error.code === code && error.details.includes(text));
   const message = `etcd at ${endpoint}: ${error.details.replace(/\.? Resolution note: $/, '')}`;
-  return new CopysetError(rule?.meaning ?? 'bug', message, { cause: error });
+  const details = rule?.meaning === 'disk.full' ? becauseOf('etcd.quota') : {};
+  return new CopysetError(rule?.meaning ?? 'bug', message, { cause: error, details });
 }
 
 /** Whether the call was refused, without any effect, because a new login is necessary. */

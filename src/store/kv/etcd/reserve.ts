@@ -5,6 +5,7 @@
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import { becauseOf } from '../../../base/obstacles.ts';
 import { MiB } from '../../../base/units.ts';
 import type { Commit } from '../kv.ts';
 import { isAcceptedWhenFull } from '../limits.ts';
@@ -45,7 +46,10 @@ export class Reserve {
       this.#measuring ??= this.#measure().catch(throwIfBug);
       if (isSpent) await raceAbort(this.#measuring, signal);
     }
-    if (this.#isFull) throw new CopysetError('disk.full', "the catalog has nearly reached etcd's quota");
+    if (this.#isFull)
+      throw new CopysetError('disk.full', "the catalog has nearly reached etcd's quota", {
+        details: becauseOf('etcd.quota'),
+      });
     for (const { key, value } of commit.put ?? []) this.#allowedBytes -= key.byteLength + value.byteLength;
   }
 

@@ -8,6 +8,7 @@ import { raceAbort } from '../../../base/async/abort.ts';
 import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
+import { becauseOf } from '../../../base/obstacles.ts';
 import type { Revision } from '../kv.ts';
 import type { JournalSet, Point, Term } from './core/history.ts';
 import { membersOf, writeQuorum } from './core/recovery.ts';
@@ -201,7 +202,8 @@ export class JournalGroup {
     const what = 'too few journals can be written';
     if (!isFull) return new CopysetError('read_only', what, { cause });
     const advice = 'Even deletes need some space: first remove other files from the disks of the volumes.';
-    return new CopysetError('disk.full', `${what}, because their disks are full. ${advice}`, { cause });
+    const details = becauseOf('catalog.disk');
+    return new CopysetError('disk.full', `${what}, because their disks are full. ${advice}`, { cause, details });
   }
 
   #notify(): void {

@@ -15,6 +15,7 @@ import { anySignal, type CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError, type ErrorCode, isCopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
+import { becauseOf } from '../../../base/obstacles.ts';
 import { CommitQueue } from '../commit-queue.ts';
 import type {
   Change,
@@ -330,7 +331,9 @@ export class JournaledKv implements Kv {
   /** Rejects commits that need more space, because the rest of a full disk is reserved for commits that free space. */
   #refuseGrowth(commit: Commit): void {
     if (isAcceptedWhenFull(commit, this.#context.limits.fullPutBytes)) return;
-    throw new CopysetError('disk.full', 'The disks of the catalog are full: only deletes are accepted');
+    throw new CopysetError('disk.full', 'The disks of the catalog are full: only deletes are accepted', {
+      details: becauseOf('catalog.disk'),
+    });
   }
 }
 

@@ -53,7 +53,7 @@ export async function commitBatch(
   const [row] = await session.write<Answer>(call, lane).catch((error: unknown) => {
     const failure = postgresError(error, session.server);
     if (wasRolledBack(error)) throw failure;
-    throw new CopysetError('kv.unknown_outcome', `a commit was not confirmed: ${failure.message}`, { cause: error });
+    throw new CopysetError('kv.unknown_outcome', `a commit was not confirmed: ${failure.message}`, { cause: failure });
   });
   const { results, seen } = row as Answer;
   return results.map(Number).map((result) => {

@@ -6,6 +6,7 @@ import pg from 'pg';
 import { throwIfAborted } from '../../../base/async/abort.ts';
 import { settlesWithin, systemClock } from '../../../base/clock.ts';
 import { CopysetError, type ErrorCode } from '../../../base/errors.ts';
+import { becauseOf } from '../../../base/obstacles.ts';
 import { isSettled, waitUntilSettled } from './failover-wait.ts';
 import { currentInstance, currentTimeline, type Names, prepareSchema } from './schema.ts';
 
@@ -320,7 +321,8 @@ export function postgresError(error: unknown, server: string): CopysetError {
   const message = `PostgreSQL at ${server}: ${error instanceof Error ? messageOf(error) : String(error)}`;
   const state = error instanceof pg.DatabaseError ? (error.code ?? '') : '08';
   const code = meanings.find(([prefix]) => state.startsWith(prefix))?.[1] ?? 'bug';
-  return new CopysetError(code, message, { cause: error });
+  const details = code === 'disk.full' ? becauseOf('postgres.disk') : {};
+  return new CopysetError(code, message, { cause: error, details });
 }
 
 /**

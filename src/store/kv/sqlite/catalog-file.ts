@@ -8,6 +8,7 @@ import { dirname } from 'node:path';
 import { DatabaseSync, type SQLInputValue } from 'node:sqlite';
 import { compareBytes } from '../../../base/bytes.ts';
 import { CopysetError, type ErrorCode } from '../../../base/errors.ts';
+import { becauseOf } from '../../../base/obstacles.ts';
 import { damage } from '../single-copy.ts';
 import { changeOf, decodeMeta, emptyState, encodeMeta, type Meta, type Row } from './rows.ts';
 
@@ -213,7 +214,8 @@ export function sqliteError(error: unknown, path: string): CopysetError {
   const isHuge = error instanceof Error && 'code' in error && error.code === 'ERR_OUT_OF_RANGE';
   const code = codes[result] ?? codes[result & 0xff] ?? (isHuge ? 'catalog.damaged' : 'bug');
   const reason = error instanceof Error ? error.message : String(error);
-  return new CopysetError(code, `${path}: ${reason}`, { cause: error });
+  const details = code === 'disk.full' ? becauseOf('catalog.disk') : {};
+  return new CopysetError(code, `${path}: ${reason}`, { cause: error, details });
 }
 
 /** Runs file system calls and translates their errors to `disk.full` or `disk.io`. */
@@ -222,7 +224,8 @@ export function onDisk<T>(path: string, work: () => T): T {
     return work();
   } catch (error) {
     const full = error instanceof Error && 'code' in error && (error.code === 'ENOSPC' || error.code === 'EDQUOT');
-    throw new CopysetError(full ? 'disk.full' : 'disk.io', `${path}: ${String(error)}`, { cause: error });
+    const details = full ? becauseOf('catalog.disk') : {};
+    throw new CopysetError(full ? 'disk.full' : 'disk.io', `${path}: ${String(error)}`, { cause: error, details });
   }
 }
 

@@ -27,6 +27,18 @@ const recheckSpaceMs = 5_000;
 /** With the default quota, this is just below the ten million objects that etcd is tested with. */
 const adviseMoveAt = 1 / 3;
 const warnAt = 0.8;
+/**
+ * PostgreSQL does not report its free space, and small commits can succeed on a full disk. So it counts as full for
+ * this long after it has refused one.
+ */
+const postgresFullForMs = 30_000;
+
+export const fullPostgres = issue(
+  'catalog.disk_full',
+  {},
+  'Writes are rejected, because the disk of PostgreSQL is full. Free space there, or enlarge that disk. Adding ' +
+    'volumes does not help.',
+);
 
 /** An open database. `close` also stops the local PostgreSQL server, if one was started for the database. */
 export type Database = { readonly kv: SharedKv; readonly close: () => Promise<void> };
@@ -97,15 +109,16 @@ export function withoutJournals({ kv, failed, database, log }: NodeCatalog): Ope
     throw new CopysetError('unsupported', 'the catalog is in a database: restore it with its own tools');
   };
   return {
-    ...watchingForDamage(kv),
+    ...watchingForDamage(kv, space),
     hasJournals: false,
     hasQuota: database.space !== undefined,
     status: async () => {
       const { revision, incarnation } = await kv.status();
       return { revision, incarnation, journals: [], ...(space.usage === undefined ? {} : { space: space.usage }) };
     },
+    // A full database affects all nodes, and they must stay ready for reads and deletes.
     readOnlyReason: () => undefined,
-    readOnlyIssue: () => undefined,
+    readOnlyIssue: () => space.refusal,
     isFull: () => space.isFull,
     checkSpace: (call) => space.check(call),
     journalVolumes: () => [],
@@ -118,11 +131,12 @@ export function withoutJournals({ kv, failed, database, log }: NodeCatalog): Ope
   };
 }
 
-/** Any call can meet damage, such as that of a client's request, and `status` must then show it. */
-function watchingForDamage(inner: Kv): Pick<OpenCatalog, 'kv' | 'takeDamage'> {
+/** Any call, such as that of a client's request, can meet damage or a full database, and `status` must then show it. */
+function watchingForDamage(inner: Kv, space: CatalogSpace): Pick<OpenCatalog, 'kv' | 'takeDamage'> {
   let damage: string | undefined;
   const note = (error: unknown): never => {
     if (isCopysetError(error, 'catalog.damaged')) damage = error.message;
+    space.noteFailure(error);
     throw error;
   };
   const kv: Wrapper<Kv> = {
@@ -156,6 +170,7 @@ export class CatalogSpace {
   readonly #read: (options: CallOptions) => Promise<SpaceUsage | undefined>;
   readonly #log: Log;
   #nextCheckMs = 0;
+  #postgresFullUntilMs = Number.NEGATIVE_INFINITY;
   #problem: string | undefined;
   /** The last known space usage. Undefined if the database has no quota or has not reported its usage yet. */
   usage: SpaceUsage | undefined;
@@ -169,11 +184,28 @@ export class CatalogSpace {
   async check(options: CallOptions): Promise<void> {
     if (systemClock.monotonicMs() < this.#nextCheckMs) return;
     this.#nextCheckMs = systemClock.monotonicMs() + checkSpaceEveryMs;
+    const wasFull = this.isFull;
     this.usage = await this.#read(options);
     const problem = spaceProblem(this.usage)?.message;
-    if (problem !== undefined && this.#problem === undefined) this.#log.warn(problem, { ...this.usage });
+    const isNews = this.#problem === undefined || (this.isFull && !wasFull);
+    if (problem !== undefined && isNews) this.#log.warn(problem, { ...this.usage });
     this.#problem = problem;
     if (problem !== undefined) this.#nextCheckMs = systemClock.monotonicMs() + recheckSpaceMs;
+  }
+
+  /** Lets `status` show at once why a commit was refused. */
+  noteFailure(error: unknown): void {
+    const obstacle = isCopysetError(error) ? error.details.obstacle : undefined;
+    if (obstacle === 'etcd.quota' && !this.isFull) this.#nextCheckMs = 0;
+    if (obstacle !== 'postgres.disk') return;
+    if (this.refusal === undefined) this.#log.warn(fullPostgres.message, { error });
+    this.#postgresFullUntilMs = systemClock.monotonicMs() + postgresFullForMs;
+  }
+
+  /** The problem for which the database refuses writes, if it does. */
+  get refusal(): Issue | undefined {
+    if (this.isFull) return spaceProblem(this.usage);
+    return systemClock.monotonicMs() < this.#postgresFullUntilMs ? fullPostgres : undefined;
   }
 
   get isFull(): boolean {
@@ -187,7 +219,7 @@ export function spaceProblem(usage: SpaceUsage | undefined): Issue | undefined {
   if (usage === undefined || usage.fileBytes < warnAt * usage.quotaBytes) return undefined;
   const percent = (bytes: number) => `${Math.floor((100 * bytes) / usage.quotaBytes)}%`;
   const reached = `The catalog has reached ${percent(usage.fileBytes)} of etcd's quota.`;
-  const problem = `${reached} When it is full, only deletes are accepted.`;
+  const problem = `${reached} ${describeEffect(usage)}`;
   const etcdctl = usage.member === undefined ? 'etcdctl' : `etcdctl --endpoints ${shellWord(usage.member)}`;
   return issue('catalog.quota', {}, (offer) =>
     usage.usedBytes < warnAt * usage.fileBytes
@@ -196,6 +228,12 @@ export function spaceProblem(usage: SpaceUsage | undefined): Issue | undefined {
       : `${problem} Raise \`--quota-backend-bytes\` of etcd, or move the catalog to PostgreSQL with ` +
         '`copyset catalog migrate`.',
   );
+}
+
+function describeEffect(usage: SpaceUsage): string {
+  return roomIn(usage) > 0
+    ? 'When it is full, only deletes are accepted.'
+    : 'Writes are rejected, and adding disks does not help. Reads and deletes still work.';
 }
 
 /** A site defragments its own etcd, so the operator only has to act if the records themselves need the space. */
@@ -207,8 +245,8 @@ function managedSpaceProblem(usage: SpaceUsage): Issue | undefined {
   const percent = Math.floor((100 * usedBytes) / quotaBytes);
   return issue(isNearlyFull ? 'catalog.quota' : 'catalog.large', {}, (offer) =>
     isLarge
-      ? `The catalog uses ${percent}% of etcd's quota. When it is full, only deletes ` +
-        `are accepted. Set up PostgreSQL, and move the catalog there with ${offer('copyset catalog migrate URL')}. ` +
+      ? `The catalog uses ${percent}% of etcd's quota. ${describeEffect(usage)} ` +
+        `Set up PostgreSQL, and move the catalog there with ${offer('copyset catalog migrate URL')}. ` +
         'The site serves nothing during the move.'
       : "etcd's file is near its quota, so only deletes are accepted. The site frees the unused part by itself " +
         'when all members of etcd are up, out of maintenance, and have disk space for a copy of the file.',

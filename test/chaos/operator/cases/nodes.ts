@@ -289,6 +289,9 @@ export const managed: Topic = {
         await second.refused('catalog replace-etcd --yes', /--lost/);
         await second.change(line);
         await checkFixture(second, fixture);
+        await second.until('the missing node in the status', async () =>
+          (await second.status()).issues.some(({ code }) => code === 'node.left_out'),
+        );
       }),
     },
   },
