@@ -47,7 +47,8 @@ export function Volumes({ volumes, showsPaths, ...props }: Props) {
         const details = [
           showsPaths && path,
           kind !== 'disk' && kind,
-          counted(blocks, 'block'),
+          // A volume that is gone reports no blocks, but is not empty.
+          (state !== 'gone' || blocks > 0) && counted(blocks, 'block'),
           !areEqual && `weight ${volume.weight}`,
         ];
         // A node's card says once what concerns all its disks.

@@ -50,11 +50,14 @@ export async function withOldCatalog(
     return { ...status, oldCatalog: { reachesMs, missingMs } };
   const time = (ms: number) => new Date(ms).toISOString().replace(/\.\d+/, '');
   const since = reachesMs === undefined ? '' : ` from about ${time(reachesMs)}`;
+  // After a recovery, the volumes that remain may know of nothing later than the catalog does.
+  const isGapKnown = reachesMs === undefined || time(missingMs) > time(reachesMs);
+  const gap = isGapKnown ? `but the store was in use until ${time(missingMs)}` : 'and may lack later changes';
   const problem = issue(
     'catalog.old',
     {},
     (offer) =>
-      `The catalog is an old copy${since}, but the store was in use until ${time(missingMs)}. No blocks are deleted ` +
+      `The catalog is an old copy${since}, ${gap}. No blocks are deleted ` +
       'until you decide. Either start the store on the current catalog, which lacks what clients write now, or ' +
       `give up the later changes with ${offer('copyset catalog accept-old --yes')}. Without --yes, that command only ` +
       'shows what is lost.',

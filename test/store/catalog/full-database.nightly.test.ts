@@ -52,11 +52,10 @@ test.skipIf(whyNoEtcd() !== undefined)('etcd at its quota', { timeout: 180_000 }
   while ((await outcomeOf(add())) === 'done');
   await expect.poll(() => write(), patience).not.toBe('done');
   for (const client of clients) expect.soft(await write(client)).toMatch(/^InsufficientStorage.*quota of etcd/);
+  const token = makeToken({ accessKeyId: credentials.accessKeyId }, credentials.secretAccessKey, 'runs');
   const hub = await fetch(`${endpoint}/_hf/runs/api/repos/create`, {
     method: 'POST',
-    headers: {
-      authorization: `Bearer ${makeToken({ accessKeyId: credentials.accessKeyId }, credentials.secretAccessKey, 'runs')}`,
-    },
+    headers: { authorization: `Bearer ${token}` },
     body: JSON.stringify({ organization: 'lab', name: 'model' }),
   });
   expect.soft(await hub.text()).toContain('quota of etcd');
