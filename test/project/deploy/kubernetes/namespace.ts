@@ -65,7 +65,7 @@ export class Namespace {
   async install(name: string, values: object = {}): Promise<string> {
     const path = join(this.folder, `${name}.yaml`);
     await writeFile(path, stringify({ fullnameOverride: name, ...values }));
-    await this.run('helm', 'upgrade', '--install', name, chart, '--values', path, '--wait', '--timeout', '5m');
+    await this.run('helm', 'upgrade', '--install', name, chart, '--values', path, '--wait', '--wait-for-jobs');
     return `http://${await this.field(`service/${name}`, '.spec.clusterIP')}:9000`;
   }
 

@@ -5,10 +5,11 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { root } from '../../../../tools/process.ts';
 import { controlAddress } from './cluster.ts';
-import { describeOnKubernetes, secret } from './namespace.ts';
+import { chart, describeOnKubernetes, secret } from './namespace.ts';
 
 const objects = 20;
 const storage = { volumes: 3 };
+const buckets = { models: {} };
 const rootKey = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-site-test' };
 
 describeOnKubernetes('The modes of the chart', (namespace) => {
@@ -42,23 +43,18 @@ describeOnKubernetes('The modes of the chart', (namespace) => {
       expect(content.equals(await readFile(join(target, `${at}`)))).toBe(true);
   }
 
-  const makeBucket = (pod: string, bucket: string) =>
-    namespace.kubectl('exec', pod, '-c', 'copyset', '--', 'copyset', 'bucket', 'create', bucket);
-
-  test('by default, three pods run etcd, and survive the loss of the first data claim and a new installation', async () => {
+  test('a site survives the loss of the first data claim, and a new installation with hostNetwork and no keys', async () => {
     const keyFile = join(namespace.folder, 'master-key');
     await namespace.run(process.execPath, `${root}bin/copyset.mjs`, 'encryption', 'create-master-key', keyFile);
     await namespace.apply(
       secret('files', { key: await readFile(keyFile, 'utf8'), backup: randomBytes(32).toString('hex') }),
     );
     const files = { masterKey: { existingSecret: 'files' }, backupKey: { existingSecret: 'files', key: 'backup' } };
-    const endpoint = await namespace.install('managed', { storage, ...files });
-    const readKeys = async () =>
-      JSON.parse(await namespace.kubectl('get', 'secret', 'managed-keys', '-o', 'json')).data;
-    const keys = await readKeys();
-    const site = { endpoint, accessKeyId: atob(keys.accessKeyId), secretAccessKey: atob(keys.secretAccessKey) };
+    const values = { storage, buckets, ...files };
+    const endpoint = await namespace.install('managed', values);
+    const keys = await namespace.readSecret('managed-keys');
+    const site = { endpoint, ...keys } as Store;
     await namespace.expectHealthy('managed', 3);
-    await makeBucket('managed-0', 'models');
     await expectDurable(site, async () => {
       await namespace.kubectl('delete', 'pvc/data-managed-0', 'pod/managed-0');
       await namespace.expectHealthy('managed', 3);
@@ -68,70 +64,83 @@ describeOnKubernetes('The modes of the chart', (namespace) => {
       await expect
         .poll(() => namespace.kubectl('get', 'statefulsets,pods', '-o', 'name'), { timeout: 300_000 })
         .toBe('');
-      site.endpoint = await namespace.install('managed', { storage, ...files });
+      await namespace.kubectl('delete', 'secret/managed-keys');
+      site.endpoint = await namespace.install('managed', { ...values, hostNetwork: true });
     });
-    expect(await readKeys()).toEqual(keys);
+    expect(await namespace.readSecret('managed-keys')).toEqual(keys);
+    const address = (kind: string) => namespace.field('pod/managed-0', `.status.${kind}`);
+    expect(await address('podIP')).toBe(await address('hostIP'));
     await namespace.run('helm', 'uninstall', 'managed', '--wait');
   });
 
   test('a member of a fleet is warmed, and its next pod serves the model while the site is stopped', async () => {
-    const values = { mode: 'single', storage, rootKey: { existingSecret: 'cached' } };
-    await namespace.apply(secret('cached', rootKey));
-    await namespace.install('cached', values);
-    const atSite = (line: string) => namespace.kubectl('exec', 'cached-0', '--', 'copyset', ...line.split(' '));
-    await makeBucket('cached-0', 'models');
-    const { token, accessKeyId, secretAccessKey } = JSON.parse(await atSite('edge add gpu --buckets models --json'));
-    await namespace.apply(secret('gpu', { token }));
-    const resources = { requests: { cpu: '10m', memory: '64Mi' } };
-    const fleet = { enabled: true, existingSecret: 'gpu', budget: '64MiB', resources };
-    await namespace.install('cached', { ...values, fleet });
+    const fleet = { enabled: true, buckets: ['models'], budget: '64MiB' };
+    const keys = { app: { write: ['models'], useFleet: true } };
+    await namespace.install('cached', { mode: 'single', storage, buckets, keys, fleet });
     const rollout = (verb: string, ...flags: string[]) =>
       namespace.kubectl('rollout', verb, 'ds/cached-fleet', ...flags);
-    await rollout('status', '--timeout=3m');
-    const address = await namespace.kubectl('get', 'service', 'cached-fleet', '-o', 'jsonpath={.spec.clusterIP}');
-    const member = { endpoint: `http://${address}:9000`, ...rootKey };
+    const app = await namespace.readSecret('cached-key-app');
+    expect(app.AWS_ENDPOINT_URL_S3).toBe(`http://cached-fleet.${namespace.name}.svc:9000`);
+    // The Service answers only on a machine with a member.
+    const endpointOfMember = async () => {
+      const members = ['pods', '--selector=app.kubernetes.io/name=copyset-fleet'];
+      return `http://${await namespace.kubectl('get', ...members, '-o', 'jsonpath={.items[0].status.podIP}')}:9000`;
+    };
+    const { AWS_ACCESS_KEY_ID: accessKeyId = '', AWS_SECRET_ACCESS_KEY: secretAccessKey = '' } = app;
+    const member = { endpoint: await endpointOfMember(), accessKeyId, secretAccessKey };
     await expectDurable(member, async () => {
-      await atSite(`warmup s3://models/data --edge gpu --machines ${namespace.cluster.machines[0]}`);
+      await namespace.copyset('cached-0', 'warmup', 's3://models/data', '--edge=fleet', '--machines=all');
       await namespace.kubectl('delete', 'statefulset/cached', '--cascade=foreground');
       await rollout('restart');
       await rollout('status', '--timeout=3m');
       // Only the edge's own key works without the site.
-      Object.assign(member, { accessKeyId, secretAccessKey });
+      Object.assign(member, await namespace.readSecret('cached-fleet'), { endpoint: await endpointOfMember() });
     });
     await namespace.run('helm', 'uninstall', 'cached', '--wait');
+  });
+
+  test('manifests that are applied twice make one key, even if the job is killed, and follow changed values', async () => {
+    const render = `helm template plain ${chart} --skip-tests --set fullnameOverride=plain,mode=single`;
+    const apply = (bucket: string) =>
+      namespace.run('sh', '-c', `${render} --set 'keys.app.read={${bucket}}' | kubectl apply -f -`);
+    const ofRelease = '--selector=app.kubernetes.io/instance=plain';
+    const finish = () => namespace.kubectl('wait', '--for=condition=Complete', 'jobs', ofRelease, '--timeout=3m');
+    await apply('models');
+    await expect
+      .poll(() => namespace.kubectl('delete', 'pods', `${ofRelease},job-name`), { timeout: 60_000 })
+      .toContain('deleted');
+    await finish();
+    const key = await namespace.readSecret('plain-key-app');
+    expect(await apply('models')).not.toContain('created');
+    await apply('others');
+    await finish();
+    expect(await namespace.readSecret('plain-key-app')).toEqual(key);
+    expect(JSON.parse(await namespace.copyset('plain-0', 'key', 'ls')).policy).toContain(':::others');
+    await namespace.kubectl('delete', 'statefulsets,jobs', ofRelease);
   });
 
   let single: Store;
 
   test('a store with several volumes survives the deletion of its pod', async () => {
-    const endpoint = await namespace.install('copyset', { mode: 'single', storage });
+    const endpoint = await namespace.install('copyset', {
+      mode: 'single',
+      storage,
+      buckets: { ...buckets, volumes: {} },
+    });
     const key = await namespace.kubectl('exec', 'copyset-0', '-c', 'copyset', '--', 'cat', '/data/root-key.json');
     single = { endpoint, ...(JSON.parse(key) as Omit<Store, 'endpoint'>) };
-    await makeBucket('copyset-0', 'models');
+    expect(await namespace.run('helm', 'test', 'copyset', '--logs')).toContain('A single server does not survive');
     await expectDurable(single, async () => {
       await namespace.kubectl('delete', 'pod', 'copyset-0');
       await namespace.kubectl('rollout', 'status', 'statefulset/copyset', '--timeout=3m');
     });
   });
 
-  test('a single server keeps its shape when it is upgraded or installed again', async () => {
-    await expectDurable(single, async () => {
-      await namespace.install('copyset', { storage });
-      await expect(namespace.install('copyset', { storage, replicaCount: 3 })).rejects.toThrow(
-        'a single server has one pod',
-      );
-      await namespace.run('helm', 'uninstall', 'copyset', '--wait');
-      single.endpoint = await namespace.install('copyset', { storage });
-    });
-    expect(await namespace.kubectl('get', 'statefulset/copyset', '-o', 'jsonpath={.spec.replicas}')).toBe('1');
-  });
-
   /** Installs a release whose catalog is in the etcd of the cluster. */
   async function installSite(name: string, values: object): Promise<Store> {
     await namespace.apply(secret(name, { url: `etcd://${controlAddress}:2379/${namespace.name}-${name}`, ...rootKey }));
     const secrets = { catalog: { existingSecret: name }, rootKey: { existingSecret: name } };
-    const endpoint = await namespace.install(name, { ...secrets, ...values });
-    await makeBucket(`${name}-0`, 'models');
+    const endpoint = await namespace.install(name, { mode: 'external', buckets, ...secrets, ...values });
     return { endpoint, ...rootKey };
   }
 
@@ -183,7 +192,6 @@ describeOnKubernetes('The modes of the chart', (namespace) => {
   });
 
   test('two pods without disks share volumes at an S3 endpoint, and no request fails during an update', async () => {
-    await makeBucket('copyset-0', 'volumes');
     const { accessKeyId, secretAccessKey } = single;
     const credentials = `aws_access_key_id = ${accessKeyId}\naws_secret_access_key = ${secretAccessKey}\n`;
     await namespace.apply(secret('storage', { credentials }));
@@ -199,10 +207,13 @@ describeOnKubernetes('The modes of the chart', (namespace) => {
     await namespace.run('helm', 'uninstall', 'pair', '--wait');
   });
 
-  test('a single server grows into a site, and keeps its root key', async () => {
+  test('a single server grows into a site, which keeps its root key and gets more pods without a restart', async () => {
     await expectDurable(single, async () => {
       await namespace.install('copyset', { storage, mode: 'managed', replicaCount: 1 });
+      const first = await namespace.field('pod/copyset-0', '.metadata.uid');
       await namespace.install('copyset', { storage, replicaCount: 3 });
+      expect(await namespace.field('pod/copyset-0', '.metadata.uid')).toBe(first);
+      expect(single).toMatchObject({ secretAccessKey: (await namespace.readSecret('copyset-keys')).secretAccessKey });
       await namespace.expectHealthy('copyset', 3);
     });
     await namespace.run('helm', 'uninstall', 'copyset', '--wait');
