@@ -91,14 +91,14 @@ async function applyFleet(pod: Pod, { buckets, secretName }: Fleet): Promise<voi
     if (!isDeepStrictEqual(new Set(edge.buckets), new Set(buckets))) await pod.change('edge', 'set', ...grant);
     return;
   }
-  if (edge?.lastContactMs !== undefined) {
+  if (edge?.lastContactMs !== undefined || (edge?.pins ?? []).length > 0) {
     const advice = `Restore it, or give up the caches and their pins with \`copyset edge rm ${edgeName}\``;
     throw new Error(`The Secret ${secretName} with the token of the fleet is gone. ${advice}.`);
   }
   // If this job is interrupted, the next one must not take an old token for that of the new edge. If another job is
   // adding the edge right now, this write makes it fail before it stores a token that is about to be revoked.
   const claimed = await writeSecret(secret, { token: undefined, pending: randomBytes(8).toString('hex') });
-  // No member has ever used this edge, so an interrupted job has left it.
+  // An interrupted job leaves an edge without members and pins, whose token nobody has.
   if (edge !== undefined) await pod.change('edge', 'rm', edgeName, '--yes');
   const { token, accessKeyId, secretAccessKey } = await pod.change<NewEdge>('edge', 'add', ...grant);
   await writeSecret(claimed, { token, accessKeyId, secretAccessKey, pending: undefined });

@@ -73,10 +73,16 @@ describeOnKubernetes('The modes of the chart', (namespace) => {
     await namespace.run('helm', 'uninstall', 'managed', '--wait');
   });
 
-  test('a member of a fleet is warmed, and its next pod serves the model while the site is stopped', async () => {
-    const fleet = { enabled: true, buckets: ['models'], budget: '64MiB' };
+  test('a member of a fleet gets a new token, and its next pod serves the model while the site is stopped', async () => {
+    const nodeSelector = { 'kubernetes.io/hostname': namespace.cluster.machines[0] };
+    const fleet = { enabled: true, buckets: ['models'], budget: '64MiB', nodeSelector };
     const keys = { app: { write: ['models'], useFleet: true } };
-    await namespace.install('cached', { mode: 'single', storage, buckets, keys, fleet });
+    const values = { mode: 'single', storage, buckets, keys, fleet };
+    await namespace.install('cached', values);
+    await namespace.copyset('cached-0', 'edge', 'rm', 'fleet', '--yes');
+    await namespace.install('cached', values);
+    const edge = async () => JSON.parse(await namespace.copyset('cached-0', 'edge', 'ls'));
+    await expect.poll(edge, { timeout: 240_000, interval: 10_000 }).toMatchObject({ state: 'connected' });
     const rollout = (verb: string, ...flags: string[]) =>
       namespace.kubectl('rollout', verb, 'ds/cached-fleet', ...flags);
     const app = await namespace.readSecret('cached-key-app');

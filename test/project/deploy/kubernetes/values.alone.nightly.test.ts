@@ -37,7 +37,7 @@ describeOnKubernetes('The values of the chart', (namespace) => {
     await namespace.apply({ apiVersion: 'v1', kind: 'Pod', metadata: { name: 'trainer' }, spec });
     await namespace.kubectl('wait', '--for=condition=Ready', 'pod/trainer', '--timeout=2m');
     await inApplication('echo weights > /tmp/file; copyset cp /tmp/file s3://runs/file; copyset ls s3://models');
-    await expect(inApplication('copyset cp /tmp/file s3://models/file')).rejects.toThrow('access.denied');
+    await expect(inApplication('copyset cp /tmp/file s3://models/file')).rejects.toThrow('do not allow s3:PutObject');
 
     const log = await runFromPage('kubectl logs');
     expect(log).toContain('Changed: copyset role create notebooks');
