@@ -4,7 +4,6 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { supportedFormatLevel } from '../../base/format-level.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -44,12 +43,9 @@ import { waitForAllMoves, waitUntilEmpty, waitUntilRestored } from './wait-for-r
 
 /** A hard disk can receive about this much while it also serves clients. */
 const assumedPerSecond = { bytes: 50e6, blocks: 500 };
-const maxWaitingChanges = 256;
 
 export function nodeService(parts: ServiceParts): NodeService {
   const { jobs } = parts;
-  // A change that fails restores the flag that it found, which must not be the provisional flag of another change.
-  const maintenance = new Semaphore('changes of maintenance', 1, maxWaitingChanges);
   parts.cluster?.answerDiskWork({
     useNew: (request, call) => useNewDisks(parts, request, call),
     giveUpGone: (ids, call) => giveUpOwnDisks(parts, ids, call),
@@ -67,8 +63,7 @@ export function nodeService(parts: ServiceParts): NodeService {
     replaceNode: ({ node, by, force }, options) => follow('replace', { change: 'replace', node, by, force }, options),
     forgetNode: ({ node }, options) => follow('forget', { change: 'forget', node }, options),
     estimateNodeChange: (change, options = {}) => estimate(parts, change, options),
-    setMaintenance: (input, options = {}) =>
-      maintenance.use(1, () => changeMaintenance(parts, input, options), options),
+    setMaintenance: (input, options = {}) => changeMaintenance(parts, input, options),
     checkStop: (_, options = {}) => checkStop(parts, options),
     listBackends: async () => listBackends(parts),
     formatLevel: async ({ enable = false }, options = {}) => {

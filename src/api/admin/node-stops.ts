@@ -3,7 +3,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { NodeService, StopCheck } from '../../clients/admin/node-service.ts';
 import type { Survival } from '../../clients/admin/site-status.ts';
-import { setMaintenance } from '../../store/catalog/nodes.ts';
+import { setMaintenance, tryMaintenance } from '../../store/catalog/nodes.ts';
 import { readHoldings } from '../../store/replica/holdings.ts';
 import { whyCatalogStops, withCatalog } from './catalog-survival.ts';
 import { clusterOf, findDatabase, findNode, whyCatalogNeeds } from './node-checks.ts';
@@ -45,68 +45,66 @@ type MaintenanceChange = Parameters<NodeService['setMaintenance']>[0];
 const maxAttempts = 3;
 const minTurnMs = 200;
 
-/**
- * Two commands that run at once can each be refused because of the other's flag. They then try again in the order of
- * their nodes' names, so that one of the nodes may stop.
- */
+/** Implements the operation `setMaintenance`. */
 export async function changeMaintenance(
   parts: ServiceParts,
-  change: MaintenanceChange,
-  options: CallOptions,
-): Promise<Survival> {
-  const { clock } = parts.storage.repair;
-  await clusterOf(parts).refresh(options);
-  const earlier = nodesInMaintenance(parts);
-  for (let attempt = 1; ; attempt++) {
-    const beganMs = clock.monotonicMs();
-    const outcome = await markAndCheck(parts, change, options);
-    if ('survival' in outcome) return outcome.survival;
-    const { node, refusal, without } = outcome;
-    const rivals = without.filter((name) => name !== node && !earlier.includes(name));
-    if (rivals.length === 0 || attempt === maxAttempts) throw new CopysetError('precondition_failed', refusal);
-    const turns = 1 + rivals.filter((name) => name < node).length;
-    await clock.sleep(turns * Math.max(minTurnMs, clock.monotonicMs() - beganMs), options);
-    await clusterOf(parts).refresh(options);
-  }
-}
-
-/** `without` has the nodes that were in maintenance during the check. */
-type Refused = { readonly node: string; readonly refusal: string; readonly without: readonly string[] };
-
-async function markAndCheck(
-  parts: ServiceParts,
   { node, isOn = false, force = false }: MaintenanceChange,
-  options: CallOptions,
-): Promise<{ readonly survival: Survival } | Refused> {
+  call: CallOptions,
+): Promise<Survival> {
   const { storage } = parts;
   const cluster = clusterOf(parts);
-  const names = node === undefined ? cluster.nodes.map(({ name }) => name) : [findNode(parts, node).name];
-  const before = node === undefined ? undefined : findNode(parts, node).record;
-  const mark = async (isMarked: boolean, call: CallOptions) => {
-    for (const name of names) await setMaintenance(storage.repair.kv, name, isMarked, call);
-    await cluster.refresh(call);
-  };
-  const isChecked = isOn && node !== undefined;
-  let isAccepted = !isChecked;
-  try {
-    // The maintenance flag is set before the check. So if two operators ask at once, at least one sees the other's, and
-    // the check sees a voter that the site had decided to remove or defragment.
-    await mark(isOn, options);
-    const without = node === undefined ? [] : nodesInMaintenance(parts);
-    const { database, survival } = await surveyWithout(parts, without, options);
-    if (isChecked) {
-      const ofData = before?.isLive === true ? whyDataNeeds(node, survival) : undefined;
-      const anyway = 'To stop it anyway, run `copyset node maintenance on` for the whole site.';
-      if (ofData !== undefined) return { node, without, refusal: `${ofData} ${waitingAdvice} ${anyway}` };
-      const ofCatalog = force ? undefined : whyCatalogNeeds(node, database, without);
-      if (ofCatalog !== undefined) return { node, without, refusal: ofCatalog };
-    }
-    isAccepted = true;
-    return { survival: withCatalog(survival, { database, nodes: nodePlaces(storage), without }) };
-  } finally {
-    // The flag must also go if the caller has given up.
-    if (!isAccepted) await mark(before?.isInMaintenance ?? false, {});
+  await cluster.refresh(call);
+  const nodes = node === undefined ? cluster.nodes : [findNode(parts, node)];
+  if (isOn && node !== undefined) return await beginMaintenance(parts, { node, force }, call);
+  for (const { name } of nodes) await setMaintenance(storage.repair.kv, name, isOn, call);
+  await cluster.refresh(call);
+  const without = node === undefined ? [] : nodesInMaintenance(parts);
+  const { database, survival } = await surveyWithout(parts, without, call);
+  return withCatalog(survival, { database, nodes: nodePlaces(storage), without });
+}
+
+type Stop = { readonly node: string; readonly force: boolean };
+
+/**
+ * The flag is set before the check. So if two operators ask at once, at least one sees the other's, and the check sees
+ * a voter that the site had decided to remove or defragment. Two commands can each be refused because of the other's
+ * flag. They then try again in the order of their nodes' names, so that one of the nodes may stop.
+ */
+async function beginMaintenance(parts: ServiceParts, stop: Stop, call: CallOptions): Promise<Survival> {
+  const { kv, clock } = parts.storage.repair;
+  const { random } = parts.storage.context;
+  for (let attempt = 1; attempt <= maxAttempts; attempt++) {
+    const beganMs = clock.monotonicMs();
+    const outcome = await tryMaintenance({ kv, random }, stop.node, () => checkMarked(parts, stop, call));
+    await clusterOf(parts).refresh(call);
+    if (outcome === undefined) continue;
+    const { survival, refusal, rivals } = outcome;
+    if (refusal === undefined) return survival;
+    if (rivals.length === 0 || attempt === maxAttempts) throw new CopysetError('precondition_failed', refusal);
+    const turns = 1 + rivals.filter(({ name }) => name < stop.node).length;
+    await clock.sleep(turns * Math.max(minTurnMs, clock.monotonicMs() - beganMs), call);
   }
+  throw new CopysetError('conflict', `Other commands are changing the maintenance of node ${stop.node}. Try again.`);
+}
+
+/** `rivals` are the other nodes whose flags may still be withdrawn. */
+async function checkMarked(parts: ServiceParts, { node, force }: Stop, call: CallOptions) {
+  const cluster = clusterOf(parts);
+  await cluster.refresh(call);
+  const rivals = cluster.nodes.filter(
+    ({ name, isMaintenanceProvisional }) => isMaintenanceProvisional && name !== node,
+  );
+  const without = [...new Set([...nodesInMaintenance(parts), node])];
+  const isLive = findNode(parts, node).record?.isLive === true;
+  const { database, survival } = await surveyWithout(parts, without, call);
+  const ofData = isLive ? whyDataNeeds(node, survival) : undefined;
+  const ofCatalog = force ? undefined : whyCatalogNeeds(node, database, without);
+  const anyway = 'To stop it anyway, run `copyset node maintenance on` for the whole site.';
+  return {
+    rivals,
+    refusal: ofData === undefined ? ofCatalog : `${ofData} ${waitingAdvice} ${anyway}`,
+    survival: withCatalog(survival, { database, nodes: nodePlaces(parts.storage), without }),
+  };
 }
 
 /** Implements the operation of the same name. */

@@ -2,7 +2,8 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes, successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { Entry, Kv, Revision } from '../kv/kv.ts';
+import type { Random } from '../../base/random.ts';
+import type { Commit, Entry, Kv, Revision } from '../kv/kv.ts';
 import { expulsion, type LeaseOptions, waitUntilFree } from './lease.ts';
 import {
   allLeaseRecords,
@@ -16,15 +17,21 @@ import {
   nodeOfKey,
   settingsKey,
 } from './records/lease.ts';
+import { absent, transact } from './stored.ts';
 
 /** A node's number is one byte of every version id that it creates. */
 export const maxNodes = 256;
+
+/** The value of a maintenance flag that stays until an operator clears it. Any other value is provisional. */
+const acceptedFlag = Uint8Array.of(1);
 
 export type NodeState = {
   readonly name: string;
   /** Whether the node holds its lease. It may have crashed a moment ago. */
   readonly isLive: boolean;
   readonly isInMaintenance: boolean;
+  /** Whether the maintenance still depends on a check; see `tryMaintenance`. */
+  readonly isMaintenanceProvisional: boolean;
   readonly lease: LeaseRecord;
   readonly heartbeat: Heartbeat;
   readonly entries: { readonly lease: Entry; readonly heartbeat: Entry | undefined };
@@ -74,8 +81,16 @@ export async function readSiteState(kv: Kv, { known = [], ...options }: SiteRead
     const lease = old && hasSameValue(old.entries.lease, entry) ? old.lease : leaseCodec.decode(entry.value);
     const kept = old && hasSameValue(old.entries.heartbeat, beat) ? old.heartbeat : undefined;
     const heartbeat = beat === undefined ? { count: 0 } : (kept ?? heartbeatCodec.decode(beat.value));
-    const [isLive, isInMaintenance] = [lease.isReleased !== true, inMaintenance.has(name)];
-    return { name, isLive, isInMaintenance, lease, heartbeat, entries: { lease: entry, heartbeat: beat } };
+    const flag = inMaintenance.get(name);
+    return {
+      name,
+      isLive: lease.isReleased !== true,
+      isInMaintenance: flag !== undefined,
+      isMaintenanceProvisional: flag !== undefined && !equalBytes(flag.value, acceptedFlag),
+      lease,
+      heartbeat,
+      entries: { lease: entry, heartbeat: beat },
+    };
   });
   // These two keys come after those of all leases and heartbeats.
   const find = (key: Uint8Array) => entries.findLast((entry) => equalBytes(entry.key, key));
@@ -88,7 +103,41 @@ function hasSameValue(left: Entry | undefined, right: Entry | undefined): boolea
 
 export async function setMaintenance(kv: Kv, name: string, isOn: boolean, options: CallOptions = {}): Promise<void> {
   const key = maintenanceKey(name);
-  await kv.commit(isOn ? { put: [{ key, value: Uint8Array.of(1) }] } : { delete: [key] }, options);
+  await kv.commit(isOn ? { put: [{ key, value: acceptedFlag }] } : { delete: [key] }, options);
+}
+
+/**
+ * Sets the flag provisionally, and keeps it only if `check` finds no refusal. Returns undefined if the check has passed
+ * but must be repeated, because another command has changed the flag meanwhile.
+ *
+ * A provisional flag has a random value. Overlapping commands share it, and the first that ends accepts or deletes
+ * exactly that value. So a refusal never clears an accepted flag, and the next command settles what a crash has left.
+ * The commits take no signal, because one that was aborted could still set the flag after the cleanup.
+ */
+export async function tryMaintenance<Outcome extends { readonly refusal: string | undefined }>(
+  { kv, random }: { readonly kv: Kv; readonly random: Random },
+  name: string,
+  check: () => Promise<Outcome>,
+): Promise<Outcome | undefined> {
+  const [key, own] = [maintenanceKey(name), random.bytes(8)];
+  let value: Uint8Array = own;
+  const settle = async (change: Commit) =>
+    equalBytes(value, acceptedFlag) ||
+    (await kv.commit({ expect: [{ kind: 'value', key, value }], ...change })).committed;
+  try {
+    value = await transact(kv, async () => {
+      const found = await kv.get(key);
+      const commit = found === undefined ? { expect: [absent(key)], put: [{ key, value: own }] } : {};
+      return { commit, value: found?.value ?? own };
+    });
+    const outcome = await check();
+    if (outcome.refusal !== undefined) return outcome;
+    if (!(await settle({ put: [{ key, value: acceptedFlag }] }))) return undefined;
+    value = acceptedFlag;
+    return outcome;
+  } finally {
+    await settle({ delete: [key] });
+  }
 }
 
 /** Deletes the records of a node that is down. Rejects with `conflict` if it has started again. */
