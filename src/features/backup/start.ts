@@ -18,6 +18,8 @@ type Settings = BackupSettings & {
 
 export async function startBackups(host: Host<Settings>, call: CallOptions): Promise<Feature<BackupService>> {
   const { options, stack, account, dataKey, jobs, cluster, log } = host;
+  // Each node of a site stores the root key itself, and a restore could replace it on only one of them.
+  const isAlone = options.catalog === undefined || options.catalog === 'postgres';
   const parts: BackupParts = {
     settings: options,
     context: host.storage.context,
@@ -27,7 +29,7 @@ export async function startBackups(host: Host<Settings>, call: CallOptions): Pro
     dataKey,
     jobs,
     log,
-    saveRootKey: options.rootKey === undefined ? account.saveRootKey : undefined,
+    saveRootKey: isAlone && options.rootKey === undefined ? account.saveRootKey : undefined,
     repositories: new Repositories(join(options.directory, 'backup-cache')),
     jobsElsewhere: async (each) =>
       [...((await cluster?.reports(each)) ?? [])].flatMap(([node, report]) =>

@@ -27,7 +27,9 @@ export type BackupParts = {
   readonly context: ObjectContext;
   readonly storeId: StoreId;
   readonly account: { readonly current: Account; switchTo(account: Account): void };
-  /** Replaces the file with the root key. Undefined if a restore must keep the key, because it is configured. */
+  /**
+   * Replaces the file with the root key. Undefined if the key must stay, because it is configured or nodes share it.
+   */
   readonly saveRootKey: ((key: AccessKey) => Promise<void>) | undefined;
   readonly dataKey: Uint8Array | undefined;
   readonly repositories: Repositories;

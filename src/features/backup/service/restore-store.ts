@@ -45,7 +45,7 @@ export async function hasData(kv: Kv, options: CallOptions): Promise<boolean> {
 
 /** Rejects with `precondition_failed` if this store should not become a copy of the snapshot. */
 export async function checkDestination(
-  { context: { kv }, storeId }: BackupParts,
+  { context: { kv }, storeId, saveRootKey }: BackupParts,
   { snapshot, force }: { readonly snapshot: Snapshot; readonly force: boolean },
   options: CallOptions,
 ): Promise<void> {
@@ -66,7 +66,7 @@ export async function checkDestination(
       ? 'This store has buckets or access keys'
       : `This store has a part of snapshot ${begun.snapshot.slice(0, 8)}`;
   const loss =
-    "It then gets the original's account id and access keys, and its root key is replaced unless it is configured. " +
+    `It then gets the original's account id${saveRootKey === undefined ? '' : ', root key'} and access keys. ` +
     'Buckets of the same name are merged, even if they belong to different tenants';
   throw refuse(problem, `Restore into a new --dir, or add --force to add the backup to it. ${loss}`);
 }
