@@ -133,7 +133,7 @@ function Replace(props: DialogProps) {
       <Text>The copies of this node are moved or restored, and its disks are then removed from the site.</Text>
       <NativeSelect
         label="New node"
-        description="Start the new node first. It joins the site by itself."
+        description="The new node must have joined the site, and be running."
         data={[{ value: '', label: 'Choose a node' }, ...choices]}
         value={by}
         onChange={setBy}

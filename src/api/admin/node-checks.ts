@@ -195,7 +195,7 @@ function affectedDisks(
   if (change !== 'replace' || by === undefined) throw new CopysetError('request.invalid', `unknown change ${change}`);
   if (by !== name) {
     if (hasDisksUp(parts, by)) return disks;
-    throw refusal(`Node ${by} has no disks that are up. Start the new node first; it joins the site by itself.`);
+    throw refusal(`Node ${by} has no disks that are up. Start it, or run \`copyset volume add PATH\` there.`);
   }
   if (!isUp) throw refusal(`Node ${name} is down. Start it with its new disks, and run this command again.`);
   const former = disks.filter((disk) => !isAvailable(disk));

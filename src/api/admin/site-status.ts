@@ -185,7 +185,7 @@ export function clonedNodes(reports: ReadonlyMap<string, NodeReport>, volumes: r
       `Node ${node} has a copy of ${copied.length === 1 ? 'volume' : 'volumes'} ${names} of node ` +
       `${copied[0]?.original}, probably because its machine was cloned. Only one of the two is used, so the other is ` +
       `outdated. Stop node ${node}, and wait until the data is safe. To use it as a new node, then empty its data ` +
-      'directory and its volumes, and start it again.';
+      'directory and its volumes, and add it as docs/operating/change-nodes.md describes.';
     return issue('node.cloned', { node }, message);
   });
 }

@@ -36,7 +36,7 @@ const location: ValueType<string> = {
 export const backupOptions = {
   catalogCopyPeriodMs: optional(
     duration(0, day),
-    'how often the catalog is copied to S3, HDFS or, with managed etcd, disks; by default every minute, never with 0s',
+    "how often the catalog is copied to S3, HDFS or, from a site's own etcd, disks; by default 1min, never with 0s",
   ),
   otherSiteIsGone: flagOnlySwitch('confirm that the site which last used the volumes will not run again'),
   backupUrl: optional(location, 'where backups are stored: a directory, or a URL of S3 or HDFS'),

@@ -8,6 +8,7 @@ import type { SiteNode, SiteRecord } from '../../catalog/records/site.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 import { parseCheckedJson, printCheckedJson } from '../directory/checked-json.ts';
+import { readStoreFile } from '../directory/store-file.ts';
 
 /** A member of etcd on this node. `folder` is relative to the data directory, and is never used for another member. */
 export type OwnMember = { readonly id: string; readonly folder: string };
@@ -75,11 +76,11 @@ export async function readSiteFile(directory: string): Promise<SiteFile> {
     const advice = 'If the site works without this node, run `copyset node join` again';
     throw new CopysetError('not_found', `${directory}/${fileName} is missing. ${advice}. ${soleMemberAdvice}`);
   }
-  throw new CopysetError(
-    'not_found',
-    `${directory} is not a node of a site that runs its own etcd. Add it to a site with \`copyset node join\`, or ` +
-      'create a site with `copyset node init`',
-  );
+  const { catalog } = (await readStoreFile(openOsDisk(directory))) ?? {};
+  const advice = catalog?.includes('://')
+    ? `Its catalog is at ${catalog}. To add a node to such a site, start it with the same catalog and root key`
+    : 'Add it to a site with `copyset node join`, or create a site with `copyset node init`';
+  throw new CopysetError('not_found', `${directory} is not a node of a site that runs its own etcd. ${advice}`);
 }
 
 export async function writeSiteFile(directory: string, file: SiteFile): Promise<void> {
