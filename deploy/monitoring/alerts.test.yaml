@@ -289,6 +289,16 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetEncryptionKeyUnavailable"}', value: 1 }
 
+  - name: a site runs twice
+    interval: 1m
+    input_series:
+      - { series: 'copyset_site_duplicate{job="copyset", instance="a"}', values: "0 1x5" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="CopysetDuplicateSite"}', value: 1 }
+
   - name: two nodes report the same old catalog
     interval: 1m
     input_series:

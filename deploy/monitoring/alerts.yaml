@@ -345,6 +345,13 @@ groups:
           summary: Member {{ $labels.member }} of etcd is damaged, and is not used
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcatalogmemberdamaged
 
+      - alert: CopysetDuplicateSite
+        expr: max by (job) (copyset_site_duplicate) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: A site is running twice, and neither side has the other's writes.
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetduplicatesite
+
       - alert: CopysetOldCatalog
         expr: max by (job) (copyset_catalog_old) > 0
         labels: { severity: critical }

@@ -70,6 +70,7 @@ import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
 import { storeMetrics } from './monitoring/status-metrics.ts';
 import { reportReadiness } from './report-readiness.ts';
+import { reportRivals } from './report-rivals.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from './running-server.ts';
 import { serveAdmin } from './serve-admin.ts';
 import { serveS3, storeOf, threadsFor } from './serve-s3.ts';
@@ -166,6 +167,7 @@ async function startInto(
     startCatalogCopies(host, opened.history),
     startTargets(host, sites.attachments),
     reportSiteKey(host),
+    reportRivals(host),
     startCheckpoints(host),
   ] as const;
   const serviceParts: ServiceParts = {

@@ -43,6 +43,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'project/deploy/helm-chart.release.nightly.test.ts': [/^(helm|kubectl) /],
   'features/edge/model.sampled.nightly.test.ts': [/^copyset edge /, /^copyset warmup .*copyset-edge$/],
   'store/managed-etcd/change-addresses.nightly.test.ts': [/^copyset node reconnect /],
+  'store/managed-etcd/two-holders.nightly.test.ts': [/^copyset import .* --from-credentials FILE$/],
   'store/cluster/dev-site.nightly.test.ts': ['npm start -- --nodes 3'],
   'features/sites/dev-sites.nightly.test.ts': [/^npm start -- --sites /],
   'project/setups.nightly.test.ts': [/^copyset (node (invite|maintenance|drain|forget|replace)|catalog migrate)\b/],

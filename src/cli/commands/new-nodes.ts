@@ -34,7 +34,7 @@ const nodeJoin = defineCommand({
   name: 'node join',
   text: 'add this machine and its disks to a site',
   arguments: [{ name: 'invitation', text: 'from `node init` or `node invite`; `-` reads it from the standard input' }],
-  options: [...nodeOptions, 'noStart', 'dir', 'config', 'json'],
+  options: [...nodeOptions, 'noStart', 'force', 'dir', 'config', 'json'],
   fromServerFile: nodeOptions,
   defaults,
   run: async (call, context) => {

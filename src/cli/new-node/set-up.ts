@@ -47,7 +47,11 @@ export async function runInit(call: Call<InitName>, { output }: CommandContext):
   });
 }
 
-export async function runJoin(call: Call<SharedName>, invitation: string, { output }: CommandContext): Promise<void> {
+export async function runJoin(
+  call: Call<SharedName | 'force'>,
+  invitation: string,
+  { output }: CommandContext,
+): Promise<void> {
   const access = parseInvitation(invitation);
   const machine = await machineOf(call);
   let shown: string | undefined;
@@ -62,7 +66,7 @@ export async function runJoin(call: Call<SharedName>, invitation: string, { outp
     return writeConfiguration(machine.directory, call, place, result.values);
   };
   const checkFiles: JoinOptions['checkFiles'] = (files) => refuseMissingFiles(own, files);
-  const self = await joinSite({ ...machine, access, onWaiting, checkFiles, configure });
+  const self = await joinSite({ ...machine, access, onWaiting, checkFiles, configure, force: call.options.force });
   const { values, keys: inherited, warnings } = result;
   await start(machine, (isStarted) => {
     const node = describe(machine, self, { ...own.values, ...values });

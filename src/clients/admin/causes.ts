@@ -30,7 +30,10 @@ const maxNamed = 10;
 /** Sets the issues of a status, and derives `problems` and `warnings`. Ids of volumes in the texts become names. */
 export function withIssues<Status extends Omit<Findings, 'issues'>>(status: Status, all: readonly Issue[]) {
   const named = (text: string) => withVolumeNames(text, status.volumes ?? []);
-  const issues = all.map((each) => ({
+  // Following other advice first, such as joining the missing nodes, could give up the writes of a second site.
+  const rankOf = ({ code }: Issue) => Number(code !== 'site.duplicate');
+  const ordered = all.toSorted((left, right) => rankOf(left) - rankOf(right));
+  const issues = ordered.map((each) => ({
     ...each,
     message: named(each.message),
     commands: each.commands.map((command) => ({ ...command, line: named(command.line) })),

@@ -205,6 +205,10 @@ export const issueCodes = {
     'A site is running, but other sites still have what they took over from it.',
     'Run `copyset failback` there.',
   ),
+  'site.duplicate': problem(
+    'A site is running twice, with separate catalogs.',
+    'Send all clients to one side, run `copyset import` there, and then stop the other side.',
+  ),
   'site.removed': problem('This site was removed from its group.', 'Run `copyset site leave`.'),
   'site.failed': problem(
     'This node cannot listen for other sites, or cannot copy the access keys.',

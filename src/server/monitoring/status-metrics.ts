@@ -303,6 +303,9 @@ function defineRecovery(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
   own('copyset_catalog_old', '1 if the catalog is older than the volumes, so no blocks are deleted.', (status) => [
     { value: Number(status.isCatalogOld) },
   ]);
+  gauge('copyset_site_duplicate', '1 if this site or another one of its group is running twice.', ({ issues }) => [
+    { value: Number(issues.some(({ code }) => code === 'site.duplicate')) },
+  ]);
   gauge('copyset_catalog_copy_age_seconds', 'Age of the copy of the catalog in a volume.', (status) =>
     (status.catalogCopies ?? []).map(({ volume, ageMs }) => ({ value: ageMs / 1000, labels: { volume } })),
   );

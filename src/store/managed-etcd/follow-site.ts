@@ -14,6 +14,7 @@ import type { Kv } from '../kv/kv.ts';
 import type { ManagedNode } from './managed-node.ts';
 import { withAnswer } from './moving/moved-node.ts';
 import { forgetNewAddresses, readNewAddresses } from './moving/new-addresses.ts';
+import { haltIfSecondMachine } from './recovery/second-holder.ts';
 import { votersCall } from './site-calls.ts';
 
 const pauseMs = 1_000;
@@ -53,6 +54,7 @@ export async function refreshSiteFile(node: ManagedNode, call: CallOptions): Pro
   let record = await readSiteRecord(kv, call);
   if (node.file.cluster !== cluster || node.file.halted !== undefined) return;
   if (!record.nodes.some(({ id }) => id === self.id)) return await haltIfForgotten(node, kv, call);
+  if (await haltIfSecondMachine(node, record, call)) return;
   const withSelf = (current: SiteRecord) => ({
     ...current,
     nodes: current.nodes.map((each) => {

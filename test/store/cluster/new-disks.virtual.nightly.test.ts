@@ -85,6 +85,15 @@ describe('a machine', () => {
     await untilSettled(a, { problems: [], volumes: { length: 4 } });
   });
 
+  test('with the name of a running node waits, and says why', async () => {
+    await using site = await ServedSite.create(catalog('one-name'));
+    await using elsewhere = await ServedSite.create(catalog('one-name'));
+    const a = await site.start('a', twoDisks);
+    const second = await elsewhere.launch('a', twoDisks);
+    await expect.poll(() => second.err, waiting).toContain('Another process is running as node a');
+    expect((await a.status()).nodes).toMatchObject([{ state: 'up', endpoint: a.endpoint }]);
+  });
+
   test('is drained although the connections to the node and to the catalog break', async () => {
     await using stack = new AsyncDisposableStack();
     const etcd = stack.adopt(await startEtcd(), (running) => running.stop());

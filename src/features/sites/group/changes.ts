@@ -4,6 +4,8 @@ import { CopysetError } from '../../../base/errors.ts';
 import { KiB } from '../../../base/units.ts';
 import {
   type GroupRecord,
+  greetersCodec,
+  greetersRange,
   groupChangeCodec,
   groupChangeRange,
   groupKey,
@@ -57,7 +59,8 @@ export async function forgetGroup(kv: Kv, stored: Stored<GroupRecord>, options: 
   if (!committed) return false;
   const history = await Array.fromAsync(scanRecords(kv, groupChangeCodec, groupChangeRange(stored.record.id), options));
   const listeners = await Array.fromAsync(scanRecords(kv, siteListenerCodec, siteListenerRange, options));
-  const deletions = [...history, ...listeners].map(({ key }) => ({ delete: [key] }));
+  const greeters = await Array.fromAsync(scanRecords(kv, greetersCodec, greetersRange, options));
+  const deletions = [...history, ...listeners, ...greeters].map(({ key }) => ({ delete: [key] }));
   await commitEach(kv, deletions, options);
   return true;
 }

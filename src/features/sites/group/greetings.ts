@@ -8,13 +8,15 @@ import { anySignal, type CallOptions, raceAbort } from '../../../base/async/abor
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { supportedFormatLevel } from '../../../base/format-level.ts';
+import { newId } from '../../../base/ids.ts';
 import { raiseFormatLevel, readFormatLevel, readSiteSupport } from '../../../store/catalog/format-level.ts';
 import { type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import type { ForcedOptions } from '../replication.ts';
 import { answerCopy, copyFromHome, takeFromSite } from './copy-group.ts';
+import { noteGreeter } from './duplicates.ts';
 import type { GroupRecords } from './group-records.ts';
 import { includesChange, isOfTerm } from './history.ts';
 import { type Greeting, type GreetingAnswer, greeting, type Page, type PageRequest } from './messages.ts';
@@ -30,6 +32,8 @@ export type Contact = {
   readonly clockSkewMs?: number | undefined;
   /** If the site is the group's home: the site from which a failover has moved it. */
   readonly formerHome?: string | undefined;
+  /** Set if the site says that two stores greet as this one. */
+  readonly duplicates?: readonly string[] | undefined;
   /** Why the last greeting failed. */
   readonly failure?: CopysetError | undefined;
   /** Why the site list and the access keys could not be copied from the site, although it answers. */
@@ -69,9 +73,16 @@ export class Greetings {
   readonly #contacts = new Map<string, Contact>();
   readonly #recovering = new Semaphore('recoveries of the group', 1, 255);
   readonly #running = new Map<string, Promise<void>>();
+  #coordinatorId: string | undefined;
 
   constructor(parts: GreetingParts) {
     this.#parts = parts;
+  }
+
+  /** Call this in every round, so that a node which becomes the coordinator again greets with a new id. */
+  followRole(): void {
+    const { isCoordinator, random } = this.#parts.records.parts;
+    this.#coordinatorId = isCoordinator() ? (this.#coordinatorId ?? newId<string>(random)) : undefined;
   }
 
   contactWith(site: SiteEntry): Contact {
@@ -164,7 +175,14 @@ export class Greetings {
       term: termOf(group),
       formatLevel,
       formerHome: group.formerHome,
+      duplicates: isMember ? await this.#noteGreeter(request, peer, options) : undefined,
     };
+  }
+
+  /** A site whose catalog is full must still answer greetings. */
+  async #noteGreeter({ coordinator: id, addresses: [address] }: Greeting, { number }: Peer, options: CallOptions) {
+    const greeter = id === undefined ? undefined : { id, address };
+    return (await noteGreeter(this.#parts.records.parts, number, greeter, options).catch(throwIfBug)) ?? undefined;
   }
 
   /**
@@ -205,6 +223,7 @@ export class Greetings {
         answers,
         clockSkewMs,
         formerHome: answer.formerHome,
+        duplicates: answer.duplicates,
         failure: undefined,
         misses: 0,
         waitingSinceMs: undefined,
@@ -239,6 +258,7 @@ export class Greetings {
       addresses,
       nonce: position.record.latest.nonce,
       ...leaving,
+      coordinator: records.parts.isCoordinator() ? this.#coordinatorId : undefined,
       term: termOf(group),
     };
     const signal = anySignal(options.signal, this.#stopping.signal);

@@ -1,6 +1,7 @@
 /** Describes the group and its problems for `status`. */
 
 import type { CopysetError } from '../../../base/errors.ts';
+import { duplicateSite } from '../../../clients/admin/duplicate-site.ts';
 import type { GroupSiteStatus, GroupStatus } from '../../../clients/admin/group-service.ts';
 import { type Issue, issue, messagesOf } from '../../../clients/admin/issues.ts';
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
@@ -13,6 +14,8 @@ const maxSkewMs = 5_000;
 export type GroupFacts = {
   readonly contactWith: (site: SiteEntry) => Contact;
   readonly nowMs: number;
+  /** The addresses of the stores that greet as one site, by its number. */
+  readonly duplicates: ReadonlyMap<number, readonly string[] | undefined>;
   /** Why this node cannot do its part, for example because its port is taken. */
   readonly ownFailure: string | undefined;
 };
@@ -36,6 +39,7 @@ export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatu
   const { formerHome } = isHome(group) ? group : contactWith(homeOf(group));
   const issues = [
     ...(isRemoved ? [describeRemoval(group)] : []),
+    ...describeDuplicates(group, facts),
     ...(ownFailure === undefined ? [] : [issue('site.failed', {}, sentence(ownFailure))]),
     ...peersOf(group)
       .filter(isFailing)
@@ -54,6 +58,17 @@ export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatu
     issues,
     problems: messagesOf(issues, 'problem'),
   };
+}
+
+function describeDuplicates(group: GroupRecord, { duplicates, contactWith }: GroupFacts): Issue[] {
+  const contacts = peersOf(group).map(contactWith);
+  const own = contacts.find((each) => each.failure === undefined && each.duplicates !== undefined)?.duplicates;
+  return membersOf(group).flatMap(({ id, name, number }) => {
+    const addresses = id === group.self ? own : duplicates.get(number);
+    if (addresses === undefined) return [];
+    const evidence = `Site ${name} is running twice: two stores use its identity, at ${addresses.join(' and ')}.`;
+    return duplicateSite(id === group.self ? {} : { site: name }, evidence);
+  });
 }
 
 function describeRemoval(group: GroupRecord): Issue {

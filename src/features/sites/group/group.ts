@@ -17,6 +17,7 @@ import { listenForPeers } from '../wire/listen.ts';
 import { followAccount } from './account.ts';
 import { forgetGroup, refuseToAbandon, withLimit, withoutName } from './changes.ts';
 import { type Departures, refuseLeaving, refuseRemoval, refuseReplacement } from './departures.ts';
+import { readDuplicates } from './duplicates.ts';
 import { finishReplacement } from './finish-replacement.ts';
 import { Greetings } from './greetings.ts';
 import { GroupRecords, noGroup } from './group-records.ts';
@@ -176,8 +177,10 @@ export class Group {
   /** Resolves with undefined if this site is in no group. It calls no other site. */
   async status(options: CallOptions = {}): Promise<GroupStatus | undefined> {
     const group = (await this.#records.read(options))?.record;
-    const facts = { nowMs: this.#records.parts.clock.wallMs(), ownFailure: this.#failure };
-    return group && describeGroup(group, { ...facts, contactWith: (site) => this.#greetings.judge(site) });
+    if (group === undefined) return undefined;
+    const duplicates = await readDuplicates(this.#records.parts, options);
+    const facts = { nowMs: this.#records.parts.clock.wallMs(), ownFailure: this.#failure, duplicates };
+    return describeGroup(group, { ...facts, contactWith: (site) => this.#greetings.judge(site) });
   }
 
   /** Greets the other sites, so that `status` shows a site that has just stopped. It does not wait for slow answers. */
@@ -295,6 +298,7 @@ export class Group {
 
   async #round(options: CallOptions): Promise<void> {
     await this.#locked(() => this.#followRecord(options), options);
+    this.#greetings.followRole();
     const isDue = this.#rounds++ % roundsPerIdleGreeting === 0 || this.#records.parts.isCoordinator();
     const group = this.#records.latest?.group;
     // A site that does not answer must not delay the greetings of the others.

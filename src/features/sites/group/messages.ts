@@ -54,6 +54,8 @@ const greetingFields = {
   term: required(5, recordField(termCodec)),
   /** The caller is leaving with `--force`. */
   isForced: optional(6, flagField),
+  /** Only from the coordinator: a random id for its time in that role. See duplicates.ts. */
+  coordinator: optional(7, idField<string>()),
 };
 
 const greetingAnswerFields = {
@@ -64,6 +66,8 @@ const greetingAnswerFields = {
   term: required(4, recordField(termCodec)),
   /** Only from the home: the site from which a failover has moved it. */
   formerHome: optional(5, textField),
+  /** Set if two stores greet as the caller's site. It has an address of each. */
+  duplicates: optional(6, addressesField),
   /** The format level of the site's store. The caller raises its own to it. */
   formatLevel: optional(20, uintField),
 };

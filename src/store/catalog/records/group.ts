@@ -160,6 +160,27 @@ export function siteListenerKey(node: string): Uint8Array {
   return keyOf('group', textKey('n'), textKey(node));
 }
 
+const greeterFields = { id: required(1, id), address: optional(2, textField) };
+
+const greetersFields = {
+  /** The number of the other site. */
+  site: required(1, uintField),
+  /** The coordinators that have greeted as that site, newest first. */
+  latest: required(2, listField(recordField(defineRecord('greeter', 1, greeterFields)))),
+  /** How often in a row one of them has greeted again after another one. */
+  returns: required(3, uintField),
+  atMs: required(4, uintField),
+};
+
+export type Greeter = RecordOf<typeof greeterFields>;
+export type Greeters = RecordOf<typeof greetersFields>;
+export const greetersCodec = defineRecord('greeters', 1, greetersFields);
+export const greetersRange = rangeOf('group', textKey('w'));
+
+export function greetersKey(site: number): Uint8Array {
+  return keyOf('group', textKey('w'), descendingKey(site));
+}
+
 export function selfOf({ sites, self }: GroupRecord): SiteEntry {
   return present(
     sites.find(({ id }) => id === self),

@@ -39,6 +39,10 @@ export type SiteRecord = {
   readonly invitation?: { readonly id: string; readonly expiresAtMs: number } | undefined;
   /** The clusters that `catalog replace-etcd` has replaced. */
   readonly replacedClusters: readonly string[];
+  /** The id of the node whose member or copy the latest recovery has used. */
+  readonly recoveredOn?: string | undefined;
+  /** Where nodes were before they moved or were forgotten, newest first. A second site may be running there. */
+  readonly formerNodes?: readonly Pick<SiteNode, 'id' | 'address'>[] | undefined;
 };
 
 const codec = defineRecord('site', 1, { json: required(1, textField) });
@@ -78,11 +82,21 @@ export function changeSiteRecord(
   const attempt = async () => {
     const stored = (await readRecord(kv, codec, key, call)) ?? refuseMissing();
     const current: SiteRecord = JSON.parse(stored.record.json);
-    const next = change(current);
+    const changed = change(current);
+    const next = changed && withFormerNodes(changed, current);
     const put = next === undefined ? [] : [putOf(next)];
     return { commit: { expect: [unchanged(stored)], put, isEssential: true }, value: next ?? current };
   };
   return transact(kv, attempt, call);
+}
+
+const maxFormerNodes = 32;
+
+function withFormerNodes(record: SiteRecord, before: SiteRecord): SiteRecord {
+  const formerNodes = [...before.nodes, ...(before.formerNodes ?? [])]
+    .filter(({ id, address }) => !record.nodes.some((node) => node.id === id && node.address === address))
+    .map(({ id, address }) => ({ id, address }));
+  return { ...record, formerNodes: formerNodes.slice(0, maxFormerNodes) };
 }
 
 /** Keeps a node from starting again without an invitation. It does nothing if there is no record. */

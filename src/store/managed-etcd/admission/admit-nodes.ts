@@ -109,7 +109,14 @@ async function offer({ node, store, check, settings }: Admitting, proof: Proof, 
   // A node that has just failed must not keep its successor from joining.
   const closed = await blockedPorts(ports, call);
   const open = ports.filter((port) => !closed.includes(port));
-  return { storeId: store.storeId, etcdVersion: node.program.version, ports: open, files: filesAmong(settings) };
+  const clusters = [...record.replacedClusters, node.file.cluster];
+  return {
+    storeId: store.storeId,
+    clusters,
+    etcdVersion: node.program.version,
+    ports: open,
+    files: filesAmong(settings),
+  };
 }
 
 /** The answer contains the root key and the site key. */

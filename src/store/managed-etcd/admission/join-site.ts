@@ -46,6 +46,8 @@ export type JoinOptions = NewNode & {
   readonly access: Invitation | { readonly siteKey: string; readonly addresses: readonly string[] };
   /** Rejects if this machine lacks a file that the site's options name. */
   readonly checkFiles?: (files: Offer['files']) => Promise<void>;
+  /** Gives up the node's catalog, although it is not an earlier state of the site's. */
+  readonly force?: boolean;
   /** Called with the reason while the site cannot answer. */
   readonly onWaiting?: (reason: string) => void;
 };
@@ -88,7 +90,7 @@ export async function joinSite(options: JoinOptions, call: CallOptions = {}): Pr
 
 type Joining = JoinOptions & Found & { readonly place: NodePlace };
 
-async function apply(joining: Joining, { storeId, ports }: Offer, call: CallOptions): Promise<Admission> {
+async function apply(joining: Joining, { storeId, ports, clusters }: Offer, call: CallOptions): Promise<Admission> {
   const { directory, store, site, place, zone, rack } = joining;
   if (store !== undefined && store.storeId !== storeId) {
     const problem = `${directory} is not empty: it has the data of store ${store.storeId}, and the site is ${storeId}`;
@@ -97,6 +99,13 @@ async function apply(joining: Joining, { storeId, ports }: Offer, call: CallOpti
       `move everything out of ${directory} and out of its volumes, and join again. To keep it, choose another --dir ` +
       "and other volumes, which the package's service does not use";
     throw new CopysetError('volume.foreign', `${problem}. ${advice}`);
+  }
+  if (site !== undefined && site.halted === undefined && !clusters.includes(site.cluster) && joining.force !== true) {
+    throw new CopysetError(
+      'precondition_failed',
+      `Node ${site.self.name} has a separate catalog of this site, whose writes would be lost. Copy them first, as ` +
+        'docs/operating/second-site.md describes, and then add --force',
+    );
   }
   const volumes = await checkDisks(joining, storeId);
   const blocked = await blockedPorts(ports, call);

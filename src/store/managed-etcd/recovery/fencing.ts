@@ -8,7 +8,7 @@
  * 5. A sole voter that lacks changes of members which another node has seen runs from an old copy, and stops too.
  *
  * No member's folder is deleted, because it may have later writes. An old majority that reaches no informed node
- * keeps serving.
+ * keeps serving. So does a site that has forgotten the recovered node; second-holder.ts reports that.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
@@ -24,7 +24,8 @@ import type { SiteFile } from '../../startup/site/site-file.ts';
 import type { ManagedNode } from '../managed-node.ts';
 import { isReplaced, reactTo, type Standing, standingOf } from './standing.ts';
 
-type News = Standing & Pick<SiteFile, 'voters' | 'changeCount'>;
+/** `origins` has the ids of the sender, and of the node on which its cluster was recovered. */
+type News = Standing & Pick<SiteFile, 'voters' | 'changeCount'> & { readonly origins?: readonly string[] };
 
 const exchangeCall = jsonOperation<News, News>('site.standing');
 
@@ -34,7 +35,8 @@ const exchangeTimeoutMs = 10_000;
 const nodesAtOnce = 32;
 
 const fenced =
-  'The catalog of this site was recovered without this node, so it serves nothing. To add it again, stop it, run ' +
+  'The catalog of this site was recovered without this node, so it serves nothing. If it has accepted writes since ' +
+  'then, first rescue them as docs/operating/second-site.md describes. To add it again, stop it, run ' +
   '`copyset node invite` on a node that serves, and then `copyset node join` here. If no node serves, run ' +
   '`copyset catalog recover`.';
 
@@ -65,7 +67,13 @@ function othersOf({ file, self }: ManagedNode): SiteNode[] {
 }
 
 function newsOf({ file }: ManagedNode): News {
-  return { ...standingOf(file), voters: file.voters, changeCount: file.changeCount };
+  const { self, record, replaced, voters, changeCount } = file;
+  const origins = [self.id, (replaced === undefined && record.recoveredOn) || self.id];
+  return { ...standingOf(file), voters, changeCount, origins };
+}
+
+function isFromForgotten({ record: { nodes, formerNodes = [] } }: SiteFile, { origins = [] }: News): boolean {
+  return formerNodes.some(({ id }) => origins.includes(id) && !nodes.some((node) => node.id === id));
 }
 
 /** Without the catalog, all nodes seem down. */
@@ -88,6 +96,7 @@ async function exchange(node: ManagedNode, others: readonly SiteNode[], call: Ca
 /** Each change of the file repeats the decision, because other news may have arrived while it waited for its turn. */
 async function hear(node: ManagedNode, news: News): Promise<void> {
   const reaction = reactTo(standingOf(node.file), news);
+  if (reaction !== 'follow' && isFromForgotten(node.file, news)) return;
   if (reaction === 'continue') return await haltIfOldCopy(node, news);
   const isStillDue = (file: SiteFile) => reactTo(standingOf(file), news) === reaction;
   const keptFolder = node.file.member?.folder;

@@ -288,7 +288,8 @@ async function fillNewCluster(step: Step, { source, nodes }: FoundRequest, call:
     stack.defer(() => kv.close());
     await withContent(step, source, (content) => loadCatalog(kv, { ...content, ...call }), call);
     const replacedClusters = standingOf(file).replaced;
-    const record = { ...(await findSiteRecord(kv, call)), nodes, replacedClusters, invitation: undefined };
+    const changes = { nodes, replacedClusters, recoveredOn: self.id, invitation: undefined };
+    const record = { ...(await findSiteRecord(kv, call)), ...changes };
     await writeSiteRecord(kv, record, call);
     return { cluster, member, record };
   } catch (error) {

@@ -1,7 +1,8 @@
 /** Follows the advice of `status` about other sites and about edges. */
 import { randomBytes } from 'node:crypto';
-import { rename, rm, writeFile } from 'node:fs/promises';
+import { cp, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { dayMs } from '../../../../src/base/units.ts';
 import { findBucket } from '../../../../src/store/catalog/buckets.ts';
@@ -33,6 +34,31 @@ async function replicate(home: TestSite, replicas: readonly TestSite[], change: 
   for (const site of [home, ...replicas])
     await expect.poll(async () => (await site.admin.listReplication())[0]?.standby?.state, patiently).toBe('ready');
 }
+
+test('all sites report a cloned site but not a restarted one, and its writes are kept', async () => {
+  await using sites = await startJoinedSites(['a', 'b']);
+  await using clone = await TestSite.start('clone');
+  const { a, b } = sites;
+  await b.client().createBucket({ Bucket });
+  for (let restarts = 0; restarts < 3; restarts++) {
+    await b.stop();
+    await b.start();
+    await sleep(2_000);
+    expect((await a.admin.status()).issues.map(({ code }) => code)).not.toContain('site.duplicate');
+  }
+  await Promise.all([b.stop(), clone.stop()]);
+  await clone.erase();
+  await cp(b.directory, clone.directory, { recursive: true });
+  await b.start();
+  await clone.start();
+  await put(clone, 'stray');
+  for (const { directory } of [a, clone]) await untilReported('site.duplicate', directory);
+  const { endpoint, credentials: key } = clone.server;
+  const FILE = join(clone.directory, 'credentials');
+  await writeFile(FILE, `aws_access_key_id = ${key.accessKeyId}\naws_secret_access_key = ${key.secretAccessKey}`);
+  await followAdvice('site.duplicate', b.directory, { fill: { URL: endpoint, FILE }, after: () => clone.stop() });
+  await untilHas(b, 'stray');
+});
 
 test('a replica takes over from a home that is down, and the former home rejoins', async () => {
   await using sites = await startJoinedSites(['a', 'b']);

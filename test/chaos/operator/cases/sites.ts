@@ -21,7 +21,7 @@ import {
   someFiles,
   without,
 } from '../fixtures.ts';
-import { cutOff, damageCopy, startGuest } from '../guests.ts';
+import { cutOff, damageCopy, installGuest, startGuest } from '../guests.ts';
 import {
   checkPair,
   checkReadOnly,
@@ -124,6 +124,17 @@ export const sites: Topic = {
       },
     },
     'site ls': {
+      'a site that is cloned': onlyInDrills(async (desk) => {
+        const [original, clone, copy] = [await extraSite(desk), await installGuest(desk), desk.newPath()];
+        const isReported = ({ issues }: StoreStatus) => issues.some(({ code }) => code === 'site.duplicate');
+        await original.node.host.saveDisks(copy);
+        await clone.node.host.restoreDisks(copy, [...clone.node.host.disks.keys()]);
+        await clone.start();
+        for (const each of [desk, original, clone]) await each.untilStatus('the report of the clone', isReported);
+        await clone.stop();
+        await desk.untilStatus('the end of the report', (status) => !isReported(status));
+        await untilConnected(desk, original);
+      }),
       'a site that stops': async (desk) => {
         const guest = await extraSite(desk);
         const state = async () =>

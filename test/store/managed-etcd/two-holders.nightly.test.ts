@@ -1,0 +1,159 @@
+/** Follows docs/operating/second-site.md. Instead of a broken network, one side is off while the other one starts. */
+import { cp, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { PutObjectCommand } from '@aws-sdk/client-s3';
+import { expect, test } from 'vitest';
+import { followAdvice, remedyByHand, untilReported } from '../../support/advice.ts';
+import { type Machine, ManagedSite } from './managed-site.ts';
+import { skipWithoutEtcd } from './needs-etcd.ts';
+import {
+  expectFenced,
+  expectObject,
+  patience,
+  put,
+  siteOptions,
+  startNodes,
+  untilCopied,
+  untilStatusFails,
+} from './recovery.ts';
+
+skipWithoutEtcd();
+
+const kill = (...machines: Machine[]) => Promise.all(machines.map((machine) => machine.stop('SIGKILL')));
+const start = (...machines: Machine[]) => Promise.all(machines.map((machine) => machine.start()));
+const codesAt = async (machine: Machine) => (await machine.status()).issues.map(({ code }) => code);
+
+async function recover(machines: readonly [Machine, ...Machine[]], lost: string): Promise<void> {
+  for (const machine of machines) machine.launch();
+  for (const machine of machines) await untilStatusFails(machine, 'catalog');
+  await machines[0].json('catalog', 'replace-etcd', '--lost', lost, '--force', '--yes');
+  await machines[0].json('catalog', 'accept-old', '--yes');
+}
+
+/** With one copy, a node that is down can be forgotten only after its disk was given up. */
+async function forget(machine: Machine, { name, volumes }: Machine): Promise<void> {
+  await machine.json('volume', 'retire', ...volumes, '--force');
+  await machine.json('node', 'forget', name, '--yes');
+}
+
+async function rootKeyFile({ root, rootKey }: ManagedSite): Promise<string> {
+  const path = join(root, 'root-key');
+  await writeFile(
+    path,
+    `aws_access_key_id = ${rootKey.accessKeyId}\naws_secret_access_key = ${rootKey.secretAccessKey}`,
+  );
+  return path;
+}
+
+async function startClone(site: ManagedSite, original: Machine): Promise<Machine> {
+  const clone = site.machine(`clone-of-${original.name}`);
+  await original.stop();
+  await cp(original.directory, clone.directory, { recursive: true });
+  await clone.start(['--listen', new URL(clone.endpoint).host, '--metrics-listen', `${clone.host}:0`]);
+  return clone;
+}
+
+test('two halves report each other, and become one site with the writes of both', async () => {
+  await using site = await ManagedSite.create(siteOptions);
+  const [a, b, c] = [site.machine('a'), site.machine('b'), site.machine('c')];
+  await startNodes(site, 'a', 'b', 'c');
+  await put(a, 'before');
+  await untilCopied(c, 3);
+  await kill(a, b, c);
+  await recover([a], 'b,c');
+  // A lone node accepts no objects. The next test rescues some.
+  await a.json('mb', 's3://left');
+  await kill(a);
+  await recover([b], 'a,c');
+  await site.invite(b);
+  await site.join('c');
+  await put(b, 'right');
+  expect(await codesAt(b)).not.toContain('site.duplicate');
+
+  await a.start();
+  for (const { directory } of [a, c]) await untilReported('site.duplicate', directory);
+  expect((await codesAt(a))[0]).toBe('site.duplicate');
+  await followAdvice('site.duplicate', b.directory, { fill: { FILE: await rootKeyFile(site) }, after: () => a.stop() });
+  expect((await a.run('node', 'join', site.invitation, '--no-start')).err).toContain('separate catalog');
+  await a.json('node', 'join', site.invitation, '--force', '--no-start');
+  await a.start();
+  await followAdvice('catalog.old', b.directory);
+  await expect.poll(() => b.status(), patience).toMatchObject({ safety: 'safe', problems: [] });
+  await b.json('scrub');
+  for (const key of ['before', 'right']) await expectObject(a, key);
+  expect((await c.run('ls')).out).toContain('left');
+});
+
+test('the writes of an old majority are rescued, and a conflict is named', async () => {
+  await using site = await ManagedSite.create(siteOptions);
+  const [a, b, c] = [site.machine('a'), site.machine('b'), site.machine('c')];
+  await startNodes(site, 'a', 'b', 'c');
+  await untilCopied(c, 3);
+  await kill(a, b, c);
+  await recover([c], 'a,b');
+  await site.invite(c);
+  const [d, e] = await Promise.all([site.join('d'), site.join('e')]);
+  await site.untilVoters(3, [c, d, e]);
+  await c.json('node', 'replace', 'a', 'd');
+  await put(c, 'disputed');
+  await kill(c, d, e);
+  await start(a, b);
+  await put(a, 'late');
+  await a.s3({ maxAttempts: 5 }).send(new PutObjectCommand({ Bucket: 'data', Key: 'disputed', Body: 'other' }));
+  await start(c, d, e);
+  await Promise.all([a, b].map(expectFenced));
+  await untilStatusFails(a, 'second-site.md');
+
+  await b.json('node', 'rekey', (await a.json('node', 'rekey')).siteKey ?? '');
+  await kill(a, b);
+  await recover([a, b], 'c');
+  await expectObject(a, 'late');
+  const source = ['--from-endpoint', a.endpoint, '--from-credentials', await rootKeyFile(site)];
+  const { code, out, err } = await c.run('import', '--all-buckets', ...source, '--state-dir', join(site.root, 'state'));
+  expect([code, out + err]).toEqual([3, expect.stringContaining('disputed')]);
+  expect((await c.run('ls', 's3://data')).out, out + err).toContain('late');
+  await kill(a, b);
+  await site.invite(c);
+  await site.join('a', '--force');
+  for (const key of ['late', 'disputed']) await expectObject(a, key);
+});
+
+test('a forgotten node that recovers does not stop the site, and is found although it forgets the site', async () => {
+  await using site = await ManagedSite.create(siteOptions);
+  const [a, b] = [await site.init('a', '--replicas', '1'), await site.join('b')];
+  await untilCopied(a, 2);
+  await b.stop();
+  await forget(a, b);
+  await expect.poll(async () => (await a.file()).record.nodes, patience).toHaveLength(1);
+  await a.stop();
+  await recover([b], 'a');
+  await b.stop();
+  await a.start();
+  // A node tells the others of its recovery before it serves.
+  await b.start();
+  expect((await a.file()).halted).toBeUndefined();
+  await forget(b, a);
+  await Promise.all([a.stop(), b.stop()]);
+  await start(a, b);
+  for (const { directory } of [a, b]) await untilReported('site.duplicate', directory);
+});
+
+test('a node that returns after its clone has started is refused, or reported if it is the sole voter', async () => {
+  await using site = await ManagedSite.create(siteOptions);
+  const inDataDirectory = ['--volumes', '1'];
+  const a = await site.init('a', ...inDataDirectory);
+  const b = await site.join('b', ...inDataDirectory);
+  const secondB = await startClone(site, b);
+  b.launch();
+  await untilStatusFails(b, 'Another machine is running as node b');
+  expect((await a.file()).record.nodes.map(({ address }) => address).join()).toContain(`${secondB.host}:`);
+  expect(await codesAt(a)).not.toContain('site.duplicate');
+  await Promise.all([b.stop(), secondB.stop()]);
+  await site.join('b', ...inDataDirectory);
+  await b.stop();
+
+  const secondA = await startClone(site, a);
+  await a.start();
+  await untilReported('site.duplicate', secondA.directory);
+  await remedyByHand('site.duplicate', a.directory, () => secondA.stop());
+});
