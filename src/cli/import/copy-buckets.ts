@@ -57,7 +57,9 @@ export async function copyBuckets(call: CopyCall, context: CommandContext, ends:
   let exitCode: ExitCode = exitCodes.ok;
   for (const buckets of await bucketsToCopy(call, ends.source)) {
     const copy = { ...ends, ...buckets };
-    await refuseCopyOntoItself(copy);
+    // Two halves of a site list their older objects alike, so they look like one store.
+    const isTwin = call.options.allBuckets && call.options.force;
+    if (!isTwin || isSameEndpoint(ends.source.endpoint, ends.target.endpoint)) await refuseCopyOntoItself(copy);
     const code = await copyBucket(call, context, copy).catch((thrown: unknown) => {
       const error = toCommandError(thrown);
       if (!call.options.allBuckets || (endsAll(error) && error.details.what !== 'bucket')) throw error;

@@ -4,7 +4,8 @@ import { type Issue, issue, type Subject } from './issues.ts';
 
 /** `evidence` is a sentence. `endpoint` is the S3 API of the other side, if `status` runs at one and knows it. */
 export function duplicateSite(about: Subject, evidence: string, endpoint?: string): Issue {
-  const line = `copyset import --all-buckets --from-endpoint ${shellWord(endpoint ?? 'URL')} --from-credentials FILE`;
+  const source = `--from-endpoint ${shellWord(endpoint ?? 'URL')} --from-credentials FILE`;
+  const line = `copyset import --all-buckets --force ${source}`;
   return issue(
     'site.duplicate',
     about,

@@ -108,7 +108,7 @@ test('the writes of an old majority are rescued, and a conflict is named', async
   await kill(a, b);
   await recover([a, b], 'c');
   await expectObject(a, 'late');
-  const source = ['--from-endpoint', a.endpoint, '--from-credentials', await rootKeyFile(site)];
+  const source = ['--force', '--from-endpoint', a.endpoint, '--from-credentials', await rootKeyFile(site)];
   const { code, out, err } = await c.run('import', '--all-buckets', ...source, '--state-dir', join(site.root, 'state'));
   expect([code, out + err]).toEqual([3, expect.stringContaining('disputed')]);
   expect((await c.run('ls', 's3://data')).out, out + err).toContain('late');
