@@ -43,7 +43,7 @@ describeOnKubernetes('The modes of the chart', (namespace) => {
       expect(content.equals(await readFile(join(target, `${at}`)))).toBe(true);
   }
 
-  test('a site survives the loss of the first data claim, and a new installation with hostNetwork and no keys', async () => {
+  test('a site survives a lost data claim, and a new installation with hostNetwork and no keys', async () => {
     const keyFile = join(namespace.folder, 'master-key');
     await namespace.run(process.execPath, `${root}bin/copyset.mjs`, 'encryption', 'create-master-key', keyFile);
     await namespace.apply(
@@ -73,7 +73,7 @@ describeOnKubernetes('The modes of the chart', (namespace) => {
     await namespace.run('helm', 'uninstall', 'managed', '--wait');
   });
 
-  test('a member of a fleet gets a new token, and its next pod serves the model while the site is stopped', async () => {
+  test('a member of a fleet gets a new token, and its next pod serves the model without the site', async () => {
     const nodeSelector = { 'kubernetes.io/hostname': namespace.cluster.machines[0] };
     const fleet = { enabled: true, buckets: ['models'], budget: '64MiB', nodeSelector };
     const keys = { app: { write: ['models'], useFleet: true } };
@@ -105,7 +105,7 @@ describeOnKubernetes('The modes of the chart', (namespace) => {
     await namespace.run('helm', 'uninstall', 'cached', '--wait');
   });
 
-  test('manifests that are applied twice make one key, even if the job is killed, and follow changed values', async () => {
+  test('manifests applied twice make one key, even if the job is killed, and follow changed values', async () => {
     const render = `helm template plain ${chart} --skip-tests --set fullnameOverride=plain,mode=single`;
     const apply = (bucket: string) =>
       namespace.run('sh', '-c', `${render} --set 'keys.app.read={${bucket}}' | kubectl apply -f -`);

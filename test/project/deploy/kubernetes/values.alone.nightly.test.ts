@@ -52,7 +52,7 @@ describeOnKubernetes('The values of the chart', (namespace) => {
     expect(await upgrade(values)).not.toContain('Changed');
   });
 
-  test('a job continues after one that was killed before it stored its Secrets, and restores the site key', async () => {
+  test('a job replaces Secrets that were lost or never stored, and restores the site key', async () => {
     const keys = await namespace.readSecret('copyset-keys');
     await namespace.kubectl('delete', 'secrets', 'copyset-keys', 'copyset-fleet', 'copyset-key-trainer');
     const log = await upgrade({ ...base, fleet, keys: { trainer: { write: ['models', 'runs'] } } });
