@@ -39,6 +39,7 @@ export const ioFolders: readonly string[] = [
   'store/cache/connection.ts',
   'store/replica/layout-planner.ts',
   'store/replica/layout-planner-main.ts',
+  'api/openid/issuer-keys.ts',
   'api/s3',
   'clients/s3',
   'clients/webhdfs',

@@ -145,6 +145,7 @@ spec:
               - ALL
             readOnlyRootFilesystem: true
           env:
+            - { name: COPYSET_KUBERNETES_ACCESS_DIR, value: /etc/copyset/api-access }
             - { name: COPYSET_CONFIG, value: /etc/copyset/copyset.yaml }
           ports:
             - { name: s3, containerPort: 9000 }
@@ -172,6 +173,7 @@ spec:
           volumeMounts:
             - { name: config, mountPath: /etc/copyset/copyset.yaml, subPath: copyset.yaml, readOnly: true }
             - { name: tmp, mountPath: /tmp }
+            - { name: api-access, mountPath: /etc/copyset/api-access, readOnly: true }
             - { name: data, mountPath: /data }
             - { name: volume-1, mountPath: /volumes/v1 }
             - { name: volume-2, mountPath: /volumes/v2 }
@@ -182,6 +184,12 @@ spec:
           configMap: { name: copyset }
         - name: tmp
           emptyDir: {}
+        # With this token, the server fetches the public keys that verify the tokens of other pods.
+        - name: api-access
+          projected:
+            sources:
+              - serviceAccountToken: { path: token, expirationSeconds: 600 }
+              - configMap: { name: kube-root-ca.crt }
   volumeClaimTemplates:
     - metadata:
         name: data

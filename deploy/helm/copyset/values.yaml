@@ -23,7 +23,7 @@ keys: {}
 
 # A role is for `serviceAccounts` of this cluster, or for the `groups` and `subjects` of an OpenID provider, which is
 # `config.oidc-issuer` unless the role has an `issuer`. It can also have `audiences`, `groupsClaim` and `issuerCa` (PEM).
-# `copyClusterKeys` stores the cluster's public keys in the role; that is the default if its issuer has no public name.
+# `copyClusterKeys: true` ties the role to this cluster, by storing the cluster's present public keys in it.
 # See docs/operating/single-sign-on.md.
 roles: {}
 #  trainer: { write: [runs], serviceAccounts: ["ml:trainer"] }
@@ -173,7 +173,9 @@ scheduler:
   enabled: false
   # The image of kube-scheduler, in the version of the cluster.
   image: ""
-  # A Secret with the fields `accessKeyId` and `secretAccessKey` of a key that may locate the data sets.
+  # The buckets of the data sets. The setup job creates a key that may list and locate their objects.
+  buckets: []
+  # Your own key instead: a Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, with `tls.site`, ca.crt.
   existingSecret: ""
   # The certificate of `adminService` must be valid for this URL, by default https://NAME-admin.NAMESPACE.svc:9003.
   # The extender trusts the field `ca.crt` of the certificate's Secret.

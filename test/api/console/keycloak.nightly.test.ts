@@ -166,7 +166,7 @@ describeClient<{ folder: string; python: string }>('Keycloak', tools, ({ folder,
     expect(caller).toContain(':assumed-role/pipeline/');
   });
 
-  test('people and programs get in right after the signing key is replaced, and the old key stops working', async () => {
+  test('people and programs get in right after the signing key is replaced, and the old key is refused', async () => {
     await using before = await signIn('ann');
     const { id_token: old } = await pipelineTokens();
     await assume(old);

@@ -175,7 +175,7 @@ test('a new key of the provider is fetched, and its failures are bounded and cou
   expect(metrics).toMatch(/^copyset_role_sessions_total\{(?=.*web_identity).*"failed".*\} [1-9]/m);
 });
 
-test("a server in Kubernetes fetches the cluster's keys with its current token, which no other issuer gets", async () => {
+test("a server fetches its cluster's keys with its current token, which no other issuer gets", async () => {
   await using cluster = await TestProvider.start();
   await using other = await TestProvider.start();
   const iss = 'https://kubernetes.default.svc.cluster.local';

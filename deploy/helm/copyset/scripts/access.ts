@@ -134,14 +134,10 @@ async function trustInProvider(pod: Pod, { subjects = [], groups = [], ...role }
   return { issuer, subjects, audiences: role.audiences ?? ofConsole, jwks: '' };
 }
 
-/**
- * An API server shows its public keys only to those who have a token, so the role gets a copy. An issuer with a public
- * name, as in a cloud, shows them to everybody and replaces them often, so the servers must fetch them.
- */
+/** The servers fetch the cluster's current keys themselves, unless the role has a copy. */
 async function trustInCluster({ serviceAccounts = [], audiences = ['copyset'], copyClusterKeys }: Role) {
   const { issuer } = await get<{ issuer: string }>('/.well-known/openid-configuration');
-  const isInternal = /^(kubernetes\.default(\..*)?|[\d.]+|[^.]+)$/.test(new URL(issuer).hostname);
-  const jwks = (copyClusterKeys ?? isInternal) ? JSON.stringify(await get('/openid/v1/jwks')) : '';
+  const jwks = copyClusterKeys ? JSON.stringify(await get('/openid/v1/jwks')) : '';
   return { issuer, subjects: serviceAccounts.map((account) => `system:serviceaccount:${account}`), audiences, jwks };
 }
 

@@ -80,11 +80,14 @@
 {{- end -}}
 {{- end -}}
 {{- if .Values.scheduler.enabled -}}
-{{- if or (eq .Values.mode "single") (not (and .Values.adminService.enabled $adminSecret)) -}}
-{{- fail "the scheduler needs a site of nodes and its admin API: use several pods, and set adminService.enabled and adminService.tlsSecret" -}}
+{{- if or (eq .Values.mode "single") (not .Values.adminService.enabled) -}}
+{{- fail "the scheduler needs a site of nodes and its admin API: use several pods, and set adminService.enabled" -}}
 {{- end -}}
-{{- if not (and .Values.scheduler.image .Values.scheduler.existingSecret) -}}
-{{- fail "the scheduler needs an image and an access key: set scheduler.image and scheduler.existingSecret" -}}
+{{- if not (and .Values.scheduler.image (or .Values.scheduler.buckets .Values.scheduler.existingSecret)) -}}
+{{- fail "the scheduler needs an image and the buckets of the data sets: set scheduler.image and scheduler.buckets" -}}
+{{- end -}}
+{{- if and (not .Values.scheduler.existingSecret) (or (not .Values.setup.enabled) (hasKey .Values.keys "scheduler")) -}}
+{{- fail "the scheduler gets no key if setup.enabled is false or keys.scheduler is taken: set scheduler.existingSecret" -}}
 {{- end -}}
 {{- end -}}
 {{- $policy := .Values.networkPolicy -}}

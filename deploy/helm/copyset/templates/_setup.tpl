@@ -5,6 +5,12 @@
 {{- /* The access keys that the job creates. Each is stored in the Secret NAME-key-KEY. */ -}}
 {{- define "copyset.keys" -}}
 {{- $keys := deepCopy .Values.keys -}}
+{{- if and .Values.scheduler.enabled (not .Values.scheduler.existingSecret) -}}
+{{- $buckets := list -}}
+{{- range .Values.scheduler.buckets }}{{ $buckets = append $buckets (print "arn:aws:s3:::" .) }}{{ end -}}
+{{- $statement := dict "Effect" "Allow" "Action" (list "admin:locateObjects" "s3:ListBucket") "Resource" $buckets -}}
+{{- $_ := set $keys "scheduler" (dict "policy" (dict "Statement" (list $statement))) -}}
+{{- end -}}
 {{- range $name, $key := $keys -}}
 {{- $_ := set $key "secretName" (printf "%s-key-%s" (include "copyset.fullname" $) $name) -}}
 {{- end -}}

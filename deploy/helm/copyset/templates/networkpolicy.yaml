@@ -21,6 +21,12 @@ spec:
         - podSelector:
             matchLabels: {{- include "copyset.fleetSelector" . | nindent 14 }}
     {{- end }}
+    {{- if .Values.scheduler.enabled }}
+    - ports: [{ port: 9003 }]
+      from:
+        - podSelector:
+            matchLabels: { app.kubernetes.io/name: copyset-scheduler, app.kubernetes.io/instance: {{ quote .Release.Name }} }
+    {{- end }}
     {{- range $value, $port := dict "s3From" 9000 "sitesFrom" 9002 "adminFrom" 9003 "metricsFrom" 9101 }}
     - ports: [{ port: {{ $port }} }]
       {{- with get $policy $value }}

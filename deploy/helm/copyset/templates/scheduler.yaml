@@ -6,6 +6,8 @@
 {{- $labels := merge (dict) $selector (include "copyset.labels" . | fromYaml) -}}
 {{- $subject := dict "kind" "ServiceAccount" "name" $name "namespace" .Release.Namespace -}}
 {{- $adminUrl := printf "https://%s-admin.%s.svc:%v" $store .Release.Namespace .Values.adminService.port -}}
+{{- $keySecret := .Values.scheduler.existingSecret | default (print $store "-key-scheduler") -}}
+{{- $tlsSecret := .Values.adminService.tlsSecret | default .Values.tls.existingSecret -}}
 # A second scheduler for the pods with `schedulerName: {{ $store }}`. It prefers the machines that hold their data.
 apiVersion: v1
 kind: ConfigMap
@@ -54,6 +56,13 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector: { matchLabels: {{ toJson $selector }} }
       containers:
         - name: scheduler
           image: {{ .Values.scheduler.image }}
@@ -71,9 +80,9 @@ spec:
             - { name: COPYSET_ADMIN_URL, value: {{ .Values.scheduler.adminUrl | default $adminUrl | quote }} }
             - { name: NODE_EXTRA_CA_CERTS, value: /etc/authority/ca.crt }
             - name: AWS_ACCESS_KEY_ID
-              valueFrom: { secretKeyRef: { name: {{ .Values.scheduler.existingSecret }}, key: accessKeyId } }
+              valueFrom: { secretKeyRef: { name: {{ $keySecret }}, key: AWS_ACCESS_KEY_ID } }
             - name: AWS_SECRET_ACCESS_KEY
-              valueFrom: { secretKeyRef: { name: {{ .Values.scheduler.existingSecret }}, key: secretAccessKey } }
+              valueFrom: { secretKeyRef: { name: {{ $keySecret }}, key: AWS_SECRET_ACCESS_KEY } }
             {{- with (.Values.topology).zoneLabel }}
             - { name: COPYSET_ZONE_LABEL, value: {{ quote . }} }
             {{- end }}
@@ -87,9 +96,10 @@ spec:
         # Only the certificate of the authority is mounted, not the private key.
         - name: authority
           secret:
-            secretName: {{ .Values.adminService.tlsSecret | default .Values.tls.existingSecret }}
+            secretName: {{ $tlsSecret | default $keySecret }}
             items: [{ key: ca.crt, path: ca.crt }]
-            optional: true
+            # A public certificate needs no authority. That of the site is read only once, so the pod waits for it.
+            optional: {{ not (empty $tlsSecret) }}
         - name: tmp
           emptyDir: {}
 ---

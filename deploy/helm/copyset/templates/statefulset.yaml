@@ -82,6 +82,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           env:
+            - { name: COPYSET_KUBERNETES_ACCESS_DIR, value: /etc/copyset/api-access }
             - { name: COPYSET_CONFIG, value: {{ if $readsTopology }}/tmp{{ else }}/etc/copyset{{ end }}/copyset.yaml }
             {{- with .Values.catalog.existingSecret }}
             - name: COPYSET_CATALOG
@@ -167,6 +168,7 @@ spec:
             - { name: config, mountPath: /chart, readOnly: true }
             {{- end }}
             - { name: tmp, mountPath: /tmp }
+            - { name: api-access, mountPath: /etc/copyset/api-access, readOnly: true }
             - { name: data, mountPath: /data }
             {{- if $hasClaims }}
             {{- range $at := until (int .Values.storage.volumes) }}
@@ -190,14 +192,12 @@ spec:
           configMap: { name: {{ $name }} }
         - name: tmp
           emptyDir: {}
-        {{- if $readsTopology }}
-        # Only the init container gets this token.
+        # With this token, the server fetches the public keys that verify the tokens of other pods.
         - name: api-access
           projected:
             sources:
               - serviceAccountToken: { path: token, expirationSeconds: 600 }
               - configMap: { name: kube-root-ca.crt }
-        {{- end }}
         {{- if not $hasClaims }}
         - name: data
           emptyDir: {}
