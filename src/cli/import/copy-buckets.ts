@@ -36,7 +36,17 @@ import { openS3Source, versioningOf } from './s3-objects.ts';
 import { createListingFile } from './sorted-listing.ts';
 
 export const copyOptionNames = [
-  ...(['allBuckets', 'currentOnly', 'delete', 'overwrite', 'dryRun', 'parallel', 'partBytes', 'stateDir'] as const),
+  ...([
+    'allBuckets',
+    'currentOnly',
+    'delete',
+    'overwrite',
+    'force',
+    'dryRun',
+    'parallel',
+    'partBytes',
+    'stateDir',
+  ] as const),
   ...endpointOptionNames,
 ] as const satisfies readonly OptionName[];
 
