@@ -10,6 +10,7 @@ data:
   {{- if ne .Values.mode "single" }}
   # What depends on the number of pods is here and not in their template, so that growth restarts none of them.
   pods: {{ include "copyset.replicas" . | quote }}
+  {{- (.Files.Glob "scripts/before-stop.sh").AsConfig | nindent 2 }}
   {{- end }}
   {{- if eq .Values.mode "managed" }}
   peers: {{ include "copyset.peers" . }}

@@ -141,9 +141,7 @@ spec:
             {{- end }}
           {{- if $isSite }}
           lifecycle:
-            # The node keeps serving until the other nodes have all their copies, and then until the Service has
-            # stopped sending clients to it. A sole pod has nobody to wait for.
-            preStop: { exec: { command: [sh, -c, "grep -qx 1 /chart/pods || copyset node wait --timeout {{ $waitSeconds }}s; sleep 5"] } }
+            preStop: { exec: { command: [sh, /chart/before-stop.sh, "{{ $waitSeconds }}", {{ include "copyset.podDomain" . }}] } }
           {{- end }}
           startupProbe:
             httpGet: { path: /healthz, port: metrics }

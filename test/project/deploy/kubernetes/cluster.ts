@@ -112,11 +112,11 @@ export class Cluster implements AsyncDisposable {
     await this.#enter(join(scripts, 'machine.sh'), this.folder, action, machine.replace('node', ''));
   }
 
-  /** The names of the machines that are running. */
+  /** The names of the machines that are running. Commands reach Services through the first. */
   get machines(): string[] {
     return globSync('*/pid', { cwd: join(this.folder, 'machines') })
       .map(dirname)
-      .sort();
+      .sort(new Intl.Collator('en', { numeric: true }).compare);
   }
 
   /** Where this process finds the /var/lib of a machine. Its local volumes are in `disks`. */
