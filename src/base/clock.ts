@@ -126,3 +126,8 @@ export function idleDeadline(
   };
   return Object.assign(expired, { renew });
 }
+
+/** Unlike the timers of a clock, this one does not keep the process alive. */
+export function ifStillRunningAfter(ms: number, act: () => void): void {
+  setTimeout(act, ms).unref();
+}

@@ -1,7 +1,7 @@
 import { processTerminal } from '../clients/terminal/terminal.ts';
+import { exitSoon } from './exit-soon.ts';
 import { runProgram } from './program.ts';
 import { reportError, toCommandError, withHint } from './report-error.ts';
-import { exitDespiteUnreadStderr } from './unread-stderr.ts';
 
 /** A closed pipe (`copyset volume ls | head -1`) is not an error. Any other failure of the output ends the command. */
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
@@ -14,4 +14,4 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
 process.stderr.on('error', () => undefined);
 
 process.exitCode = await runProgram(process.argv.slice(2), processTerminal);
-await exitDespiteUnreadStderr();
+exitSoon();

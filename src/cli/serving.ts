@@ -193,6 +193,8 @@ export function stopSignal(): AbortSignal {
     if (systemClock.monotonicMs() - firstMs < echoMs) return;
     process.removeAllListeners(signal);
     process.kill(process.pid, signal);
+    // The kernel ignores that signal for the first process of a container.
+    if (process.pid === 1) process.exit(exitCodes.failed);
   };
   for (const signal of ['SIGTERM', 'SIGINT'] as const) process.on(signal, onSignal);
   return stop.signal;

@@ -68,6 +68,12 @@ test('stops cleanly if a signal arrives twice, as it does from a terminal and np
   expect(await program.ended).toBe(0);
 });
 
+test('ends after SIGTERM although a library still waits for something', { timeout: 60_000 }, async () => {
+  const under = ['env', 'NODE_OPTIONS=--import=data:text/javascript,setInterval(Date,1000)'];
+  await using dev = await whenReady(launchDev(folder, [], { under }));
+  expect(await dev.end()).toBe(0);
+});
+
 test('can be stopped while it waits for journals, and starts when they are back', async () => {
   const dev = await startDev(folder);
   const away = (await dev.status()).catalog.journals.slice(0, 2).map(({ path }) => path);

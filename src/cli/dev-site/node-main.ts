@@ -6,9 +6,9 @@ import { processTerminal as terminal } from '../../clients/terminal/terminal.ts'
 import type { ServerOptions } from '../../server/running-server.ts';
 import type { EdgeServerOptions } from '../../server/start-edge.ts';
 import { signInLink } from '../dev-console.ts';
+import { exitSoon } from '../exit-soon.ts';
 import { toCommandError } from '../report-error.ts';
 import { runEdge, runServer, stopSignal } from '../serving.ts';
-import { exitDespiteUnreadStderr } from '../unread-stderr.ts';
 import type { FromNode, ToNode } from './messages.ts';
 
 const stop = new AbortController();
@@ -56,7 +56,7 @@ async function reportEnd(running: Promise<ExitCode>): Promise<void> {
     process.exitCode = exitCodes.failed;
   }
   process.channel?.unref();
-  await exitDespiteUnreadStderr();
+  exitSoon();
 }
 
 function send(message: FromNode): Promise<unknown> {
