@@ -44,7 +44,6 @@ describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
     notRun.delete(block);
     // The shell would ignore a failure before `&&`.
     const script = `exec </dev/null\n${block.replaceAll('&&\n', '\n')}`;
-    console.error(new Date().toISOString(), title, number); // DEBUG
     return await namespace.run(...assignments(variables), 'timeout', '400', 'bash', '-euo', 'pipefail', '-c', script);
   }
 
@@ -199,7 +198,6 @@ describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
     const six = 718;
     expect(await namespace.kubectl('logs', 'inference')).toContain(`{"digest": "${model.digest}", "token": ${six}}`);
     await namespace.kubectl('delete', 'pod/inference');
-    console.error(JSON.stringify((await namespace.status('copyset-0')).edges)); // DEBUG
   });
 
   test('A pod does not stop', async ({ task }) => {
