@@ -128,7 +128,8 @@ export const sites: Topic = {
         const [original, clone, copy] = [await extraSite(desk), await installGuest(desk), desk.newPath()];
         const isReported = ({ issues }: StoreStatus) => issues.some(({ code }) => code === 'site.duplicate');
         await original.node.host.saveDisks(copy);
-        await clone.node.host.restoreDisks(copy, [...clone.node.host.disks.keys()]);
+        // The data directory names the paths of its machine, so the clone rebuilds it from the disk.
+        await clone.node.host.restoreDisks(copy, ['disk1']);
         await clone.start();
         for (const each of [desk, original, clone]) await each.untilStatus('the report of the clone', isReported);
         await clone.stop();
