@@ -84,10 +84,17 @@ describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
     await namespace.run(...writer('verify'));
   }
 
+  /** There is no registry, so each machine needs the tag. */
+  async function offerNextImage(): Promise<void> {
+    const image = 'docker.io/library/copyset';
+    await namespace.cluster.images('tag', '--force', `${image}:${version}`, `${image}:next`);
+  }
+
   /** Kills the machines, adds as many empty ones, and waits until Kubernetes has noticed. */
   async function lose(...lost: readonly Names[]): Promise<void> {
     await Promise.all(lost.map(({ MACHINE }) => namespace.cluster.killMachine(MACHINE)));
     for (const _ of lost) await namespace.cluster.addMachine();
+    await offerNextImage();
     await namespace.kubectl(
       'wait',
       '--for=condition=Ready=false',
@@ -141,8 +148,7 @@ describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
 
   test('Upgrade', async ({ task }) => {
     const [names] = await victims();
-    const image = 'docker.io/library/copyset';
-    await namespace.cluster.images('tag', '--force', `${image}:${version}`, `${image}:next`);
+    await offerNextImage();
     await asPlannedWork(task.name, async () => {
       await step(task.name, 1, { ...names, CHART: chart, VERSION: 'next' });
       await step(task.name, 2, names);
