@@ -39,7 +39,7 @@ export async function refuseMissingFiles(own: OwnSettings, files: InheritedValue
   const missing: string[] = [];
   using _ = actAs(own.owner);
   for (const name of namesToTake(own, files)) {
-    const path = String(files[name]);
+    const path = files[name] as string;
     await open(path).then(
       (file) => file.close(),
       () => missing.push(`${path} (${keyOf(name)})`),

@@ -85,7 +85,7 @@ export async function exec(pod: string, command: readonly string[]): Promise<Out
   const query = new URLSearchParams({ container: 'copyset', stdout: 'true', stderr: 'true' });
   for (const word of command) query.append('command', word);
   const handshake = { protocols: ['v4.channel.k8s.io'], headers: await credentials() };
-  const socket = new WebSocket(`wss://${server}${pathOf('pods', pod)}/exec?${query}`, handshake);
+  const socket = new WebSocket(`wss://${server}${pathOf('pods', pod)}/exec?${query.toString()}`, handshake);
   socket.binaryType = 'arraybuffer';
   const messages: Buffer[] = [];
   socket.addEventListener('message', ({ data }) => messages.push(Buffer.from(data as ArrayBuffer)));

@@ -33,9 +33,9 @@ async function writeOne(client: S3Client): Promise<void> {
   try {
     await client.put(bucket, key, contentOf(key));
   } catch (error) {
-    const reason = error instanceof S3Refusal ? error.status : ((error as NodeJS.ErrnoException).code ?? `${error}`);
+    const reason = error instanceof S3Refusal ? error.status : ((error as NodeJS.ErrnoException).code ?? String(error));
     report.failed[reason] = (report.failed[reason] ?? 0) + 1;
-    console.error(`${new Date().toISOString()} ${error}`);
+    console.error(`${new Date().toISOString()} ${String(error)}`);
     return;
   }
   appendFileSync(file, `${key}\n`);
