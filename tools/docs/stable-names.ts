@@ -29,7 +29,7 @@ export function releasedNames(): Name[] {
 export function currentNames(directory = root): Name[] {
   const rows = (page: string) => rowsOf(readFileSync(`${directory}docs/reference/${page}.md`, 'utf8'));
   const options = rows('options');
-  const serverFlags = options.flatMap(([flag, , , server]) => (server === 'yes' ? wordsOf(flag) : []));
+  const serverFlags = options.flatMap(([flag, , , server]) => (server ? wordsOf(flag) : []));
   const { results, schemas } = JSON.parse(readFileSync(directory + resultSchemasPath, 'utf8')) as {
     results: Schemas;
     schemas: Schemas;

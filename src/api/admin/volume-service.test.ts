@@ -30,6 +30,7 @@ function serviceOf(memory: MemoryStorage) {
     wakeRepair,
     remove,
     positions: {},
+    catalog: { readOnlyIssue: () => undefined },
     directory: { knownAtStart: [], opening: [] },
     garbageObstacle: () => undefined,
     observations: () => undefined,
