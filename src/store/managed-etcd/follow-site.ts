@@ -12,9 +12,9 @@ import { readMemberChanges } from '../catalog/member-changes.ts';
 import { changeSiteRecord, readSiteRecord, type SiteRecord } from '../catalog/records/site.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { ManagedNode } from './managed-node.ts';
-import { withAnswer } from './moving/moved-node.ts';
+import { withAnswer, withMoveCounted } from './moving/moved-node.ts';
 import { forgetNewAddresses, readNewAddresses } from './moving/new-addresses.ts';
-import { haltIfSecondMachine } from './recovery/second-holder.ts';
+import { haltIfLeftBehind, haltIfSecondMachine } from './recovery/second-holder.ts';
 import { votersCall } from './site-calls.ts';
 
 const pauseMs = 1_000;
@@ -54,12 +54,13 @@ export async function refreshSiteFile(node: ManagedNode, call: CallOptions): Pro
   let record = await readSiteRecord(kv, call);
   if (node.file.cluster !== cluster || node.file.halted !== undefined) return;
   if (!record.nodes.some(({ id }) => id === self.id)) return await haltIfForgotten(node, kv, call);
-  if (await haltIfSecondMachine(node, record, call)) return;
+  if ((await haltIfLeftBehind(node, record.nodes)) || (await haltIfSecondMachine(node, record, call))) return;
+  if (node.store !== undefined) await node.update(withMoveCounted);
   const withSelf = (current: SiteRecord) => ({
     ...current,
     nodes: current.nodes.map((each) => {
-      const { awaitsStart: _, listedPeers: __, ...started } = each;
-      return each.id === self.id ? { ...started, ...self } : each;
+      const { awaitsStart: _, listedPeers: __, moves: ___, ...started } = each;
+      return each.id === self.id ? { ...started, ...node.self } : each;
     }),
   });
   if (!isDeepStrictEqual(withSelf(record), record)) record = await changeSiteRecord(kv, withSelf, call);

@@ -5,6 +5,7 @@ import { PutObjectCommand } from '@aws-sdk/client-s3';
 import { expect, test } from 'vitest';
 import { followAdvice, remedyByHand, untilReported } from '../../support/advice.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
+import { untilVoters } from './members-support.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
 import {
   expectFenced,
@@ -145,7 +146,7 @@ test('a node that returns after its clone has started is refused, or reported if
   const b = await site.join('b', ...inDataDirectory);
   const secondB = await startClone(site, b);
   b.launch();
-  await untilStatusFails(b, 'Another machine is running as node b');
+  await untilStatusFails(b, 'Another machine has taken over node b');
   expect((await a.file()).record.nodes.map(({ address }) => address).join()).toContain(`${secondB.host}:`);
   expect(await codesAt(a)).not.toContain('site.duplicate');
   await Promise.all([b.stop(), secondB.stop()]);
@@ -156,4 +157,26 @@ test('a node that returns after its clone has started is refused, or reported if
   await a.start();
   await untilReported('site.duplicate', secondA.directory);
   await remedyByHand('site.duplicate', a.directory, () => secondA.stop());
+});
+
+test('the machine that a voter has left behind does not vote again', async () => {
+  await using site = await ManagedSite.create({ disks: 1 });
+  const a = await site.init('a');
+  const [b, c] = await Promise.all([site.join('b', '--volumes', '1'), site.join('c')]);
+  await untilVoters(a, 'a b c');
+  // Without c, the site cannot replace the member that moves.
+  await c.stop();
+  const newB = await startClone(site, b);
+  await expect.poll(async () => (await newB.file()).self.listedPeers, patience).toBeUndefined();
+  await c.start();
+  await untilVoters(a, 'a b c');
+  await c.stop();
+  await expect.poll(() => a.json('mb', 's3://late'), patience).toBeDefined();
+  await kill(a, newB);
+
+  b.launch();
+  await Promise.race([c.start(), untilStatusFails(b, 'Another machine')]);
+  expect(await c.run('ls')).not.toMatchObject({ code: 0 });
+  await a.start();
+  expect((await a.run('ls')).out).toContain('late');
 });

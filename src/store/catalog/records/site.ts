@@ -28,6 +28,8 @@ export type SiteNode = NodeAddresses & {
   readonly directory?: string | undefined;
   /** After a move, the peer addresses under which etcd may list the node's member. Absent once that is only `peer`. */
   readonly listedPeers?: readonly string[] | undefined;
+  /** How often the node has begun to serve at a new address. A data directory with a lower count was left behind. */
+  readonly moves?: number | undefined;
   /** Set from `node join` until the machine starts. */
   readonly awaitsStart?: boolean | undefined;
 };

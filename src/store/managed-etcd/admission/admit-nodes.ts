@@ -10,7 +10,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { failureOf, runAudited } from '../../../base/observe/audit.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { readSiteState } from '../../catalog/nodes.ts';
-import { changeSiteRecord, readSiteRecord, type SiteRecord } from '../../catalog/records/site.ts';
+import { changeSiteRecord, readSiteRecord, type SiteNode, type SiteRecord } from '../../catalog/records/site.ts';
 import { allVolumes, volumeCodec } from '../../catalog/records/volume-entry.ts';
 import { collectRecords } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
@@ -157,12 +157,12 @@ async function admit(admitting: Admitting, application: Application, call: CallO
   const { address, client, peer } = application.addresses;
   await checkApplicant(admitting, application, call);
   const known = { live: await liveNames(store.kv, call), disks: store.disks() };
-  let self = { address, client, peer, directory: application.directory, name: '', id: '' };
+  let self: SiteNode = { address, client, peer, directory: application.directory, name: '', id: '' };
   const add = (current: SiteRecord): SiteRecord => {
     check(current, application);
     const name = nameApplicant(application, { ...known, admitted: current.nodes });
     const same = current.nodes.find((each) => each.name === name && each.id === application.id);
-    self = { ...self, name, id: same?.id ?? hex(systemRandom.bytes(8)) };
+    self = { ...self, name, id: same?.id ?? hex(systemRandom.bytes(8)), moves: same?.moves };
     const others = current.nodes.filter((each) => each.name !== name);
     return { ...current, nodes: [...others, { ...self, awaitsStart: true }] };
   };

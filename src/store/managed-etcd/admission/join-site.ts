@@ -28,6 +28,7 @@ import { readSiteKey, writeSiteKey } from '../../startup/site/site-key.ts';
 import { type NodePlace, placeNode } from '../addresses.ts';
 import { checkEtcdVersion, findEtcd } from '../etcd-program.ts';
 import { lockSiteFile } from '../managed-node.ts';
+import { successorOf } from '../moving/moved-node.ts';
 import { callNode, isSecretRefused, siteEntrance } from '../site-calls.ts';
 import { type Admission, admitCall, type Offer, offerCall, type Proof } from './calls.ts';
 import {
@@ -136,8 +137,10 @@ async function writeNode(joining: Joining, storeId: StoreId, admission: Admissio
   await writeStoreFile(home, { storeId, initialised, volumes, catalog: managedCatalog, node: self.name });
   await joining.configure?.(joining.place, admission);
   // The folder of a member that is dropped here stays, because a replaced cluster may have later writes.
-  const { member, etcdVersion } = site?.self.id === self.id && site.cluster === cluster ? site : {};
-  await writeSiteFile(directory, { self, cluster, voters, record, member, etcdVersion });
+  const isSame = site?.self.id === self.id && site.cluster === cluster && successorOf(site.self, [self]) === undefined;
+  const { member, etcdVersion } = isSame ? site : {};
+  const isMoving = isSame && (site.isMoving === true || site.self.address !== self.address);
+  await writeSiteFile(directory, { self, cluster, voters, record, member, etcdVersion, ...(isMoving && { isMoving }) });
 }
 
 type Failure = { readonly error: CopysetError; readonly kind: keyof typeof patienceMs };

@@ -9,9 +9,20 @@ export function atAddresses(file: SiteFile, addresses: NodeAddresses): SiteFile 
   const hasMoved = file.member !== undefined && addresses.peer !== peer;
   return {
     ...file,
+    ...(addresses.address !== file.self.address && { isMoving: true }),
     self: { ...file.self, ...addresses, ...(hasMoved && { listedPeers }) },
     voters: file.voters.map((voter) => (voter === client ? addresses.client : voter)),
   };
+}
+
+/** Call this only while the node has its lease, so that a clone which is refused never outranks its original. */
+export function withMoveCounted({ isMoving, ...file }: SiteFile): SiteFile {
+  return isMoving === true ? { ...file, self: { ...file.self, moves: (file.self.moves ?? 0) + 1 } } : file;
+}
+
+/** Returns the entry of this node if it has since moved on with another copy of its data directory. */
+export function successorOf({ id, moves = 0 }: SiteNode, nodes: readonly SiteNode[]): SiteNode | undefined {
+  return nodes.find((node) => node.id === id && (node.moves ?? 0) > moves);
 }
 
 export function withListedPeers(file: SiteFile, listedPeers: SiteNode['listedPeers']): SiteFile {
@@ -30,7 +41,7 @@ export function certifiedHosts({ peer, listedPeers = [peer] }: SiteNode): string
 /** Records where another node is, and which voters it knows. Those may be outdated too, so they are only added. */
 export function withAnswer(file: SiteFile, answer: Pick<SiteFile, 'self' | 'cluster' | 'voters'>): SiteFile {
   const { self: other } = answer;
-  if (other.id === file.self.id) return file;
+  if (other.id === file.self.id || successorOf(other, file.record.nodes) !== undefined) return file;
   const nodes = file.record.nodes.map((node) => [other, file.self].find(({ id }) => id === node.id) ?? node);
   const record = { ...file.record, nodes };
   if (answer.cluster !== file.cluster) return { ...file, record };

@@ -6,6 +6,7 @@
  * 3. A node that hears that its cluster was replaced records that, and stops its store and its member.
  * 4. A node that has stopped for a recovery follows into the new cluster when it hears of it.
  * 5. A sole voter that lacks changes of members which another node has seen runs from an old copy, and stops too.
+ * 6. So does a node that hears that it has moved to another machine.
  *
  * No member's folder is deleted, because it may have later writes. An old majority that reaches no informed node
  * keeps serving. So does a site that has forgotten the recovered node; second-holder.ts reports that.
@@ -22,10 +23,16 @@ import type { SiteNode } from '../../catalog/records/site.ts';
 import { jsonOperation } from '../../rpc/rpc.ts';
 import type { SiteFile } from '../../startup/site/site-file.ts';
 import type { ManagedNode } from '../managed-node.ts';
+import { haltIfLeftBehind } from './second-holder.ts';
 import { isReplaced, reactTo, type Standing, standingOf } from './standing.ts';
 
-/** `origins` has the ids of the sender, and of the node on which its cluster was recovered. */
-type News = Standing & Pick<SiteFile, 'voters' | 'changeCount'> & { readonly origins?: readonly string[] };
+type News = Standing &
+  Pick<SiteFile, 'voters' | 'changeCount'> & {
+    /** The ids of the sender, and of the node on which its cluster was recovered. */
+    readonly origins?: readonly string[];
+    /** The nodes that have ever moved, as far as the sender knows. */
+    readonly moved?: readonly SiteNode[];
+  };
 
 const exchangeCall = jsonOperation<News, News>('site.standing');
 
@@ -69,7 +76,7 @@ function othersOf({ file, self }: ManagedNode): SiteNode[] {
 function newsOf({ file }: ManagedNode): News {
   const { self, record, replaced, voters, changeCount } = file;
   const origins = [self.id, (replaced === undefined && record.recoveredOn) || self.id];
-  return { ...standingOf(file), voters, changeCount, origins };
+  return { ...standingOf(file), voters, changeCount, origins, moved: record.nodes.filter(({ moves }) => moves) };
 }
 
 function isFromForgotten({ record: { nodes, formerNodes = [] } }: SiteFile, { origins = [] }: News): boolean {
@@ -97,6 +104,7 @@ async function exchange(node: ManagedNode, others: readonly SiteNode[], call: Ca
 async function hear(node: ManagedNode, news: News): Promise<void> {
   const reaction = reactTo(standingOf(node.file), news);
   if (reaction !== 'follow' && isFromForgotten(node.file, news)) return;
+  if (news.cluster === node.file.cluster) await haltIfLeftBehind(node, news.moved ?? []);
   if (reaction === 'continue') return await haltIfOldCopy(node, news);
   const isStillDue = (file: SiteFile) => reactTo(standingOf(file), news) === reaction;
   const keptFolder = node.file.member?.folder;

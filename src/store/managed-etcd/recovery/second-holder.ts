@@ -12,10 +12,11 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import { shuffled, systemRandom } from '../../../base/random.ts';
-import type { SiteRecord } from '../../catalog/records/site.ts';
+import type { SiteNode, SiteRecord } from '../../catalog/records/site.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { jsonOperation } from '../../rpc/rpc.ts';
 import type { ManagedNode } from '../managed-node.ts';
+import { successorOf } from '../moving/moved-node.ts';
 
 /** A node that serves. `address` is its node port, and `endpoint` is its S3 API. */
 type Holder = Readonly<Record<'id' | 'name' | 'address' | 'process' | 'endpoint', string>>;
@@ -103,16 +104,34 @@ async function holderAt(node: ManagedNode, address: string, own: Claim, call: Ca
  * two would otherwise overwrite each other's addresses. A node that serves is never halted.
  */
 export async function haltIfSecondMachine(node: ManagedNode, record: SiteRecord, call: CallOptions): Promise<boolean> {
-  const { id, name, address: own } = node.self;
+  const { id, address: own } = node.self;
   const address = record.nodes.find((each) => each.id === id)?.address ?? own;
   if (address === own || node.store !== undefined) return false;
   const holder = await holderAt(node, address, {}, call);
   if (holder?.id !== id || holder.address === own || node.store !== undefined) return false;
-  node.log.error('Another machine is running as this node. This one serves nothing.', { address });
+  await haltAsCopy(node, address);
+  return true;
+}
+
+/**
+ * Halts the node if it has moved to another machine, even if that one is off now, and resolves with whether it did. The
+ * member here lacks what it has promised there, so its vote could undo acknowledged writes. A sole voter may have
+ * writes of its own, and is only reported.
+ */
+export async function haltIfLeftBehind(node: ManagedNode, nodes: readonly SiteNode[]): Promise<boolean> {
+  const { self, voters, halted } = node.file;
+  const successor = successorOf(self, nodes);
+  if (successor === undefined || halted !== undefined || voters.join() === self.client) return false;
+  await haltAsCopy(node, successor.address);
+  return true;
+}
+
+async function haltAsCopy(node: ManagedNode, address: string): Promise<void> {
+  const { name } = node.self;
+  node.log.error('Another machine has taken over this node. This one serves nothing.', { address });
   await node.halt(
-    `Another machine is running as node ${name}, at ${address}, so this one serves nothing. To use this one instead, ` +
+    `Another machine has taken over node ${name}, at ${address}, so this one serves nothing. To use this one instead, ` +
       'stop both, and run `copyset node join` here with a new invitation. To use both, join this one under another ' +
       'name, with an empty data directory and empty disks.',
   );
-  return true;
 }

@@ -43,6 +43,8 @@ export type SiteFile = {
   readonly replaced?: Replacement | undefined;
   /** The database to which the catalog was moved, as last seen. The node must still know that without a quorum. */
   readonly movedTo?: string | undefined;
+  /** Set from a start at a new address until the node has served there. */
+  readonly isMoving?: boolean | undefined;
   /** Set until `node init` has finished. */
   readonly isFounding?: boolean | undefined;
 };
