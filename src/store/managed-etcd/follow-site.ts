@@ -14,6 +14,7 @@ import type { Kv } from '../kv/kv.ts';
 import type { ManagedNode } from './managed-node.ts';
 import { withAnswer, withMoveCounted } from './moving/moved-node.ts';
 import { forgetNewAddresses, readNewAddresses } from './moving/new-addresses.ts';
+import { mayMissLateMember } from './moving/relay.ts';
 import { haltIfLeftBehind, haltIfSecondMachine } from './recovery/second-holder.ts';
 import { votersCall } from './site-calls.ts';
 
@@ -22,7 +23,12 @@ const nodesPerSearch = 12;
 
 /** Call this first, so that a node which has moved can hear of a recovery before it starts its member. */
 export async function findMovedNodes(node: ManagedNode): Promise<void> {
-  node.handle(votersCall.handle(() => ({ self: node.self, cluster: node.file.cluster, voters: node.file.voters })));
+  node.handle(
+    votersCall.handle((caller) => {
+      if (caller !== undefined) node.searchers = [...new Set([caller, ...node.searchers])].slice(0, nodesPerSearch);
+      return { self: node.self, cluster: node.file.cluster, voters: node.file.voters };
+    }),
+  );
   await askNodes(node, await readNewAddresses(node.directory), {});
 }
 
@@ -36,10 +42,13 @@ export function followSite(node: ManagedNode, peers: readonly string[] = []): vo
       await refreshSiteFile(node, { signal });
       if (isFirstContact) await forgetNewAddresses(node.directory);
       isFirstContact = false;
+      node.searchers = [];
+      if (!mayMissLateMember(node.file)) await node.member.relayForOthers({ isWanted: false });
     } catch (error) {
       if (!isCopysetError(error, 'kv.unreachable', 'timeout')) throw error;
-      const known = node.file.record.nodes.map(({ address }) => address);
+      const known = [...node.file.record.nodes.map(({ address }) => address), ...node.searchers];
       await askNodes(node, [...known, ...peers, ...(await readNewAddresses(node.directory))], { signal });
+      if (mayMissLateMember(node.file)) await node.member.relayForOthers({ isWanted: true });
     }
   };
   node.stack.use(
@@ -96,7 +105,7 @@ function forgotten(name: string): string {
 async function askNodes(node: ManagedNode, addresses: readonly string[], call: CallOptions): Promise<void> {
   const others = [...new Set(addresses)].filter((address) => address !== node.self.address);
   const ask = async (address: string) => {
-    const answer = await node.ask(address, votersCall, undefined, call);
+    const answer = await node.ask(address, votersCall, node.self.address, call);
     await node.update((file) => withAnswer(file, answer));
   };
   await Promise.allSettled(shuffled(systemRandom, others).slice(0, nodesPerSearch).map(ask));

@@ -64,6 +64,7 @@ export class LocalMember {
   #isEmpty = false;
   #isJoining = false;
   #hasRelay = false;
+  #relaysForOthers = false;
   #isClosed = false;
 
   constructor(node: MemberHost) {
@@ -120,7 +121,23 @@ export class LocalMember {
     using _ = await this.#turn.acquire(1);
     await this.#node.update((file) => withListedPeers(file, listedPeers));
     await writeCredentials(this.#node);
-    if (listedPeers !== undefined || !this.#hasRelay || this.#supervision === undefined) return;
+    if (listedPeers === undefined) await this.#restartForRelay();
+  }
+
+  /** Gives the member a relay although its own move is over, or ends that. */
+  async relayForOthers({ isWanted }: { readonly isWanted: boolean }): Promise<void> {
+    if (isWanted === this.#relaysForOthers) return;
+    using _ = await this.#turn.acquire(1);
+    this.#relaysForOthers = isWanted;
+    await this.#restartForRelay();
+  }
+
+  get #needsRelay(): boolean {
+    return this.#relaysForOthers || needsRelay(this.#node.file);
+  }
+
+  async #restartForRelay(): Promise<void> {
+    if (this.#hasRelay === this.#needsRelay || this.#supervision === undefined) return;
     await this.#stop();
     this.#start(undefined);
   }
@@ -193,8 +210,8 @@ export class LocalMember {
   async #run({ folder }: OwnMember, flags: readonly string[], signal: AbortSignal): Promise<EtcdExit> {
     const { program, directory, self, bindHost, tls, log, quotaBytes } = this.#node;
     using stack = new DisposableStack();
-    const relay = needsRelay(this.#node.file) ? await openRelay(stack, this.#node) : undefined;
-    this.#hasRelay = relay !== undefined;
+    this.#hasRelay = this.#needsRelay;
+    const relay = this.#hasRelay ? await openRelay(stack, this.#node) : undefined;
     const etcd = await runEtcd({ program, directory, self, bindHost, tls, log, quotaBytes, folder, flags, relay });
     const stop = () => void etcd.stop();
     signal.addEventListener('abort', stop);

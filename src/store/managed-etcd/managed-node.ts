@@ -127,6 +127,8 @@ export class ManagedNode implements EtcdHost {
   damagedMembers: DamagedMembers = new Map();
   /** The client addresses of the voters that are about to be removed or defragmented. */
   avoidedVoters: readonly string[] = [];
+  /** The node ports of some nodes that have lately searched for the catalog here. They may have moved. */
+  searchers: readonly string[] = [];
   /** Undefined while the store does not serve. */
   store: ServingStore | undefined;
   /** The voter that has last announced its stop, and the monotonic time until which calls keep away from it. */

@@ -17,8 +17,10 @@ export type Entrance = { readonly identity: string; readonly secret: Uint8Array 
 /** These calls are meant for whichever process has the port. */
 const anyProcess = 'any';
 
-/** Asks a node where it is, and what it last knew of its cluster. */
-export const votersCall = jsonOperation<undefined, Pick<SiteFile, 'self' | 'cluster' | 'voters'>>('site.voters');
+/** Asks a node where it is, and what it last knew of its cluster. The request is the caller's address. */
+export const votersCall = jsonOperation<string | undefined, Pick<SiteFile, 'self' | 'cluster' | 'voters'>>(
+  'site.voters',
+);
 
 /** Asks a node for the id with which it was admitted. */
 export const nodeIdCall = jsonOperation<undefined, string>('site.node-id');

@@ -109,7 +109,10 @@ test.skipIf(whyNoNetwork() !== undefined)(
       };
       await Promise.all([a.followPage(), followAdvice()]);
     });
+    // The late member must form a quorum with one that has finished its move.
+    await b.machine.stop();
     await c.followPage();
+    await b.start();
     await untilVoters(a.machine, 'a b c');
 
     await expectMove(site, [c.machine, a.machine, b.machine], async () => {

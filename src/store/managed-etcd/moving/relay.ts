@@ -25,6 +25,15 @@ export function needsRelay({ self, voters, record }: SiteFile): boolean {
   return self.listedPeers !== undefined && (voters.length > 1 || record.nodes.length > 2);
 }
 
+/**
+ * A member that moves late cannot call one that has finished, because it expects a certificate for the old address. If
+ * the quorum depends on it, the finished member must call it, and needs a relay again.
+ */
+export function mayMissLateMember({ self, record: { nodes, formerNodes = [] } }: SiteFile): boolean {
+  const hasMoved = self.moves !== undefined || formerNodes.some(({ id }) => id === self.id);
+  return hasMoved && nodes.some(({ id, listedPeers }) => id !== self.id && listedPeers !== undefined);
+}
+
 /** The proxy listens on loopback, and leads only to the peer ports of the site. `stack` closes it. */
 export async function openRelay(stack: DisposableStack, node: MovedNode): Promise<EtcdRun['relay']> {
   const server = createServer((_, response) => response.destroy());
