@@ -130,7 +130,7 @@ async function haltAsCopy(node: ManagedNode, address: string): Promise<void> {
   const { name } = node.self;
   node.log.error('Another machine has taken over this node. This one serves nothing.', { address });
   await node.halt(
-    `Another machine has taken over node ${name}, at ${address}, so this one serves nothing. To use this one instead, ` +
+    `Another machine has taken over node ${name}, at ${address}, so this one serves nothing. To use it instead, ` +
       'stop both, and run `copyset node join` here with a new invitation. To use both, join this one under another ' +
       'name, with an empty data directory and empty disks.',
   );
