@@ -122,6 +122,31 @@ describeClient('Helm', programs, ({ bin }) => {
     expect(ConfigMap.data.peers.split(',')).toHaveLength(5);
   });
 
+  test('the commit that Flux appends to the version changes no manifest', async () => {
+    const source = join(root, 'deploy/helm/copyset');
+    const withCommit = `${version}+a1b2c3d4e5f6`;
+    await output(helm, ['package', source, '--version', withCommit, '--destination', folder], process.env);
+    const args = ['template', 'copyset', join(folder, `copyset-${withCommit}.tgz`), ...withoutDisks];
+    expect(await output(helm, args, process.env)).toBe(await render(...withoutDisks));
+  });
+
+  test('accepts the value with which a parent chart turns it on', async () => {
+    expect(await render('--set', 'enabled=true')).toBe(await render());
+  });
+
+  test('the longest name of a release leaves room for the suffixes of pods and Services', async () => {
+    const text = await output(helm, ['template', 'a'.repeat(53), chart, ...withoutDisks], process.env);
+    const limits: Record<string, number> = { StatefulSet: 52, Service: 63, Job: 63 };
+    for (const { kind, metadata } of parseAllDocuments(text).map((each) => each.toJS()))
+      expect(metadata.name.length, kind).toBeLessThanOrEqual(limits[kind] ?? 253);
+  });
+
+  test('a frozen server is killed without the wait for a safe stop', async () => {
+    const [container] = (await byKind()).StatefulSet.spec.template.spec.containers;
+    const brief = { terminationGracePeriodSeconds: 60 };
+    expect(container).toMatchObject({ startupProbe: brief, livenessProbe: brief });
+  });
+
   test('the job may use only resources of its release', async () => {
     const { Role } = await byKind('--show-only', 'templates/setup.yaml', ...withoutDisks);
     for (const { resourceNames } of Role.rules) expect(resourceNames.join(' ')).toMatch(/^(copyset\S* ?)+$/);

@@ -1,9 +1,10 @@
+{{- /* Kubernetes accepts a StatefulSet with a longer name, but cannot create its pods. */ -}}
 {{- define "copyset.fullname" -}}
 {{- if .Values.fullnameOverride -}}
-{{- .Values.fullnameOverride | trunc 63 | trimSuffix "-" -}}
+{{- .Values.fullnameOverride | trunc 52 | trimSuffix "-" -}}
 {{- else -}}
 {{- $name := default .Chart.Name .Values.nameOverride -}}
-{{- (contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name)) | trunc 63 | trimSuffix "-" -}}
+{{- (contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name)) | trunc 52 | trimSuffix "-" -}}
 {{- end -}}
 {{- end -}}
 
@@ -66,10 +67,11 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- if kindIs "bool" $policy.enabled | ternary $policy.enabled (eq .Values.mode "managed") }}true{{ end -}}
 {{- end -}}
 
+{{- /* Flux appends +COMMIT to the version. A label cannot contain a plus, and a new label would restart all pods. */ -}}
 {{- define "copyset.labels" -}}
 {{ include "copyset.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name (splitList "+" .Chart.Version | first) }}
 {{- end -}}
 
 {{- define "copyset.serviceAccount" -}}

@@ -148,12 +148,15 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 120
+            terminationGracePeriodSeconds: {{ max 1 .Values.terminationGracePeriodSeconds }}
           livenessProbe:
             # This page does not depend on the catalog, because a restart cannot bring back a quorum.
             httpGet: { path: /healthz, port: metrics }
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
+            # A frozen server ignores SIGTERM, and must not get the time in which a working one waits for its site.
+            terminationGracePeriodSeconds: {{ max 1 .Values.terminationGracePeriodSeconds }}
           readinessProbe:
             # A server that cannot write still serves reads, unless it is cut off from the other nodes.
             httpGet: { path: "/readyz?readonlycode=200", port: metrics }
