@@ -29,6 +29,8 @@ function stepsIn(text: string): string[] {
   return blocks.filter((block) => !/^[A-Z]+=/.test(block));
 }
 
+const stepsOf = (title: string) => stepsIn(sections.find((section) => section.startsWith(`${title}\n`)) ?? '');
+
 type Names = Readonly<Record<'POD' | 'MACHINE' | 'OTHER', string>>;
 
 describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
@@ -39,7 +41,7 @@ describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
 
   /** Runs a block of a section. The first has the number 1. */
   async function step(title: string, number: number, variables: object): Promise<string> {
-    const block = stepsIn(sections.find((section) => section.startsWith(`${title}\n`)) ?? '')[number - 1];
+    const block = stepsOf(title)[number - 1];
     if (block === undefined) throw new Error(`"${title}" has no step ${number}`);
     notRun.delete(block);
     // The shell would ignore a failure before `&&`.
@@ -126,22 +128,31 @@ describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
     });
   });
 
+  test('the steps for a dead machine delete nothing if they are pasted with the names of a living one', async () => {
+    const [names] = await victims();
+    const resources = () => namespace.kubectl('get', 'nodes,pvc,pods', '-o', 'jsonpath={.items[*].metadata.uid}');
+    const before = await resources();
+    const pasted = stepsOf('Replace a dead machine').slice(0, 2).join('').replaceAll(' --timeout=3m', '');
+    const impatient = pasted.replaceAll('kubectl wait', 'kubectl wait --timeout=1s');
+    await expect(namespace.run(...assignments(names), 'bash', '-c', impatient)).rejects.toThrow('timed out');
+    expect(await resources()).toBe(before);
+  });
+
   test('Replace a dead machine', async ({ task }) => {
     const [names] = await victims();
     await whileWriting('A machine dies', () => lose(names));
     await asPlannedWork(task.name, async () => {
-      await step(task.name, 1, names);
-      await step(task.name, 2, names);
+      for (const number of [1, 2, 3]) await step(task.name, number, names);
     });
   });
 
   test('Replace a disk', async ({ task }) => {
     const [names] = await victims();
-    const CLAIM = `volume-3-${names.POD}`;
-    const volume = await namespace.field(`pvc/${CLAIM}`, '.spec.volumeName');
+    const DISK = 'volume-3';
+    const volume = await namespace.field(`pvc/${DISK}-${names.POD}`, '.spec.volumeName');
     await asPlannedWork(task.name, async () => {
       await rm(join(namespace.cluster.filesOf(names.MACHINE), 'disks', volume), { recursive: true, maxRetries: 5 });
-      await step(task.name, 1, { ...names, CLAIM });
+      await step(task.name, 1, { ...names, DISK });
       await step(task.name, 2, names);
     });
   });
@@ -172,8 +183,7 @@ describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
     expect(await step(task.name, 1, names).catch(String)).toContain('catalog replace-etcd');
     await step(task.name, 2, names);
     await namespace.run(...writer('verify'));
-    for (const each of lost) await step('Replace a dead machine', 1, each);
-    for (const each of lost) await step('Replace a dead machine', 2, each);
+    for (const number of [1, 2, 3]) for (const each of lost) await step('Replace a dead machine', number, each);
     await namespace.expectHealthy('copyset');
     await asPlannedWork('After the recovery', () => step(task.name, 3, names));
   });
