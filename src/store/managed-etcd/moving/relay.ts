@@ -3,11 +3,14 @@
  * have moved, they cannot find each other. A moved member therefore calls the others through this HTTP proxy, which
  * connects each listed address to the place where that member is now. TLS stays between the two members.
  */
+import { hash, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
-import { pipeline } from 'node:stream';
+import { type Duplex, pipeline } from 'node:stream';
+import { systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
+import { type Newcomer, Newcomers } from '../../../base/newcomers.ts';
 import { isLoopback } from '../../../clients/admin/wire.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
 import { isWildcard } from '../../cluster/node-address.ts';
@@ -17,7 +20,7 @@ import type { EtcdRun } from '../etcd-process.ts';
 
 type MovedNode = { readonly file: SiteFile; readonly bindHost: string };
 
-const maxConnections = 256;
+const handshakeMs = 10_000;
 const connectTimeoutMs = 2_000;
 
 /** `voters` may be outdated, so only the voter of a site with one or two nodes can be sure that it is alone. */
@@ -34,11 +37,20 @@ export function mayMissLateMember({ self, record: { nodes, formerNodes = [] } }:
   return hasMoved && nodes.some(({ id, listedPeers }) => id !== self.id && listedPeers !== undefined);
 }
 
-/** The proxy listens on loopback, and leads only to the peer ports of the site. `stack` closes it. */
+/**
+ * The proxy listens on loopback, and leads only to the peer ports of the site. Its URL has a password, so that other
+ * users of the machine cannot occupy it. `stack` closes it.
+ */
 export async function openRelay(stack: DisposableStack, node: MovedNode): Promise<EtcdRun['relay']> {
   const server = createServer((_, response) => response.destroy());
-  server.maxConnections = maxConnections;
-  server.on('connect', ({ url = '' }, caller) => {
+  const login = `etcd:${randomUUID()}`;
+  const expected = hash('sha256', `Basic ${btoa(login)}`);
+  const newcomers = new Newcomers(systemClock, handshakeMs);
+  const waiting = new WeakMap<Duplex, Newcomer>();
+  server.on('connection', (socket) => waiting.set(socket, newcomers.add(socket)));
+  server.on('connect', ({ url = '', headers }, caller) => {
+    if (hash('sha256', headers['proxy-authorization'] ?? '') !== expected) return void caller.destroy();
+    waiting.get(caller)?.admit();
     const target = nodeListedAt(url, node.file);
     if (target === undefined) return void caller.destroy();
     const callee = connect({ ...parseAddress(target.peer), noDelay: true, timeout: connectTimeoutMs });
@@ -56,7 +68,9 @@ export async function openRelay(stack: DisposableStack, node: MovedNode): Promis
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   stack.defer(() => void server.close());
-  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, alsoAt: await formerLoopbacks(node) };
+  stack.defer(() => newcomers.closeAll());
+  const { port } = server.address() as AddressInfo;
+  return { url: `http://${login}@127.0.0.1:${port}`, alsoAt: await formerLoopbacks(node) };
 }
 
 function nodeListedAt(address: string, { record, self }: SiteFile): SiteNode | undefined {
