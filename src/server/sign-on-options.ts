@@ -24,8 +24,9 @@ export async function ownClusterOf(options: ServerValues): Promise<OwnCluster | 
   if (directory === undefined) return undefined;
   const path = join(directory, 'token');
   const issuer = await issuerOf((await readText(path)) ?? '');
+  const ca = await readAuthorities(join(directory, 'ca.crt'));
   if (issuer !== undefined)
-    return { issuer, apiUrl: new URL(kubernetesUrl).origin, accessDirectory: resolve(directory) };
+    return { issuer, ca, apiUrl: new URL(kubernetesUrl).origin, accessDirectory: resolve(directory) };
   throw new CopysetError(
     'request.invalid',
     `the file ${path} is not the token of a service account; check kubernetes-access-dir`,

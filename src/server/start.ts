@@ -175,7 +175,7 @@ async function startInto(
     voters: await startVoters(host),
     console: consoleService(consoleHost),
     signOn: options.signOn,
-    kubernetesIssuer: options.kubernetes?.issuer,
+    kubernetes: options.kubernetes,
     settings: options.siteSettings && comparedSettings(options.siteSettings),
     memory: () => ({
       availableBytes: availableMemory(),

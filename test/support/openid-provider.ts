@@ -2,7 +2,7 @@
 import { generateKeyPairSync, type KeyObject, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { createServer } from 'node:https';
+import { createServer, type Server } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { SignJWT } from 'jose';
@@ -13,7 +13,11 @@ type JwtClaims = Readonly<Record<string, unknown>>;
 type Key = { readonly kid: string; readonly privateKey: KeyObject; readonly publicKey: KeyObject };
 
 /** `people` has the claims of each user name. */
-type Settings = { readonly clients?: readonly ClientMetadata[]; readonly people?: Readonly<Record<string, JwtClaims>> };
+type Settings = {
+  readonly clients?: readonly ClientMetadata[];
+  readonly people?: Readonly<Record<string, JwtClaims>>;
+  readonly certificate?: typeof testCertificate;
+};
 
 export const podSubject = 'system:serviceaccount:ml:trainer';
 
@@ -22,17 +26,20 @@ export function newSigningKey(): Key {
 }
 
 export class TestProvider implements AsyncDisposable {
-  readonly ca = testCertificate.cert;
+  readonly ca: string;
   key = newSigningKey();
   requests = 0;
   /** Returns true if it has answered instead of the provider. */
   fault: ((response: ServerResponse) => boolean) | undefined;
   readonly #settings: Settings;
-  readonly #server = createServer(testCertificate, (request, response) => void this.#serve(request, response));
+  readonly #server: Server;
   #provider: Provider | undefined;
 
   private constructor(settings: Settings) {
+    const { certificate = testCertificate } = settings;
     this.#settings = settings;
+    this.ca = certificate.cert;
+    this.#server = createServer(certificate, (request, response) => void this.#serve(request, response));
   }
 
   static async start(settings: Settings = {}): Promise<TestProvider> {

@@ -23,7 +23,7 @@ keys: {}
 
 # A role is for `serviceAccounts` of this cluster, or for the `groups` and `subjects` of an OpenID provider, which is
 # `config.oidc-issuer` unless the role has an `issuer`. It can also have `audiences`, `groupsClaim` and `issuerCa` (PEM).
-# `copyClusterKeys: true` ties the role to this cluster, by storing the cluster's present public keys in it.
+# `copyClusterKeys: true` stores the cluster's present public keys in the role, for sites outside this cluster.
 # See docs/operating/single-sign-on.md.
 roles: {}
 #  trainer: { write: [runs], serviceAccounts: ["ml:trainer"] }

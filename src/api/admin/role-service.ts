@@ -22,7 +22,7 @@ import { checkName, setKey } from './access-key-service.ts';
 import { changedLimits } from './limit-changes.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn' | 'kubernetesIssuer'>;
+type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn' | 'kubernetes'>;
 
 /** By default, a session can last for a working day. */
 const nobody: RoleTrust = { accessKeys: [], groups: [], subjects: [], audiences: [], maxSessionSeconds: 8 * 3600 };
@@ -101,9 +101,11 @@ function changedTrust(parts: Parts, old: RoleTrust, input: Partial<RoleTrust> & 
   const hasNewIssuer = given.issuer !== undefined && given.issuer !== old.issuer;
   const merged = { ...old, ...(hasNewIssuer && { ca: undefined, jwks: undefined }), ...given };
   const usesTokens = merged.groups.length + merged.subjects.length > 0;
-  const issuer = merged.issuer ?? (usesTokens ? defaultIssuer(parts, merged) : undefined);
+  const usual = usesTokens && merged.issuer === undefined ? defaultIssuer(parts, merged) : undefined;
+  const issuer = merged.issuer ?? usual?.issuer;
   const audiences = merged.audiences.length > 0 ? merged.audiences : defaultAudiences(parts, issuer);
-  const [groupsClaim, ca, jwks] = [merged.groupsClaim, merged.ca, merged.jwks].map((text) => text || undefined);
+  const ca = merged.ca || usual?.ca;
+  const [groupsClaim, jwks] = [merged.groupsClaim, merged.jwks].map((text) => text || undefined);
   const trust = { ...merged, issuer, audiences, groupsClaim, ca, jwks };
   if (usesTokens && issuer === undefined)
     throw invalid('issuer', 'Groups and subjects need the URL of their OpenID provider: give --issuer');
@@ -120,17 +122,17 @@ function changedTrust(parts: Parts, old: RoleTrust, input: Partial<RoleTrust> & 
   return trust;
 }
 
-function defaultIssuer({ signOn, kubernetesIssuer }: Parts, { groups, subjects }: RoleTrust): string | undefined {
+function defaultIssuer({ signOn, kubernetes }: Parts, { groups, subjects }: RoleTrust) {
   const accounts = subjects.filter((subject) => subject.startsWith('system:serviceaccount:'));
-  if (accounts.length === 0) return signOn?.issuer;
-  if (accounts.length === subjects.length + groups.length) return kubernetesIssuer;
+  if (accounts.length === 0) return { issuer: signOn?.issuer, ca: undefined };
+  if (accounts.length === subjects.length + groups.length) return kubernetes;
   throw invalid('subjects', 'A role trusts one issuer, so create one role for service accounts and another for people');
 }
 
-function defaultAudiences({ signOn, kubernetesIssuer }: Parts, issuer: string | undefined): readonly string[] {
+function defaultAudiences({ signOn, kubernetes }: Parts, issuer: string | undefined): readonly string[] {
   if (issuer === undefined) return [];
   if (issuer === signOn?.issuer) return [signOn.clientId];
-  return issuer === kubernetesIssuer ? ['copyset'] : [];
+  return issuer === kubernetes?.issuer ? ['copyset'] : [];
 }
 
 function isIssuerUrl(text: string): boolean {

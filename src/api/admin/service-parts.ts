@@ -43,8 +43,8 @@ export type ServiceParts = {
   readonly saveRootKey: ((key: AccessKey | undefined) => Promise<void>) | undefined;
   /** The OpenID provider of the console, if it has single sign-on. */
   readonly signOn?: { readonly issuer: string; readonly clientId: string } | undefined;
-  /** The issuer of the Kubernetes cluster in which the server runs. */
-  readonly kubernetesIssuer?: string | undefined;
+  /** The Kubernetes cluster in which the server runs. */
+  readonly kubernetes?: { readonly issuer: string; readonly ca: string } | undefined;
   readonly jobs: Jobs;
   readonly failingJobs: () => readonly FailingJob[];
   readonly history: CatalogHistory;

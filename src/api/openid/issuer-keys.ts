@@ -23,25 +23,37 @@ type Download = () => Promise<unknown>;
 
 /** Fetches the keys from the address that the issuer's configuration names. */
 export function discoveredKeys(issuer: string, ca: string | undefined, clock: Clock): IssuerKeys {
-  const fetch = providerFetch(ca, clock);
-  return new IssuerKeys(issuer, clock, async () => {
-    const configuration = await fetchJson(fetch, `${issuer.replace(/\/$/, '')}/.well-known/openid-configuration`);
-    const { issuer: named, jwks_uri: url } = configuration as Readonly<Record<string, unknown>>;
-    if (named !== issuer) throw unusable('its configuration names another issuer');
-    return fetchJson(fetch, String(url));
-  });
+  return new IssuerKeys(issuer, clock, () => discover(issuer, providerFetch(ca, clock)));
+}
+
+async function discover(issuer: string, fetch: ProviderFetch): Promise<unknown> {
+  const configuration = await fetchJson(fetch, `${issuer.replace(/\/$/, '')}/.well-known/openid-configuration`);
+  const { issuer: named, jwks_uri: url } = configuration as Readonly<Record<string, unknown>>;
+  if (named !== issuer) throw unusable('its configuration names another issuer');
+  return fetchJson(fetch, String(url));
 }
 
 /**
  * By default, Kubernetes shows its keys only to service accounts. The server's token goes to the API server alone,
  * never to an address that a role or a response names.
+ *
+ * A role reaches other clusters through groups of sites and backups, and its issuer may be theirs too. So it means
+ * this cluster only if `ca`, its authority, has signed the certificate of the API server.
  */
-export function clusterKeys({ issuer, apiUrl, accessDirectory }: OwnCluster, clock: Clock): IssuerKeys {
+export function clusterKeys({ issuer, apiUrl, accessDirectory }: OwnCluster, ca: string, clock: Clock): IssuerKeys {
   return new IssuerKeys(issuer, clock, async () => {
-    const fetch = providerFetch(await readAuthorities(join(accessDirectory, 'ca.crt')), clock);
+    const shared = sharedCertificates(await readAuthorities(join(accessDirectory, 'ca.crt')), ca);
+    if (shared === '') return discover(issuer, providerFetch(ca, clock));
+    const fetch = providerFetch(shared, clock);
     const token = await readFile(join(accessDirectory, 'token'), 'utf8');
     return fetchJson(fetch, `${apiUrl}/openid/v1/jwks`, { authorization: `Bearer ${token.trim()}` });
   });
+}
+
+function sharedCertificates(left: string, right: string): string {
+  const compact = (pem: string) => pem.replaceAll(/\s/g, '');
+  const certificates = left.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
+  return certificates.filter((each) => compact(right).includes(compact(each))).join('\n');
 }
 
 async function fetchJson(fetch: ProviderFetch, url: string, headers: Record<string, string> = {}): Promise<unknown> {

@@ -3,6 +3,8 @@
 /** The Kubernetes cluster in which the server runs. */
 export type OwnCluster = {
   readonly issuer: string;
+  /** Its authorities when the server started. Many clusters have the same issuer, so only these tell them apart. */
+  readonly ca: string;
   /** The origin of the API server. */
   readonly apiUrl: string;
   /** The directory with the files `token` and `ca.crt`, which Kubernetes renews. */

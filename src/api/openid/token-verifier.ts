@@ -81,9 +81,8 @@ export class TokenVerifier {
 
   #keysOf(issuer: string, ca: string | undefined): IssuerKeys {
     const { signOn, kubernetes } = this.#known;
-    if (ca !== undefined) return discoveredKeys(issuer, ca, this.#clock);
-    if (issuer === kubernetes?.issuer) return clusterKeys(kubernetes, this.#clock);
-    return discoveredKeys(issuer, issuer === signOn?.issuer ? signOn.ca : undefined, this.#clock);
+    if (ca !== undefined && issuer === kubernetes?.issuer) return clusterKeys(kubernetes, ca, this.#clock);
+    return discoveredKeys(issuer, ca ?? (issuer === signOn?.issuer ? signOn.ca : undefined), this.#clock);
   }
 }
 

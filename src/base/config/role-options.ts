@@ -57,7 +57,10 @@ export const roleOptions = {
     flag: 'audience',
   },
   groupsClaim: optional(anyText('CLAIM'), 'the JWT claim that lists the groups, if it is not `groups`'),
-  issuerCa: optional(path, "authorities (PEM) that sign the issuer's certificate, if the system does not trust them"),
+  issuerCa: optional(
+    path,
+    "authorities (PEM) that sign the issuer's certificate, if the system does not trust them; `none` removes them",
+  ),
   issuerKeys: optional(path, "file with the issuer's public keys (JWKS), if the servers cannot fetch them"),
   maxSessionMs: optional(duration(900_000, 43_200_000), 'longest session of the role; 8h by default'),
   endSessions: optional(switchValue, 'make all temporary credentials of the role invalid'),

@@ -110,7 +110,7 @@ async function trustOf(options: Values<(typeof trustOptions)[number]>): Promise<
     issuer: options.roleIssuer,
     audiences: options.roleAudiences,
     groupsClaim: options.groupsClaim,
-    ca: options.issuerCa && (await readAuthorities(options.issuerCa)),
+    ca: options.issuerCa === 'none' ? '' : options.issuerCa && (await readAuthorities(options.issuerCa)),
     jwks: options.issuerKeys && (await readText(options.issuerKeys)),
     maxSessionSeconds: options.maxSessionMs && Math.round(options.maxSessionMs / 1000),
   };

@@ -9,6 +9,7 @@ import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { newSigningKey, podSubject, TestProvider } from '../../support/openid-provider.ts';
 import { runCommand } from '../../support/run-command.ts';
+import { renewedCertificate } from '../../support/test-certificate.ts';
 import { policy } from '../admin/remote-store.ts';
 import { assumeWithToken, callSts, type Key, roleParameters } from './support.ts';
 
@@ -208,6 +209,36 @@ test("a server fetches its cluster's keys with its current token, which no other
   expect(await resultOf('other', other.podToken())).toBe('200');
 });
 
+test('a role is for the pods of one cluster, although the clusters of a group have the same issuer', async () => {
+  await using production = await TestProvider.start();
+  await using sandbox = await TestProvider.start({ certificate: renewedCertificate });
+  // Like the default issuer, this one leads the site in the sandbox to its own API server.
+  const iss = sandbox.issuer;
+  const startIn = async (cluster: TestProvider, name: string) => {
+    const kubernetesAccessDir = join(a.directory, '..', `access-${name}`);
+    await mkdir(kubernetesAccessDir);
+    await writeFile(join(kubernetesAccessDir, 'ca.crt'), cluster.ca);
+    await writeFile(join(kubernetesAccessDir, 'token'), await cluster.podToken({ iss }));
+    cluster.fault = ({ req }) => {
+      req.url = req.url?.replace('/openid/v1', '');
+      return false;
+    };
+    return TestSite.start(name, { threads: 0, kubernetesAccessDir, kubernetesUrl: cluster.issuer });
+  };
+  await using home = await startIn(production, 'home');
+  await using other = await startIn(sandbox, 'other');
+  await home.admin.createRole({ name: 'production', policy: s3Policy, subjects: [podSubject] });
+  await home.admin.createRole({ name: 'sandbox', policy: s3Policy, ...podTrust(sandbox) });
+  await home.admit(other);
+  await expect.poll(() => other.admin.listRoles({})).toHaveLength(2);
+  const resultOf = async ({ server }: TestSite, role: string, cluster: TestProvider) =>
+    (await assumeWithToken(server.endpoint, role, await cluster.podToken({ iss }))).result;
+  expect(await resultOf(home, 'production', production)).toBe('200');
+  expect(await resultOf(other, 'sandbox', sandbox)).toBe('200');
+  expect(await resultOf(other, 'production', sandbox)).toBe('400 IDPCommunicationError');
+  expect(await resultOf(home, 'sandbox', production)).toBe('403 AccessDenied');
+});
+
 test('AssumeRole needs a trusted permanent key, and its credentials end with that key', async () => {
   const nothing = policy({ Action: 's3:ListAllMyBuckets' });
   const trusted = await a.admin.createKey({ name: 'trusted', policy: nothing });
@@ -345,6 +376,8 @@ test('the commands manage a role, whose sessions follow it at every site', async
   await expectEverywhere('200');
   await role('set', 'cli', '--end-sessions');
   await expectEverywhere('403 InvalidClientTokenId');
+  await role('set', 'cli', '--issuer-ca', 'none');
+  expect((await assume('cli', await provider.podToken())).result).toBe('400 IDPCommunicationError');
   await role('rm', 'cli');
   expect((await role('ls')).lines.map(({ name }) => name)).not.toContain('cli');
 });

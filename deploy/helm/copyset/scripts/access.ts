@@ -108,19 +108,18 @@ function fieldsOf({ accessKeyId, secretAccessKey }: Credentials, { useFleet }: K
 }
 
 export async function applyRole(pod: Pod, name: string, role: Role): Promise<void> {
-  const { groups = [], groupsClaim = 'groups', issuerCa } = role;
-  const trust = role.serviceAccounts === undefined ? await trustInProvider(pod, role) : await trustInCluster(role);
+  const { groups = [], groupsClaim = 'groups' } = role;
+  const trust = role.serviceAccounts === undefined ? await trustInProvider(pod, role) : await trustInCluster(pod, role);
   const wanted = { ...trust, groups, groupsClaim, policy: policyOf(role) };
   const found = (await pod.copyset<RoleStatus>('role', 'ls')).find((each) => each.name === name);
-  const hasCa = issuerCa === undefined || issuerCa.trim() === found?.ca?.trim();
-  if (hasCa && isDeepStrictEqual({ jwks: '', issuer: undefined, ...found }, { ...found, ...wanted })) return;
+  if (isDeepStrictEqual({ ca: '', jwks: '', issuer: undefined, ...found }, { ...found, ...wanted })) return;
   // An empty name clears a list, and an empty file removes the issuer's keys.
   const list = (flag: string, names: string[]) => (names.length > 0 ? names : ['']).map((each) => `${flag}=${each}`);
   const words: Word[] = ['--policy', { file: wanted.policy }, '--issuer-keys', { file: trust.jwks }];
   words.push(...list('--subject', trust.subjects), ...list('--audience', trust.audiences));
   words.push(...list('--group', groups), `--groups-claim=${groupsClaim}`);
   if (trust.issuer !== undefined) words.push(`--issuer=${trust.issuer}`);
-  if (issuerCa !== undefined) words.push('--issuer-ca', { file: issuerCa });
+  words.push('--issuer-ca', trust.ca === '' ? 'none' : { file: trust.ca });
   await pod.change('role', found === undefined ? 'create' : 'set', name, ...words);
 }
 
@@ -131,14 +130,16 @@ async function trustInProvider(pod: Pod, { subjects = [], groups = [], ...role }
   if (issuer === undefined && subjects.length + groups.length > 0)
     throw new Error('Groups and subjects need a provider. Set the issuer of the role, or config.oidc-issuer.');
   const ofConsole = issuer === signOnIssuer && release.consoleClientId !== '' ? [release.consoleClientId] : [];
-  return { issuer, subjects, audiences: role.audiences ?? ofConsole, jwks: '' };
+  return { issuer, subjects, audiences: role.audiences ?? ofConsole, ca: role.issuerCa ?? '', jwks: '' };
 }
 
-/** The servers fetch the cluster's current keys themselves, unless the role has a copy. */
-async function trustInCluster({ serviceAccounts = [], audiences = ['copyset'], copyClusterKeys }: Role) {
+/** The authority ties the role to this cluster. The servers fetch the current keys, unless the role has a copy. */
+async function trustInCluster(pod: Pod, { serviceAccounts = [], audiences = ['copyset'], copyClusterKeys }: Role) {
   const { issuer } = await get<{ issuer: string }>('/.well-known/openid-configuration');
   const jwks = copyClusterKeys ? JSON.stringify(await get('/openid/v1/jwks')) : '';
-  return { issuer, subjects: serviceAccounts.map((account) => `system:serviceaccount:${account}`), audiences, jwks };
+  const ca = await pod.run(['cat', '/etc/copyset/api-access/ca.crt']);
+  const subjects = serviceAccounts.map((account) => `system:serviceaccount:${account}`);
+  return { issuer, subjects, audiences, ca, jwks };
 }
 
 export async function reportRemovedAccess(pod: Pod): Promise<void> {
