@@ -8,7 +8,7 @@ metadata:
   name: copyset
   labels:
     app.kubernetes.io/name: copyset
-    app.kubernetes.io/instance: copyset
+    app.kubernetes.io/instance: "copyset"
     app.kubernetes.io/version: "0.3.0"
     helm.sh/chart: copyset-0.3.0
 spec:
@@ -16,7 +16,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: copyset
-      app.kubernetes.io/instance: copyset
+      app.kubernetes.io/instance: "copyset"
 
 ---
 # Source: copyset/templates/serviceaccount.yaml
@@ -26,7 +26,7 @@ metadata:
   name: copyset
   labels:
     app.kubernetes.io/name: copyset
-    app.kubernetes.io/instance: copyset
+    app.kubernetes.io/instance: "copyset"
     app.kubernetes.io/version: "0.3.0"
     helm.sh/chart: copyset-0.3.0
 
@@ -38,7 +38,7 @@ metadata:
   name: copyset
   labels:
     app.kubernetes.io/name: copyset
-    app.kubernetes.io/instance: copyset
+    app.kubernetes.io/instance: "copyset"
     app.kubernetes.io/version: "0.3.0"
     helm.sh/chart: copyset-0.3.0
 data:
@@ -58,14 +58,14 @@ metadata:
   name: copyset
   labels:
     app.kubernetes.io/name: copyset
-    app.kubernetes.io/instance: copyset
+    app.kubernetes.io/instance: "copyset"
     app.kubernetes.io/version: "0.3.0"
     helm.sh/chart: copyset-0.3.0
 spec:
   type: ClusterIP
   selector:
     app.kubernetes.io/name: copyset
-    app.kubernetes.io/instance: copyset
+    app.kubernetes.io/instance: "copyset"
   ports:
     - name: s3
       port: 9000
@@ -79,7 +79,7 @@ metadata:
   name: copyset-pods
   labels:
     app.kubernetes.io/name: copyset
-    app.kubernetes.io/instance: copyset
+    app.kubernetes.io/instance: "copyset"
     app.kubernetes.io/version: "0.3.0"
     helm.sh/chart: copyset-0.3.0
     app.kubernetes.io/component: pods
@@ -88,7 +88,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: copyset
-    app.kubernetes.io/instance: copyset
+    app.kubernetes.io/instance: "copyset"
   ports:
     - { name: metrics, port: 9101, targetPort: metrics }
 
@@ -100,7 +100,7 @@ metadata:
   name: copyset
   labels:
     app.kubernetes.io/name: copyset
-    app.kubernetes.io/instance: copyset
+    app.kubernetes.io/instance: "copyset"
     app.kubernetes.io/version: "0.3.0"
     helm.sh/chart: copyset-0.3.0
 spec:
@@ -111,7 +111,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: copyset
-      app.kubernetes.io/instance: copyset
+      app.kubernetes.io/instance: "copyset"
   template:
     metadata:
       labels:
@@ -194,7 +194,9 @@ spec:
               - serviceAccountToken: { path: token, expirationSeconds: 600 }
               - configMap: { name: kube-root-ca.crt }
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes:
@@ -202,7 +204,9 @@ spec:
         resources:
           requests:
             storage: 20Gi
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: volume-1
       spec:
         accessModes:
@@ -210,7 +214,9 @@ spec:
         resources:
           requests:
             storage: 100Gi
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: volume-2
       spec:
         accessModes:
@@ -218,7 +224,9 @@ spec:
         resources:
           requests:
             storage: 100Gi
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: volume-3
       spec:
         accessModes:
@@ -226,7 +234,9 @@ spec:
         resources:
           requests:
             storage: 100Gi
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: volume-4
       spec:
         accessModes:

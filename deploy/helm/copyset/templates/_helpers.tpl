@@ -53,13 +53,13 @@
 
 {{- define "copyset.selector" -}}
 app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end -}}
 
 {{- /* The members have another name, so that the Services and the disruption budget of the store do not select them. */ -}}
 {{- define "copyset.fleetSelector" -}}
 app.kubernetes.io/name: copyset-fleet
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end -}}
 
 {{- define "copyset.hasNetworkPolicy" -}}
@@ -99,7 +99,9 @@ requirement, because the site counts each pod as a node that fails on its own.
 {{- end -}}
 
 {{- define "copyset.claim" -}}
-- metadata:
+- apiVersion: v1
+  kind: PersistentVolumeClaim
+  metadata:
     name: {{ .name }}
   spec:
     accessModes: {{- toYaml .accessModes | nindent 6 }}
