@@ -23,6 +23,8 @@ type Known = {
   readonly previous?: NodeAddresses | undefined;
   /** Addresses of other nodes. They show which network of this machine the site uses. */
   readonly others: readonly string[];
+  /** The IP addresses that the operator has given for the site's nodes. */
+  readonly namedHosts?: readonly string[];
 };
 
 const defaultNodePort = 9001;
@@ -95,10 +97,13 @@ export function boundAddresses({ addresses, bind }: NodePlace): Record<keyof Nod
   return { address: bind, client: at(addresses.client), peer: at(addresses.peer) };
 }
 
-/** A node keeps its host while the machine has that address, because a new one costs it its member. */
-async function reachableHost(listen: Address, wildcard: string, { previous, others }: Known): Promise<string> {
+/** A node keeps its host while the machine has that address, unless the operator has named another of its own. */
+async function reachableHost(listen: Address, wildcard: string, known: Known): Promise<string> {
+  const { previous, others, namedHosts = [] } = known;
   const before = previous && parseAddress(previous.address).host;
   const current = machineAddresses();
+  const named = namedHosts.filter((each) => current.includes(each) && (wildcard === '::' || !isIPv6(each)));
+  if (named[0] !== undefined) return named.find((each) => each === before) ?? named[0];
   if (before !== undefined && (current.includes(before) || current.length === 0)) return before;
   const targets = others.length === 0 && isWildcard(listen.host) ? [elsewhere] : others;
   const host = await ownHost(`etcd://${targets.join()}`, { s3: listen.host, wildcard });

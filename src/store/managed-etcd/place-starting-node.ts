@@ -23,7 +23,8 @@ type Known = {
 export async function placeStartingNode(settings: AddressSettings, known: Known): Promise<NodePlace> {
   const { previous, named = [] } = known;
   const others = [...named, ...known.others];
-  const place = await placeNode(settings, { previous, others });
+  const namedHosts = (await Promise.all(named.map((each) => resolveHost(parseAddress(each).host)))).flat();
+  const place = await placeNode(settings, { previous, others, namedHosts });
   await checkPortIsFree({ ...place.bind, port: 0 }, 'this node').catch((cause: unknown) => {
     const problem = `This machine does not have the address ${place.bind.host}`;
     const advice = 'If that has changed for good, correct the option listen or node-listen';
@@ -32,8 +33,7 @@ export async function placeStartingNode(settings: AddressSettings, known: Known)
   const [before, now] = [parseAddress(previous.address).host, parseAddress(place.addresses.address).host];
   const isGuessed = settings.nodeAddress === undefined && isWildcard(place.bind.host);
   if (!isGuessed || others.length === 0 || now === before) return place;
-  const namedHosts = await Promise.all(named.map((each) => resolveHost(parseAddress(each).host)));
-  if (namedHosts.flat().includes(now) || (await blockedPorts(others, {})).length < others.length) return place;
+  if (namedHosts.includes(now) || (await blockedPorts(others, {})).length < others.length) return place;
   throw new CopysetError(
     'precondition_failed',
     `This machine does not have its address ${before}, and reaches no other node. Start the node again when that ` +

@@ -85,7 +85,7 @@ async function addNode(network: Network, site: ManagedSite, name: string) {
   const followPage = async () => {
     for (const [program, ...args] of commands) await (program === 'systemctl' ? start() : copyset(...args));
   };
-  return { machine, start, moveTo, followPage };
+  return { machine, under, start, moveTo, followPage };
 }
 
 test.skipIf(whyNoNetwork() !== undefined)(
@@ -124,6 +124,16 @@ test.skipIf(whyNoNetwork() !== undefined)(
   },
   timeoutMs,
 );
+
+test.skipIf(whyNoNetwork() !== undefined)('a node takes the listed address, although it has its old one', async () => {
+  await using network = await Network.create();
+  await using site = await ManagedSite.create({ disks: 1 });
+  const a = await addNode(network, site, 'a');
+  await run([...a.under, 'ip', 'address', 'add', '10.2.0.11/24', 'dev', 'eth0']);
+  await a.machine.stop();
+  await a.followPage();
+  expect((await a.machine.file()).self.address).toBe('10.2.0.11:9001');
+});
 
 test.skipIf(whyNoPostgres() !== undefined)(
   'nodes on PostgreSQL only restart, and a forgotten option is reported',
