@@ -4,9 +4,11 @@
  */
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
+import { hex } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { OptionName } from '../../base/config/options.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { systemRandom } from '../../base/random.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { printBytes, printCount } from '../../clients/terminal/print.ts';
@@ -65,11 +67,11 @@ export function connectionUse({ options }: CopyCall) {
 
 export async function copyBuckets(call: CopyCall, context: CommandContext, ends: S3Ends): Promise<ExitCode> {
   let exitCode: ExitCode = exitCodes.ok;
-  for (const buckets of await bucketsToCopy(call, ends.source)) {
+  const all = await bucketsToCopy(call, ends.source);
+  if (isOtherHalf(call) && !call.options.dryRun) await refuseSameCatalog(ends);
+  for (const buckets of all) {
     const copy = { ...ends, ...buckets };
-    // Two halves of a site list their older objects alike, so they look like one store.
-    const isTwin = call.options.allBuckets && call.options.force;
-    if (!isTwin || isSameEndpoint(ends.source.endpoint, ends.target.endpoint)) await refuseCopyOntoItself(copy);
+    if (!isOtherHalf(call)) await refuseCopyOntoItself(copy);
     const code = await copyBucket(call, context, copy).catch((thrown: unknown) => {
       const error = toCommandError(thrown);
       if (!call.options.allBuckets || (endsAll(error) && error.details.what !== 'bucket')) throw error;
@@ -80,6 +82,20 @@ export async function copyBuckets(call: CopyCall, context: CommandContext, ends:
     if (code !== exitCodes.ok) exitCode = code;
   }
   return exitCode;
+}
+
+function isOtherHalf({ options }: CopyCall): boolean {
+  return options.allBuckets && options.force;
+}
+
+/** Two halves of a site list their older objects alike, so only a new write tells them from one store. */
+async function refuseSameCatalog({ source, target }: S3Ends): Promise<void> {
+  const probe = `copyset-probe-${hex(systemRandom.bytes(8))}`;
+  await target.createBucket(probe);
+  const listed = await source.listBuckets().finally(() => target.deleteBucket(probe));
+  if (!listed.some(({ name }) => name === probe)) return;
+  const problem = `${source.endpoint} and ${target.endpoint} belong to the same store, so nothing was copied`;
+  throw new CopysetError('request.invalid', `${problem}. Name a node that still serves the other side`);
 }
 
 async function bucketsToCopy({ args, options }: CopyCall, source: S3Client): Promise<readonly Buckets[]> {
@@ -119,9 +135,10 @@ async function copyBucket(call: CopyCall, context: CommandContext, copy: BucketC
   const { from, to, target } = copy;
   const versioning = currentOnly ? 'never' : await versioningOf(copy.source, from.bucket);
   const source = openS3Source(copy.source, from, { versioning, hasMd5Etags: copy.hasMd5Etags });
+  const keepsSettings = isOtherHalf(call) && (await hasBucket(target, to.bucket));
   const targetExists = await prepareBucket(target, to, dryRun);
   const isWhole = from.key === '' && to.key === '';
-  const ends = settingsCopy(call, copy);
+  const ends = { ...settingsCopy(call, copy), ...(keepsSettings && { keepsSettings, overwrite: false }) };
   const settings = isWhole ? [...(await copySettings(ends))] : [];
   const needsVersions = targetExists && (versioning === 'Enabled' || versioning === 'Suspended');
   const enabled = needsVersions ? await enableVersioning(ends, { wanted: versioning, isWhole }) : undefined;
@@ -155,7 +172,7 @@ const differences: readonly FindingKind[] = [
 
 /** Copies the objects and prints the report. */
 export async function copyObjects(call: CopyCall, context: CommandContext, copy: ObjectsCopy): Promise<ExitCode> {
-  const { options } = call;
+  const options = { ...call.options, isOtherHalf: isOtherHalf(call) };
   const progress = new TransferProgress(context, systemClock);
   const findings = new Findings(context);
   const transfer = contextOf(options, copy.target, progress);
@@ -166,7 +183,7 @@ export async function copyObjects(call: CopyCall, context: CommandContext, copy:
   const ends = { from: copy.source.urlOf(''), to: printS3Location(copy.to), bytesReadTwice: findings.bytesReadTwice };
   const settings = [...copy.settings, ...deniedResults([...copy.source.denied])];
   if (copy.cache?.lost?.aborted) throw new CopysetError('conflict', 'the import has lost its lock; run it again');
-  const fatal: readonly FindingKind[] = copy.cache ? differences : ['conflict'];
+  const fatal: readonly FindingKind[] = copy.cache ? differences : ['conflict', 'newer', 'otherTags'];
   const isMet = progress.failed === 0 && fatal.every((kind) => findings.count(kind) === 0);
   const verdict = copy.cache && !options.dryRun && (isMet ? { asOf: listedAt } : { state: 'failed' as const });
   report(context, { ...ends, dryRun: options.dryRun, ...verdict }, { progress, findings, settings });
@@ -184,6 +201,12 @@ export async function stateOf(
 
 /** Creates the bucket if it is missing, except in a dry run. Returns whether the bucket exists now. */
 export async function prepareBucket(client: S3Client, { bucket }: S3Location, dryRun: boolean): Promise<boolean> {
+  if (await hasBucket(client, bucket)) return true;
+  if (!dryRun) await client.createBucket(bucket);
+  return !dryRun;
+}
+
+async function hasBucket(client: S3Client, bucket: string): Promise<boolean> {
   try {
     await client.headBucket(bucket);
     return true;
@@ -191,8 +214,7 @@ export async function prepareBucket(client: S3Client, { bucket }: S3Location, dr
     // An access key that is restricted to a prefix can neither check nor create the bucket, so assume that it exists.
     if (isDenied(error)) return true;
     if (!isCopysetError(error, 'not_found')) throw error;
-    if (!dryRun) await client.createBucket(bucket);
-    return !dryRun;
+    return false;
   }
 }
 

@@ -21,6 +21,8 @@ export type SettingsCopy = {
   /** The local directory in which the import records the setting documents. */
   readonly directory: string;
   readonly overwrite: boolean;
+  /** Set if both buckets were once the same, so that a setting which the target lacks may have been removed there. */
+  readonly keepsSettings?: boolean;
   readonly dryRun: boolean;
 };
 
@@ -89,6 +91,8 @@ async function copySetting(copy: SettingsCopy, name: keyof typeof copied): Promi
     if (!dryRun && canonical(before) !== canonical(present)) await writeRecord(copy, file, present ?? '');
     return undefined;
   }
+  if (copy.keepsSettings)
+    return { setting, result: 'not copied', reason: 'the sides differ, and either may be right; compare them' };
   if (canonical(present) !== canonical(before) && !overwrite)
     return { setting, result: 'not copied', reason: changedInTarget };
   if (name === 'lifecycle' && wanted !== undefined && (await usesObjectLock(copy.from))) {

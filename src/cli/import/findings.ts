@@ -10,6 +10,8 @@ const texts = {
   conflict:
     'written by other programs or imported from elsewhere, and kept (--overwrite takes the version of the source)',
   overwritten: 'written by other programs or imported from elsewhere, and replaced (--overwrite)',
+  newer: 'changed later in the target than on the other side, and kept despite --overwrite',
+  otherTags: 'whose tags differ between the sides; those of the target were kept',
   hidden: 'deleted in the target, but present at the source (--overwrite restores them)',
   gone: 'deleted at the source, but still in the target (--delete deletes them there)',
   deleted: 'deleted at the source, and now in the target (--delete)',

@@ -25,6 +25,8 @@ type ImportOptions = {
   readonly delete: boolean;
   /** Whether to replace objects that other clients have written in the target. */
   readonly overwrite: boolean;
+  /** Whether the source is the other half of the target's site. Its state may then be the outdated one. */
+  readonly isOtherHalf?: boolean;
   readonly dryRun: boolean;
 };
 
@@ -100,6 +102,12 @@ export async function compare(job: ImportJob, object: Listed, { isLastFile = fal
   const originHere = (version: SourceVersion) => originOf(version, path);
   const plan = planObject(versions, isLastFile ? withoutRewritten(versions, held, originHere) : held, originHere);
   return { name, versions, path, held, plan };
+}
+
+/** Whether the source's version may replace what a client has written in the target. */
+export function mayOverwrite({ options }: ImportJob, { versions, held }: Comparison): boolean {
+  const isNewer = (held.at(-1)?.modifiedAtMs ?? 0) > (versions.at(-1)?.modifiedAtMs ?? 0);
+  return options.overwrite && !(options.isOtherHalf && isNewer);
 }
 
 /** Reads the ETag and the origin of an object in the target. */

@@ -21,6 +21,7 @@ import {
   type Listed,
   listAgain,
   listBoth,
+  mayOverwrite,
   pathOf,
   readStored,
   reportFailure,
@@ -129,8 +130,11 @@ async function updateContent(job: RunningImport, object: Comparison, turn: CopyT
   const marker = await lastFiles.ownMarker(object);
   const obstacle = plan.conflict !== undefined ? 'conflict' : plan.hiding.length > 0 ? 'hidden' : undefined;
   if (obstacle !== undefined && marker === undefined) {
-    findings.add(options.overwrite ? 'overwritten' : obstacle, printS3Location(path));
-    if (!options.overwrite) return keep(job, object, turn);
+    if (!mayOverwrite(job, object)) {
+      findings.add(options.overwrite ? 'newer' : obstacle, printS3Location(path));
+      return keep(job, object, turn);
+    }
+    findings.add('overwritten', printS3Location(path));
   }
   const copy = currentCopyOf(object);
   const isTooOld = copy !== undefined && copy.origin !== '' && turn.mustRewrite(copy.modifiedAtMs);
@@ -201,8 +205,9 @@ async function updateTags(job: ImportJob, { name, path, plan }: Comparison): Pro
       transfer.client.getTags(path, version).catch(unlessDenied),
     ]);
     if (wanted === undefined || present === undefined || textOf(wanted) === textOf(present)) continue;
-    if (!options.dryRun) await transfer.client.putTags(path, wanted, version);
-    findings.add('retagged', printS3Location(path));
+    // Tags have no dates, so nothing says which half has changed them.
+    if (!options.dryRun && !options.isOtherHalf) await transfer.client.putTags(path, wanted, version);
+    findings.add(options.isOtherHalf ? 'otherTags' : 'retagged', printS3Location(path));
   }
 }
 

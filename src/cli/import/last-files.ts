@@ -8,7 +8,7 @@ import { isCopysetError } from '../../base/errors.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
 import type { ImportSource, SourceObject, SourceVersion } from '../../clients/transfer/source.ts';
 import { deleteOne, findGone } from './delete-gone.ts';
-import { type Comparison, compare, type ImportJob, listAgain, pathOf } from './import-job.ts';
+import { type Comparison, compare, type ImportJob, listAgain, mayOverwrite, pathOf } from './import-job.ts';
 
 /** `importedAtMs` is the date of the newest file that an import has written below the folder. */
 type Folder = { readonly lastFiles: SourceObject[]; importedAtMs: number };
@@ -103,7 +103,7 @@ export class LastFiles {
     const newest = held.at(-1);
     if (newest === undefined || newest.isDeleteMarker) return false;
     const isOwn = newest.origin !== '' && plan.conflict === undefined;
-    if (!isOwn && !job.options.overwrite) return false;
+    if (!isOwn && !mayOverwrite(job, compared)) return false;
     for (const { name, versions } of shard ? [lastFile, shard] : [lastFile])
       await expectReadable(job.source, name, versions.at(-1));
     try {

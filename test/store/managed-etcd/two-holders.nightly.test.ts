@@ -99,7 +99,7 @@ test('the writes of an old majority are rescued, and a conflict is named', async
   await put(c, 'disputed');
   await kill(c, d, e);
   await start(a, b);
-  await put(a, 'late');
+  for (const key of ['late', 'table/part-0', 'table/_SUCCESS']) await put(a, key);
   await a.s3({ maxAttempts: 5 }).send(new PutObjectCommand({ Bucket: 'data', Key: 'disputed', Body: 'other' }));
   await start(c, d, e);
   await Promise.all([a, b].map(expectFenced));
@@ -117,6 +117,10 @@ test('the writes of an old majority are rescued, and a conflict is named', async
   await site.invite(c);
   await site.join('a', '--force');
   for (const key of ['late', 'disputed']) await expectObject(a, key);
+  // The address now leads to this side. A copy onto itself would delete the last file of the folder.
+  const again = await c.run('import', '--all-buckets', ...source, '--state-dir', join(site.root, 'state'));
+  expect((await c.run('ls', 's3://data/table/')).out).toContain('_SUCCESS');
+  expect(again.err).toContain('belong to the same store');
 });
 
 test('a forgotten node that recovers does not stop the site, and is found although it forgets the site', async () => {
