@@ -157,8 +157,9 @@ test('a new key of the provider is fetched, and its failures are bounded and cou
   const untrusted = await assume('rotating', old);
   expect([untrusted.result, untrusted.field('Message')]).toEqual([
     '400 IDPCommunicationError',
-    expect.stringContaining('certificate'),
+    expect.not.stringMatching(/certificate|https:/),
   ]);
+  await expect.poll(() => JSON.stringify(auditOf(a))).toMatch(/cannot be fetched[^"]*certificate/);
   await a.admin.setRole({ name: 'rotating', ca: own.ca });
   expect((await assume('rotating', old)).result).toBe('200');
   own.rotate();
@@ -167,7 +168,8 @@ test('a new key of the provider is fetched, and its failures are bounded and cou
   expect((await assume('rotating', old)).result).toBe('403 AccessDenied');
 
   own.fault = (response) => Boolean(response.end(Buffer.alloc(2 ** 21)));
-  await expect.poll(async () => (await assume('rotating', old)).field('Message')).toMatch(/max.* size/i);
+  await expect.poll(async () => (await assume('rotating', old)).result).toBe('400 IDPCommunicationError');
+  await expect.poll(() => JSON.stringify(auditOf(a))).toMatch(/max[^"]* size/i);
   own.requests = 0;
   await Promise.all(Array.from({ length: 50 }, () => assume('rotating', old)));
   expect(own.requests).toBeLessThan(10);

@@ -50,6 +50,9 @@ type Signed = Authenticated & { readonly identity: Exclude<Identity, { readonly 
 /** The body is read before its sender is known. AWS allows 20,000 characters for a token and 2,048 for a policy. */
 const maxBodyBytes = 32 * 1024;
 const defaultSessionSeconds = 3600;
+/** The reason can name internal addresses, and the sender's token has not been verified. */
+const unreachableIssuer =
+  "The keys of the token's issuer cannot be fetched. The audit log of the server has the reason";
 
 export class TokenService {
   readonly #options: AuthorizerOptions;
@@ -128,7 +131,7 @@ export class TokenService {
       const isForRole = trust.audiences.some((each) => [unverified.aud].flat().includes(each));
       // Clients retry this error. Only a token that claims all that the role asks for gets it.
       if (error.code === 'openid.unreachable' && isForRole && isTrusted(trust, unverified))
-        throw stsError('IDPCommunicationError', error.message);
+        throw stsError('IDPCommunicationError', error.message, unreachableIssuer);
       throw refuse(error.message);
     });
     const holder = holderOf(claims);
