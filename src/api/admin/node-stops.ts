@@ -73,6 +73,11 @@ type Stop = { readonly node: string; readonly force: boolean };
 async function beginMaintenance(parts: ServiceParts, stop: Stop, call: CallOptions): Promise<Survival> {
   const { kv, clock } = parts.storage.repair;
   const { random } = parts.storage.context;
+  // The site sees only the flags of nodes that have a record.
+  if (findNode(parts, stop.node).record === undefined) {
+    const problem = `Node ${stop.node} has not started with this catalog, so it cannot be in maintenance.`;
+    throw new CopysetError('precondition_failed', `${problem} It serves nothing, and you can stop it at any time.`);
+  }
   for (let attempt = 1; attempt <= maxAttempts; attempt++) {
     const beganMs = clock.monotonicMs();
     const outcome = await tryMaintenance({ kv, random }, stop.node, () => checkMarked(parts, stop, call));

@@ -41,10 +41,14 @@ test('an old majority stops when it hears of the recovery, and new machines make
   await put(a, 'split');
   await c.start();
   await Promise.all([a, b].map(expectFenced));
+  expect.soft((await c.run('node', 'maintenance', 'on', 'b')).err).toContain('has not started');
+  expect.soft((await c.status()).problems.join()).toContain('second-site.md');
+  await a.stop();
+  await site.invite(c);
+  expect((await a.run('node', 'join', site.invitation, '--no-start')).err).toContain('writes would be lost');
   await Promise.all([a.destroy(), b.destroy()]);
 
   await c.json('catalog', 'accept-old', '--yes');
-  await site.invite(c);
   const [d, e] = await Promise.all([site.join('d'), site.join('e')]);
   await site.untilVoters(3, [c, d, e]);
   await followAdvice('node.left_out', c.directory, { choose: 'node replace a', fill: { NEW: 'd' } });

@@ -23,7 +23,7 @@ import type { JsonOperation } from '../../rpc/rpc.ts';
 import { actAs, makeDirectoryFor } from '../../startup/directory/file-owner.ts';
 import { saveNextRootKey, writeRootKey } from '../../startup/directory/root-key.ts';
 import { writeStoreFile } from '../../startup/directory/store-file.ts';
-import { writeSiteFile } from '../../startup/site/site-file.ts';
+import { type SiteFile, writeSiteFile } from '../../startup/site/site-file.ts';
 import { readSiteKey, writeSiteKey } from '../../startup/site/site-key.ts';
 import { type NodePlace, placeNode } from '../addresses.ts';
 import { checkEtcdVersion, findEtcd } from '../etcd-program.ts';
@@ -91,6 +91,10 @@ export async function joinSite(options: JoinOptions, call: CallOptions = {}): Pr
 
 type Joining = JoinOptions & Found & { readonly place: NodePlace };
 
+function mayHaveOwnWrites({ cluster, halted, replaced }: SiteFile, clusters: Offer['clusters']): boolean {
+  return halted === undefined ? !clusters.includes(cluster) : replaced?.wasServing === true;
+}
+
 async function apply(joining: Joining, { storeId, ports, clusters }: Offer, call: CallOptions): Promise<Admission> {
   const { directory, store, site, place, zone, rack } = joining;
   if (store !== undefined && store.storeId !== storeId) {
@@ -101,7 +105,7 @@ async function apply(joining: Joining, { storeId, ports, clusters }: Offer, call
       "and other volumes, which the package's service does not use";
     throw new CopysetError('volume.foreign', `${problem}. ${advice}`);
   }
-  if (site !== undefined && site.halted === undefined && !clusters.includes(site.cluster) && joining.force !== true) {
+  if (site !== undefined && mayHaveOwnWrites(site, clusters) && joining.force !== true) {
     throw new CopysetError(
       'precondition_failed',
       `Node ${site.self.name} has a separate catalog of this site, whose writes would be lost. Copy them first, as ` +

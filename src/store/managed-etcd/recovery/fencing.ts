@@ -115,7 +115,8 @@ async function hear(node: ManagedNode, news: News): Promise<void> {
     return;
   }
   node.log.error('The catalog was recovered without this node. It stops serving.', { keptFolder });
-  const replaced = { clusters: news.replaced, successor: isReplaced(news) ? undefined : news.cluster };
+  const wasServing = node.file.halted === undefined ? node.hasServed : node.file.replaced?.wasServing;
+  const replaced = { clusters: news.replaced, successor: isReplaced(news) ? undefined : news.cluster, wasServing };
   try {
     await node.update((file) => (isStillDue(file) ? { ...file, replaced, halted: fenced } : file));
   } finally {

@@ -20,6 +20,8 @@ type Replacement = {
   readonly attempt?: number | undefined;
   /** The new cluster, if a node that has taken no part has heard of it. */
   readonly successor?: string | undefined;
+  /** Whether the news found the node with an open store, so that its cluster may have later writes. */
+  readonly wasServing?: boolean | undefined;
 };
 
 export type SiteFile = {
