@@ -106,7 +106,10 @@ const nodeReconnect = defineCommand({
     const { saveNewAddresses } = await import('../../store/managed-etcd/moving/new-addresses.ts');
     await becomeFileOwner(directory);
     const addresses = await saveNewAddresses(directory, given.split(','));
-    const next = 'Run the same command on the other nodes. Restart each node when its machine has the new address.';
+    const next =
+      'If this data directory was copied, the old machine must be gone for good before you restart this node. ' +
+      'If both run, acknowledged writes can be lost.\n' +
+      'Run the same command on the other nodes. Restart each node when its machine has the new address.';
     context.output.value(
       { addresses },
       () => `This node will look for its site at ${addresses.join(', ')}.\n${next}\n`,

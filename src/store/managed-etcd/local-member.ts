@@ -148,6 +148,7 @@ export class LocalMember {
     await this.#stop();
     const { member } = this.#node.file;
     await this.#node.update((file) => ({ ...file, member: undefined }));
+    if (member?.mayRunAt !== undefined) this.failure = undefined;
     return member && join(this.#node.directory, member.folder);
   }
 
@@ -160,6 +161,14 @@ export class LocalMember {
   #start(initialCluster: string | undefined): void {
     const { member, halted } = this.#node.file;
     if (member === undefined || halted !== undefined || this.#supervision !== undefined || this.#isClosed) return;
+    if (member.mayRunAt !== undefined) {
+      this.#report(
+        `it may still run at ${member.mayRunAt}, so it waits for the other members to replace it. If they have no ` +
+          `majority, and the old machine is gone for good, give \`copyset node reconnect\` a list with ` +
+          `${this.#node.file.self.address}, and restart this node`,
+      );
+      return;
+    }
     this.#failures = 0;
     this.failure = undefined;
     this.#isEmpty = false;

@@ -28,8 +28,8 @@ import { checkEtcdVersion, type EtcdProgram, findEtcd } from './etcd-program.ts'
 import { LocalMember } from './local-member.ts';
 import { MemberDisks } from './members/member-disks.ts';
 import type { DamagedMembers } from './members/parts.ts';
-import { atAddresses, certifiedHosts, withListedPeers } from './moving/moved-node.ts';
-import { readNewAddresses } from './moving/new-addresses.ts';
+import { atAddresses, certifiedHosts, withListedPeers, withMoveConfirmed } from './moving/moved-node.ts';
+import { namesHostOf, readNewAddresses } from './moving/new-addresses.ts';
 import { placeStartingNode } from './place-starting-node.ts';
 import { callNode, nodeIdCall, openEntrance, restartStoreCall, siteEntrance } from './site-calls.ts';
 
@@ -94,6 +94,8 @@ export async function openManagedNode(stack: AsyncDisposableStack, options: Mana
   });
   const moved = atAddresses(file, addresses);
   await node.update(() => ({ ...moved, self: { ...moved.self, directory }, etcdVersion: program.version }));
+  if (moved.member?.mayRunAt !== undefined && (await namesHostOf(named, addresses.address)))
+    await node.update(withMoveConfirmed);
   return node;
 }
 

@@ -3,13 +3,22 @@ import { readFile } from 'node:fs/promises';
 import { expect, test } from 'vitest';
 import { postgres, whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { untilReported } from '../../support/advice.ts';
-import { CopysetProgram } from '../../support/dev-process.ts';
 import { run } from '../cluster/machines/machine.ts';
 import { Network, whyNoNetwork } from '../cluster/machines/network.ts';
 import { ServedSite } from '../cluster/served-site.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
-import { bucket, clientOf, expectIntact, patience, untilVoters, untilWritten, writeTo } from './members-support.ts';
+import {
+  bucket,
+  clientOf,
+  expectIntact,
+  patience,
+  untilReplaced,
+  untilVoters,
+  untilWritten,
+  writeTo,
+} from './members-support.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
+import { startOnNetwork } from './on-network.ts';
 import { untilStatusFails } from './recovery.ts';
 
 skipWithoutEtcd();
@@ -40,7 +49,7 @@ async function expectMove(
 }
 
 test(
-  'on loopback, nodes with new hosts and ports find each other by themselves',
+  'on loopback, nodes with new hosts and ports find each other',
   async () => {
     await using site = await ManagedSite.create({ disks: 1 });
     const a = await site.init('a');
@@ -48,35 +57,26 @@ test(
     const [b, c] = await Promise.all([site.join('b'), site.join('c')]);
     await untilVoters(a, 'a b c');
     await expectMove(site, [a, b, c], async () => {
-      const starts = site.machines.map((machine) => {
+      const starts = site.machines.map(async (machine) => {
         machine.host = machine.host.replace(/\d+$/, '10$&');
+        await machine.json('node', 'reconnect', `${machine.host}:19001`);
         return machine.start(['--listen', new URL(machine.endpoint).host, '--node-listen', `${machine.host}:19001`]);
       });
       await Promise.all(starts);
     });
     await untilVoters(a, 'a b c');
+
+    // Without the command, the others replace the member.
+    c.host = site.machine('elsewhere').host;
+    await untilReplaced(c, () => undefined, ['--listen', new URL(c.endpoint).host]);
+    await untilVoters(a, 'a b c');
   },
   timeoutMs,
 );
 
-/** A node with the default addresses, in a network namespace of its own. */
 async function addNode(network: Network, site: ManagedSite, name: string) {
-  const [{ pid, address }, machine] = [await network.add(name), site.machine(name)];
-  const under = ['nsenter', `--target=${pid}`, '--net'];
-  const copyset = async (...args: string[]) => {
-    const program = new CopysetProgram([...args, '--dir', machine.directory], { under });
-    expect(await program.ended, program.err).toBe(0);
-    return JSON.parse(program.out);
-  };
-  machine.host = address;
-  const flags = ['--node-name', name, '--listen', '0.0.0.0:19000', '--volumes', machine.volumes.join()];
-  const created = await copyset('node', ...(site.invitation === '' ? ['init'] : ['join', site.invitation]), ...flags);
-  if (site.invitation === '') {
-    site.invitation = created.invitation;
-    site.rootKey = { accessKeyId: created.accessKeyId, secretAccessKey: created.secretAccessKey };
-  }
-  const start = () => machine.start([], { under });
-  await start();
+  const node = await startOnNetwork(network, site, name);
+  const { machine, under, copyset, start } = node;
   const moveTo = async (host: string) => {
     machine.host = host;
     await run([...under, 'sh', '-ec', `ip address flush dev eth0; ip address add ${host}/24 dev eth0`]);
@@ -85,7 +85,7 @@ async function addNode(network: Network, site: ManagedSite, name: string) {
   const followPage = async () => {
     for (const [program, ...args] of commands) await (program === 'systemctl' ? start() : copyset(...args));
   };
-  return { machine, under, start, moveTo, followPage };
+  return { ...node, moveTo, followPage };
 }
 
 test.skipIf(whyNoNetwork() !== undefined)(

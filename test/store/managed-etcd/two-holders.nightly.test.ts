@@ -46,10 +46,11 @@ async function rootKeyFile({ root, rootKey }: ManagedSite): Promise<string> {
   return path;
 }
 
-async function startClone(site: ManagedSite, original: Machine): Promise<Machine> {
+async function startClone(site: ManagedSite, original: Machine, { isMove = false } = {}): Promise<Machine> {
   const clone = site.machine(`clone-of-${original.name}`);
   await original.stop();
   await cp(original.directory, clone.directory, { recursive: true });
+  if (isMove) await clone.json('node', 'reconnect', clone.host);
   await clone.start(['--listen', new URL(clone.endpoint).host, '--metrics-listen', `${clone.host}:0`]);
   return clone;
 }
@@ -170,7 +171,7 @@ test('the machine that a voter has left behind does not vote again', async () =>
   await untilVoters(a, 'a b c');
   // Without c, the site cannot replace the member that moves.
   await c.stop();
-  const newB = await startClone(site, b);
+  const newB = await startClone(site, b, { isMove: true });
   await expect.poll(async () => (await newB.file()).self.listedPeers, patience).toBeUndefined();
   await c.start();
   await untilVoters(a, 'a b c');

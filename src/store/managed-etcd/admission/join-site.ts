@@ -28,7 +28,7 @@ import { readSiteKey, writeSiteKey } from '../../startup/site/site-key.ts';
 import { type NodePlace, placeNode } from '../addresses.ts';
 import { checkEtcdVersion, findEtcd } from '../etcd-program.ts';
 import { lockSiteFile } from '../managed-node.ts';
-import { successorOf } from '../moving/moved-node.ts';
+import { atAddresses, successorOf, withListedPeers } from '../moving/moved-node.ts';
 import { callNode, isSecretRefused, siteEntrance } from '../site-calls.ts';
 import { type Admission, admitCall, type Offer, offerCall, type Proof } from './calls.ts';
 import {
@@ -142,9 +142,10 @@ async function writeNode(joining: Joining, storeId: StoreId, admission: Admissio
   await joining.configure?.(joining.place, admission);
   // The folder of a member that is dropped here stays, because a replaced cluster may have later writes.
   const isSame = site?.self.id === self.id && site.cluster === cluster && successorOf(site.self, [self]) === undefined;
-  const { member, etcdVersion } = isSame ? site : {};
-  const isMoving = isSame && (site.isMoving === true || site.self.address !== self.address);
-  await writeSiteFile(directory, { self, cluster, voters, record, member, etcdVersion, ...(isMoving && { isMoving }) });
+  const kept = isSame ? atAddresses(site, self) : undefined;
+  const { member, etcdVersion, isMoving } = kept ?? {};
+  const file = { self, cluster, voters, record, member, etcdVersion, isMoving };
+  await writeSiteFile(directory, withListedPeers(file, kept?.self.listedPeers));
 }
 
 type Failure = { readonly error: CopysetError; readonly kind: keyof typeof patienceMs };

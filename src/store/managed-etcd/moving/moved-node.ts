@@ -1,18 +1,38 @@
 /** How site.json changes when a node has new addresses. This file has no I/O. */
 import type { NodeAddresses, SiteNode } from '../../catalog/records/site.ts';
 import { hostOf } from '../../kv/members.ts';
-import type { SiteFile } from '../../startup/site/site-file.ts';
+import type { OwnMember, SiteFile } from '../../startup/site/site-file.ts';
 
 /** Returns the file of a node that starts at these addresses. */
 export function atAddresses(file: SiteFile, addresses: NodeAddresses): SiteFile {
   const { peer, client, listedPeers = [peer] } = file.self;
-  const hasMoved = file.member !== undefined && addresses.peer !== peer;
+  const { member } = file;
+  const hasMoved = member !== undefined && addresses.peer !== peer;
   return {
     ...file,
+    ...(hasMoved && !isSurelyAlone(file) && { member: heldBack(member, { from: peer, to: addresses.peer }) }),
     ...(addresses.address !== file.self.address && { isMoving: true }),
     self: { ...file.self, ...addresses, ...(hasMoved && { listedPeers }) },
     voters: file.voters.map((voter) => (voter === client ? addresses.client : voter)),
   };
+}
+
+/** `voters` may be outdated, so only the voter of a site with one or two nodes can be sure that it is alone. */
+export function isSurelyAlone({ voters, record }: SiteFile): boolean {
+  return voters.length <= 1 && record.nodes.length <= 2;
+}
+
+/**
+ * A node cannot tell a move from a clone whose original is out of reach, and each of the two could complete a quorum.
+ * So the member waits until the others replace it, it is back at its address, or the operator confirms the move.
+ */
+function heldBack(member: OwnMember, { from, to }: Readonly<Record<'from' | 'to', string>>): OwnMember {
+  const { mayRunAt = from, ...free } = member;
+  return mayRunAt === to ? free : { ...free, mayRunAt };
+}
+
+export function withMoveConfirmed(file: SiteFile): SiteFile {
+  return { ...file, member: file.member && { ...file.member, mayRunAt: undefined } };
 }
 
 /** Call this only while the node has its lease, so that a clone which is refused never outranks its original. */

@@ -1,12 +1,14 @@
 /**
- * The file `new-addresses` has the node ports that `node reconnect` was given. They are only places to ask at: a node
- * believes nobody who lacks the site key. The file is deleted once the node has found its catalog.
+ * The file `new-addresses` has the node ports that `node reconnect` was given. They are places to ask at: a node
+ * believes nobody who lacks the site key. The node's own address among them confirms that it has moved, and is no
+ * clone. The file is deleted once the node has found its catalog.
  */
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fromUtf8 } from '../../../base/bytes.ts';
 import { address } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { resolveHost } from '../../cluster/node-address.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile } from '../../disk/whole-file.ts';
 import { replacePrivateFile } from '../../startup/secret-files.ts';
@@ -35,6 +37,16 @@ export async function readNewAddresses(directory: string): Promise<string[]> {
   const bytes = await readWholeFile(openOsDisk(directory), fileName);
   const lines = (bytes && fromUtf8(bytes)?.split('\n')) ?? [];
   return lines.filter((line) => address.read(line) !== undefined);
+}
+
+/** Whether one of the addresses has the same host as `own`, under any name. */
+export async function namesHostOf(addresses: readonly string[], own: string): Promise<boolean> {
+  const namesOf = async (each: string) => {
+    const { host } = parseAddress(each);
+    return [host, ...(await resolveHost(host))];
+  };
+  const [ownNames = [], ...named] = await Promise.all([own, ...addresses].map(namesOf));
+  return named.flat().some((name) => ownNames.includes(name));
 }
 
 export async function forgetNewAddresses(directory: string): Promise<void> {

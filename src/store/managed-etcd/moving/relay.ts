@@ -17,15 +17,15 @@ import { isWildcard } from '../../cluster/node-address.ts';
 import type { SiteFile } from '../../startup/site/site-file.ts';
 import { checkPortIsFree, parseAddress } from '../addresses.ts';
 import type { EtcdRun } from '../etcd-process.ts';
+import { isSurelyAlone } from './moved-node.ts';
 
 type MovedNode = { readonly file: SiteFile; readonly bindHost: string };
 
 const handshakeMs = 10_000;
 const connectTimeoutMs = 2_000;
 
-/** `voters` may be outdated, so only the voter of a site with one or two nodes can be sure that it is alone. */
-export function needsRelay({ self, voters, record }: SiteFile): boolean {
-  return self.listedPeers !== undefined && (voters.length > 1 || record.nodes.length > 2);
+export function needsRelay(file: SiteFile): boolean {
+  return file.self.listedPeers !== undefined && !isSurelyAlone(file);
 }
 
 /**

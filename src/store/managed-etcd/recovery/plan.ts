@@ -1,6 +1,7 @@
 /** The decisions of a recovery: whether it may begin, and which source it uses. This file has no I/O. */
+
 import { CopysetError } from '../../../base/errors.ts';
-import { type SlowDisk, slowDiskHint } from '../../../clients/admin/managed-members.ts';
+import { movedNodesAdvice, type SlowDisk, slowDiskHint } from '../../../clients/admin/managed-members.ts';
 import { describeSystemDisk, type SystemDiskStatus } from '../../../clients/admin/system-disk.ts';
 import { isReplaced, lineageOf, type Standing } from './standing.ts';
 
@@ -109,8 +110,8 @@ function refuseRunningMajority(surveys: readonly Survey[]): void {
   if (slowDisk !== undefined)
     throw refusal(`Most members of etcd are running (on ${names}), but a disk is slow`, slowDiskHint([slowDisk]));
   const hint =
-    'wait a minute, and check that no firewall blocks their ports. If the catalog stays away, ' +
-    `run \`${forceCommand}\``;
+    `wait a minute, and check that no firewall blocks their ports. ${movedNodesAdvice()}. ` +
+    `If the catalog stays away, run \`${forceCommand}\``;
   throw refusal(
     `Most members of etcd are running (on ${names}), so the catalog should return by itself`,
     hint,

@@ -11,7 +11,12 @@ import { parseCheckedJson, printCheckedJson } from '../directory/checked-json.ts
 import { readStoreFile } from '../directory/store-file.ts';
 
 /** A member of etcd on this node. `folder` is relative to the data directory, and is never used for another member. */
-export type OwnMember = { readonly id: string; readonly folder: string };
+export type OwnMember = {
+  readonly id: string;
+  readonly folder: string;
+  /** The peer address at which the member's original may still run. While this is set, the member does not start. */
+  readonly mayRunAt?: string | undefined;
+};
 
 type Replacement = {
   /** All replaced clusters, oldest first. */
