@@ -92,8 +92,11 @@ function isOtherHalf({ options }: CopyCall): boolean {
 async function refuseSameCatalog({ source, target }: S3Ends): Promise<void> {
   const probe = `copyset-probe-${hex(systemRandom.bytes(8))}`;
   await target.createBucket(probe);
-  const listed = await source.listBuckets().finally(() => target.deleteBucket(probe));
-  if (!listed.some(({ name }) => name === probe)) return;
+  try {
+    if (!(await source.listBuckets()).some(({ name }) => name === probe)) return;
+  } finally {
+    await target.deleteBucket(probe);
+  }
   const problem = `${source.endpoint} and ${target.endpoint} belong to the same store, so nothing was copied`;
   throw new CopysetError('request.invalid', `${problem}. Name a node that still serves the other side`);
 }
