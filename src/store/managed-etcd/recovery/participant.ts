@@ -185,7 +185,7 @@ async function stop({ node }: Step, { attempt, clusters, cluster }: StopRequest)
     `\`copyset catalog recover --dir ${shellWord(node.directory)}\`.`;
   await node.update((file) => {
     if (file.cluster !== cluster || attempt <= (file.replaced?.attempt ?? 0)) throw overtaken(file);
-    return { ...file, replaced: { clusters, attempt }, halted };
+    return { ...file, replaced: { clusters, attempt, wasServing: file.replaced?.wasServing }, halted };
   });
   node.log.warn('This node stops for a recovery of the catalog.', { attempt });
   node.restartStore(halted);
