@@ -233,7 +233,7 @@ test('a nearly full replica leaves its last space to clients, says so, and conti
     for (const volume of volumes) volume.setCapacity(1.25 * (await volume.usage()).liveBytes);
     await sites.clock.sleep(2_000);
     await sites.put('key');
-    expect(await sites.stopped()).toMatch(/Site b cannot apply the next change.*free space/);
+    expect(await sites.stopped()).toMatch(/Site b cannot apply the next change.*nearly full.*add a volume/);
     for (const volume of volumes) volume.setCapacity(2 ** 30);
     await sites.inSync('b');
   }));
