@@ -12,7 +12,6 @@ import { pick, type Random, seededRandom } from '../../src/base/random.ts';
 import { until } from '../support/until.ts';
 import { ageStore } from './aged/aged-store.ts';
 import type { Network } from './backends/backend.ts';
-import { targetHostingSite } from './checks/assurances.ts';
 import { audit, checkLogs } from './checks/audit.ts';
 import { watchCheckpoints } from './checks/checkpoints.ts';
 import { runDeferredChecks } from './checks/deferred.ts';
@@ -28,7 +27,7 @@ import { commit } from './clients/hub.ts';
 import { put } from './clients/objects.ts';
 import { runClients } from './clients/traffic.ts';
 import { beginTraining, continueTraining } from './clients/trainer.ts';
-import { Deployment, type Site } from './deployment/deployment.ts';
+import { Deployment } from './deployment/deployment.ts';
 import { hubBucket } from './deployment/plan.ts';
 import { setUp } from './deployment/setup.ts';
 import { untilJobsHaveRun } from './faults/jobs.ts';
@@ -67,7 +66,6 @@ async function runPhases(plan: Plan, network: Network, timeline: Timeline): Prom
     whenHealthy: [],
     lastFaultMs: 0,
   };
-  history.target.hostingSites.add(await targetHostingSite(world, (deployment.sites[0] as Site).name));
 
   const auditOldObjects =
     agedObjects === undefined ? undefined : await ageStore(world, agedObjects, seededRandom(plan.seed));

@@ -20,12 +20,14 @@ import { findHindrance, RunListings } from './checkpoint-order.ts';
 import type { Destination } from './destination.ts';
 import { openDestination } from './destinations/open-destination.ts';
 import { type CopyContext, KeyCopy, type Obstacle } from './key-copy.ts';
+import type { LeftoverSearch } from './leftovers.ts';
 import type { TargetParts } from './parts.ts';
 
 export type Trouble = Pick<TargetProgress, 'trouble' | 'problem'>;
 
 type Context = TargetParts &
   Pick<CopyContext, 'target' | 'ledger' | 'bandwidth'> & {
+    readonly leftovers: LeftoverSearch;
     readonly currentBucket: () => CopyContext['bucket'];
     /**
      * Called if the target's bucket does not exist. One that is created later under its name has none of the copies.
@@ -100,6 +102,7 @@ export class Copier {
     signal.addEventListener('abort', () => this.wake(), { once: true });
     const context = { ...this.#context, destination, signal, confirmation: new RecentConfirmation(this.#context) };
     const running = new InFlight();
+    void running.track(context.leftovers.run(context).catch((error: unknown) => session.abort(error)));
     try {
       for (let checkedMs = clock.monotonicMs(); !signal.aborted; await this.#wakeUp.promise) {
         this.#wakeUp = Promise.withResolvers();

@@ -46,6 +46,8 @@ export type Destination = Disposable & {
   checkWritable(): Promise<void>;
   /** `content` is the current version, if there is one. */
   find(key: string, content: Content | undefined): Promise<Found | undefined>;
+  /** Yields the keys that begin with the prefix, in any order. Directories that may not be read are left out. */
+  list(prefix: string): AsyncIterable<string>;
   /** Returns the origin that a copy of the version normally has. */
   originOf(content: Content): Promise<string>;
   write(write: Write): Promise<Found>;

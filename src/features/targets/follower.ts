@@ -64,6 +64,8 @@ export class Follower {
   #scansAgain: boolean;
   #job: ShownJob | undefined;
   #retries: { readonly from?: Uint8Array; readonly atMs: number } = { atMs: 0 };
+  /** An operator asks for a scan after removing an obstacle, so no retry waits for its time in the first pass. */
+  #areAllRetriesDue: boolean;
 
   constructor(parts: FollowerParts, target: TargetRecord, backlog: Backlog, stored: TargetProgress | undefined) {
     this.#parts = parts;
@@ -74,6 +76,7 @@ export class Follower {
     this.#coveredMs = stored?.handledMs ?? 0;
     this.#scan = stored?.scanAfter === undefined ? undefined : { after: stored.scanAfter, floorMs: stored.handledMs };
     this.#scansAgain = stored?.scansAgain === true;
+    this.#areAllRetriesDue = stored?.scans !== target.scans;
   }
 
   [Symbol.dispose](): void {
@@ -198,8 +201,9 @@ export class Follower {
     const range = { ...retriesAt(this.#target.id), limit: keysPerPage };
     const { entries, more } = await kv.range({ ...range, from: this.#retries.from ?? range.from }, options);
     for (const retry of entries.map(({ value }) => retryCodec.decode(value)))
-      if (isRetryDue(retry, clock.wallMs()) && !this.#backlog.has(retry.key))
+      if ((this.#areAllRetriesDue || isRetryDue(retry, clock.wallMs())) && !this.#backlog.has(retry.key))
         this.#backlog.add(retry.key, { sinceMs: never, revision: never, bytes: 0 });
+    this.#areAllRetriesDue &&= more;
     const last = more ? entries.at(-1) : undefined;
     this.#retries = { ...(last && { from: successor(last.key) }), atMs: clock.monotonicMs() + retriesPauseMs };
   }

@@ -21,6 +21,7 @@ import type { CopyRecord, RetryRecord, TargetRecord } from '../../store/catalog/
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import type { Destination, Found, Write } from './destination.ts';
 import type { KeyRecords, Ledger } from './ledger.ts';
+import { describeLeftover, mayHaveLeftovers } from './leftovers.ts';
 import type { TargetParts } from './parts.ts';
 import { contentOf, partBytes, type Reading } from './store-source.ts';
 
@@ -98,6 +99,7 @@ export class KeyCopy {
       current = await this.#findCurrent(this.#key);
     }
     if (current !== undefined) return await this.#copy(current, turn);
+    if (await this.#isLeftover()) return { problem: describeLeftover(target) };
     await this.#remove(turn);
     return undefined;
   }
@@ -168,13 +170,24 @@ export class KeyCopy {
     return looksEqual && found.isSigned === true ? 'equal' : 'outdated';
   }
 
+  async #isLeftover(): Promise<boolean> {
+    if (!mayHaveLeftovers(this.#context.target) || this.#records.copy !== undefined) return false;
+    const found = await this.#findSurely();
+    return found !== undefined && found.obstacle === undefined && !this.#key.endsWith('/');
+  }
+
+  /** A missing bucket or an unmounted disk looks like a missing object, and may have returned just before the check. */
+  async #findSurely(): Promise<Found | undefined> {
+    const { destination } = this.#context;
+    const find = () => destination.find(this.#key, undefined);
+    return (await find()) ?? (await destination.checkReachable().then(find));
+  }
+
   async #remove(turn?: Turn): Promise<void> {
     const { target, destination } = this.#context;
     const { copy } = this.#records;
     if (copy === undefined || !target.deletes) return await this.#settle(copy);
-    const find = () => destination.find(this.#key, undefined);
-    // A missing bucket or an unmounted disk looks like a missing object, and may have returned just before the check.
-    const found = (await find()) ?? (await destination.checkReachable().then(find));
+    const found = await this.#findSurely();
     // The record of an object that another program has edited stays, because only it reveals the edit.
     if (found !== undefined && !isOwn(found, copy)) return await this.#settle(found.isSigned ? copy : undefined);
     if (found !== undefined) {

@@ -22,6 +22,7 @@ import { Backlog } from './backlog.ts';
 import { Copier } from './copier.ts';
 import { Follower } from './follower.ts';
 import { Ledger } from './ledger.ts';
+import { LeftoverSearch } from './leftovers.ts';
 import type { TargetParts } from './parts.ts';
 import { noProgress } from './status.ts';
 
@@ -52,7 +53,9 @@ export async function runTarget(
   const onMissing = () => follower.forgetTarget();
   let latestBucket = bucket;
   const currentBucket = () => latestBucket;
-  const copier = new Copier({ ...parts, target, currentBucket, ledger, bandwidth, onMissing }, backlog, outage);
+  const leftovers = new LeftoverSearch(target, before, backlog, () => follower.position().scanAfter !== undefined);
+  const context = { ...parts, target, currentBucket, ledger, bandwidth, leftovers, onMissing };
+  const copier = new Copier(context, backlog, outage);
   const save = progressSaver(parts, name, ledger, before);
   const copying = copier.run(run.signal).catch((error: unknown) => run.abort(error));
   try {
@@ -64,7 +67,7 @@ export async function runTarget(
       latestBucket = source.bucket;
       await follower.step(source.bucket, run);
       copier.wake();
-      const position = follower.position();
+      const position = { ...follower.position(), ...(leftovers.isPending && { handledMs: 0 }) };
       const watermarkMs = Math.min(position.handledMs, ledger.uncopiedSinceMs);
       await save({ ...position, watermarkMs, uncopiedObjects: ledger.uncopied, ...copier.trouble });
       control.noteProgress();

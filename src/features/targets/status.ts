@@ -12,6 +12,7 @@ import {
 } from '../../store/catalog/records/target.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
+import { mayHaveLeftovers } from './leftovers.ts';
 
 /** The progress of a target whose scan has not begun. */
 export const noProgress: TargetProgress = {
@@ -38,6 +39,7 @@ export async function readStatus(kv: Kv, target: TargetRecord, options: CallOpti
   const stored = (await readRecord(kv, targetProgressCodec, targetProgressKey(id), options))?.record ?? noProgress;
   const progress = stored.scans === scans ? stored : { ...stored, scanAfter: '', watermarkMs: 0, handledMs: 0 };
   const { trouble, problem = '', scanAfter, pendingObjects, pendingBytes, uncopiedObjects } = progress;
+  const isScanning = scanAfter !== undefined || (mayHaveLeftovers(target) && progress.handledMs === 0);
   return {
     name,
     bucket,
@@ -46,7 +48,7 @@ export async function readStatus(kv: Kv, target: TargetRecord, options: CallOpti
     deletes,
     overwrites,
     limitBytesPerSecond: target.bytesPerSecond,
-    state: trouble ?? (scanAfter !== undefined ? 'scanning' : pendingObjects > 0 ? 'catching-up' : 'in-sync'),
+    state: trouble ?? (isScanning ? 'scanning' : pendingObjects > 0 ? 'catching-up' : 'in-sync'),
     problem: trouble && `Target ${name} ${explanations[trouble](problem.replace(/\.$/, ''))}`,
     remedy: progress.remedy,
     watermarkMs: progress.watermarkMs || undefined,

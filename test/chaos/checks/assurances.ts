@@ -1,5 +1,5 @@
 /** When a watermark or a backup covers an object, these checks read it there. */
-import { readdir, readFile } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { BucketReplicationStatus, LinkStatus } from '../../../src/clients/admin/replication-status.ts';
 import { labelOf, look, tagsQuery } from '../clients/overwrites.ts';
@@ -7,6 +7,7 @@ import { contentOf } from '../clients/session.ts';
 import type { Node } from '../deployment/node.ts';
 import { localBucketOf, publishedBucket } from '../deployment/plan.ts';
 import { isRunning } from '../faults/fault.ts';
+import { deleteLeftovers } from '../operator/advice.ts';
 import { runLine } from '../operator/run-line.ts';
 import { now, timeOf } from '../timeline.ts';
 import type { World } from '../world.ts';
@@ -124,6 +125,7 @@ export async function auditTarget(world: World, nodes: readonly Node[]): Promise
   const hasCaughtUp = await insist(90_000, async () => {
     for (const node of nodes) {
       const status = await node.status();
+      await deleteLeftovers(world, node, status?.issues);
       if (!status?.targets?.some(({ name, watermarkMs = 0 }) => name === 'nas' && watermarkMs > sinceMs)) continue;
       await checkTarget(world, node, status, Infinity);
       return true;
@@ -148,10 +150,9 @@ async function checkTarget(world: World, { name, site }: Node, status: StoreStat
   const lacksNothing = target.state === 'in-sync' && target.uncopiedObjects === 0 && deployment.sites.length === 1;
   const syncedMs = lacksNothing && isSettled(world, status) ? now() - noticeMs : 0;
   const watermarkMs = Math.max(trueTimeOf(deployment.hosts, target.watermarkMs), syncedMs);
-  await excuseTargetMove(world, site, watermarkMs);
   const watermark = timeOf(target.watermarkMs);
   const where = `at the target, although ${name} called it ${target.state}, with the watermark ${watermark}`;
-  const claim = { asOfMs: watermarkMs, site, kind: 'assurance', isAtTarget: true, where } as const;
+  const claim = { asOfMs: watermarkMs, site, kind: 'assurance', where } as const;
   const read = (key: string) => readFile(deployment.shared('target', key)).catch(() => undefined);
   for (const object of coveredObjects(world, publishedBucket, site, watermarkMs).slice(-objects)) {
     if (!isWorthReading(world, 'target', object, watermarkMs)) continue;
@@ -166,23 +167,6 @@ async function checkTarget(world: World, { name, site }: Node, status: StoreStat
   const content = await read(key);
   const value = content && labelOf(world, content);
   history.looks.push({ ...claim, bucket: publishedBucket, key, value, onlyFrom, returnedMs: now() });
-}
-
-/** Each move gives the target a new id, which names a directory there. So a move away and back is noticed, too. */
-export async function targetHostingSite({ deployment }: World, site: string): Promise<string> {
-  return [site, ...(await readdir(deployment.shared('target', '.copyset-target'))).sort()].join(' ');
-}
-
-/**
- * Deletes before the previous watermark were not pending, and a new hosting site has no watermark until its scan ends.
- */
-async function excuseTargetMove(world: World, site: string, watermarkMs: number): Promise<void> {
-  const { target, excuses } = world.history;
-  const hostingSite = await targetHostingSite(world, site);
-  if (!target.hostingSites.has(hostingSite))
-    excuses.push({ limit: 'moved target', bucket: publishedBucket, fromMs: target.watermarkMs, toMs: now() });
-  target.hostingSites.add(hostingSite);
-  target.watermarkMs = watermarkMs;
 }
 
 /** The first backup is due at once, so a healthy store soon has one. The test believes the age that `status` shows. */

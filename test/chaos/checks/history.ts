@@ -61,7 +61,6 @@ export type Read = {
   readonly site: string;
   /** An `assurance` tests a claim such as a watermark. The `audit` reads everything at the end. */
   readonly kind: 'client' | 'assurance' | 'audit';
-  readonly isAtTarget?: boolean;
   /** Set if the claim being tested is the state of a link, and not its watermark. */
   readonly isAboutState?: boolean;
   /** Completes the sentence "It is missing …". */
@@ -125,8 +124,6 @@ export class History {
   /** The ids of the snapshots whose packs were damaged, each with the time by which a new backup had followed. */
   readonly damagedSnapshots = new Map<string, number>();
   readonly fullSystemDisks: FullSystemDisk[] = [];
-  /** The sites that are known to have hosted the target (see assurances.ts), and the last checked watermark. */
-  readonly target = { hostingSites: new Set<string>(), watermarkMs: 0 };
   /** The roles by `BUCKET SITE`. */
   readonly roles = new Map<string, Roles>();
   /** At `atMs`, the site had every change of the bucket from before `completeMs`. */

@@ -68,15 +68,6 @@ test('an excuse covers only its own requests and effects', () => {
   for (const other of others) expect(judgeStory({}, { ...failover, ...other })).toEqual(['data']);
 });
 
-test('a moved target excuses only the copies of objects that were deleted around the move', () => {
-  const move = { limit: 'moved target', bucket: 'runs', fromMs: 5, toMs: 30 } as const;
-  const kept = { kind: 'assurance', isAtTarget: true, isPresent: true, deletion: span(20) } as const;
-  expect(judgeStory(kept, move)).toEqual([]);
-  expect(judgeStory({ ...kept, deletion: span(40) }, move)).toEqual(['status']);
-  expect(judgeStory({ ...kept, isAtTarget: false }, move)).toEqual(['status']);
-  expect(judgeStory({ kind: 'assurance', isAtTarget: true }, move)).toEqual(['status']);
-});
-
 test('two sites must not accept the same conditional create', () => {
   const history = new History();
   const create = { kind: 'write', bucket: 'runs', key: 'a', onlyIf: { value: undefined } } as const;

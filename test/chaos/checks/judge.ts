@@ -60,7 +60,6 @@ export function mayBeForgotten(history: History, write: Request): Excuse | undef
 function mayBeMissed(history: History, request: Request, what: 'write' | 'delete', read: Read): Excuse | undefined {
   return (
     findExcuse(history, what === 'delete' ? 'undone deletes' : 'lost writes', request, read) ??
-    (what === 'delete' && read.isAtTarget ? findExcuse(history, 'kept copies', request) : undefined) ??
     (read.isAboutState ? findExcuse(history, 'stale claims', request, read) : undefined) ??
     (read.kind === 'audit' ? undefined : findExcuse(history, 'stale reads', request, read))
   );

@@ -7,7 +7,6 @@ import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
  * - `undone deletes`: the deleted object may return.
  * - `set-aside writes`: the audit may find the write outside the replicated bucket, in the site that accepted it.
  * - `lost writes`: the write may be gone.
- * - `kept copies`: the target may keep its copy of the deleted object.
  * - `repeated writes`: a write that was set aside may return, even after a later delete or overwrite.
  * - `lower tokens`: later grants of the lock may have a lower token than this one.
  * - `two histories`: conditional writes and locks need not exclude each other.
@@ -18,7 +17,6 @@ export type Effect =
   | 'undone deletes'
   | 'set-aside writes'
   | 'lost writes'
-  | 'kept copies'
   | 'repeated writes'
   | 'lower tokens'
   | 'two histories';
@@ -85,11 +83,6 @@ export const limits = {
     page: 'docs/operating/sites.md',
     sentence: 'accepts ordinary writes until it hears of that. They stay in its copy.',
     effects: ['stale reads', 'undone deletes', 'set-aside writes'],
-  },
-  'moved target': {
-    page: 'docs/operating/targets.md',
-    sentence: 'deletes that were pending then, or are made before its first scan ends, can leave their copies there',
-    effects: ['kept copies'],
   },
   undo: {
     page: 'docs/operating/undo.md',

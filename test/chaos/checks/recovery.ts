@@ -11,7 +11,7 @@ import type { Issue, Remedy } from '../../../src/clients/admin/issues.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
 import { type Node, unfinishedChange } from '../deployment/node.ts';
 import { untilNoticed } from '../faults/fault.ts';
-import { applyRemedy, permittedRemedies } from '../operator/advice.ts';
+import { applyRemedy, deleteLeftovers, permittedRemedies } from '../operator/advice.ts';
 import { runLine } from '../operator/run-line.ts';
 import type { Step } from '../plan.ts';
 import { skipPauseOfScrub } from '../time/calendar.ts';
@@ -47,6 +47,7 @@ export async function recover(world: World, step?: Step, { maySkipTime = true } 
     const statuses = await Promise.all(deployment.nodes.map((node) => node.status()));
     const obstacles = deployment.nodes.flatMap((node, at) => obstaclesAt(node, statuses[at], startedMs));
     if (obstacles.length === 0) return true;
+    for (const [at, node] of deployment.nodes.entries()) await deleteLeftovers(world, node, statuses[at]?.issues);
     if (
       maySkipTime &&
       world.lastLeapMs !== undefined &&

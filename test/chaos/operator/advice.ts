@@ -1,4 +1,5 @@
 /** The operator follows the advice of `status`. */
+import { rm } from 'node:fs/promises';
 import { type Random, shuffled } from '../../../src/base/random.ts';
 import type { Issue, Remedy } from '../../../src/clients/admin/issues.ts';
 import { type CommandResult, systemDisk } from '../backends/backend.ts';
@@ -55,6 +56,15 @@ export async function applyRemedy(world: World, asked: Node, issue: Issue, remed
   const result = await runLine(world, node, line, 60_000);
   timeline.count(`advice: ${issue.code}, ${/^copyset ([a-z-]+( [a-z-]+(?= |$))?)/.exec(line)?.[1]}`, result.code === 0);
   return result;
+}
+
+/** Deletes by hand what a moved target reports as left over, as the listed reason advises. */
+export async function deleteLeftovers(world: World, node: Node, issues: readonly Issue[] = []): Promise<void> {
+  if (!issues.some(({ code, about }) => code === 'target.uncopied' && about.target === 'nas')) return;
+  const { out } = await node.paste('copyset target ls nas', 60_000);
+  const lines = out.split('\n').filter((line) => line.includes('only the target has this object'));
+  for (const line of lines) await rm(world.deployment.shared('target', JSON.parse(line).key), { force: true });
+  if (lines.length > 0) await runLine(world, node, 'copyset target scan nas');
 }
 
 /** Exchanges the disk of the volume that the line names, unless another volume is on it. */

@@ -112,6 +112,37 @@ test.concurrent('targets follow a forced failover and return, and the old site s
   await expectCopies(east, { changed: 'at east again' });
 });
 
+test.concurrent('a moved target reports the copies of lost writes, keeps them, and claims no watermark', async ({
+  expect,
+}) => {
+  await using stack = new AsyncDisposableStack();
+  const { east, west } = await startGroup(stack, 'west');
+  const places = Object.entries({ cloud: await elsewhere.bucket(), nas: elsewhere.directory() });
+  for (const [name, { url, write }] of places) {
+    await east.admin.addTarget({ name, bucket: Bucket, prefix: 'run/a', url, deletes: true });
+    await write('run/other', 'foreign');
+    await known(west, name, 'east');
+  }
+  await put(east, 'run/a/kept', 'kept');
+  await west.stop();
+  await east.client().putObject({ Bucket, Key: 'run/a/lost', Body: 'lost' });
+  for (const [name] of places) await caughtUp(east.admin, name);
+  await east.stop();
+  await start(west);
+  await west.admin.takeOverBucket({ bucket: Bucket, force: true });
+
+  for (const [name, place] of places) {
+    await at(west).take(await known(west, name, 'east'), force);
+    await caughtUp(west.admin, name, { uncopiedObjects: 1 });
+    expect((await west.admin.listTargets({})).find((each) => each.name === name)?.watermarkMs).toBeUndefined();
+    expect(await Array.fromAsync(west.admin.listUncopied({ name }))).toMatchObject([{ key: 'run/a/lost' }]);
+    expect(await place.read()).toEqual({ 'run/a/kept': 'kept', 'run/a/lost': 'lost', 'run/other': 'foreign' });
+    await place.remove('run/a/lost');
+    await west.admin.scanTarget({ name });
+    await caughtUp(west.admin, name);
+  }
+});
+
 test.concurrent('an edge finds its new upstream with its key, cache and pins, and never goes back by mistake', async ({
   expect,
 }) => {

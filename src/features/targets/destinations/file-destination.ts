@@ -14,7 +14,7 @@
  */
 import { posix } from 'node:path';
 import { Semaphore } from '../../../base/async/semaphore.ts';
-import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
 import type { Content } from '../../../clients/transfer/copy-version.ts';
@@ -99,6 +99,16 @@ export class FileDestination implements Destination {
     return isDirectory || entry === undefined ? directory : foundOf(entry);
   }
 
+  async *list(prefix: string, parent = ''): AsyncIterable<string> {
+    for (const name of (await this.#files.list(parent.slice(0, -1)).catch(unlessGoneOrDenied)) ?? []) {
+      const path = parent + name;
+      if (path === ownName || !(path.startsWith(prefix) || prefix.startsWith(`${path}/`))) continue;
+      const entry = await this.#files.stat(path).catch(unlessGoneOrDenied);
+      if (entry?.kind === 'directory') yield* this.list(prefix, `${path}/`);
+      else if (entry?.kind === 'file' && path.startsWith(prefix)) yield path;
+    }
+  }
+
   async originOf({ name, version }: Content): Promise<string> {
     return (name.endsWith('/') ? directory : foundOf(version)).origin;
   }
@@ -162,6 +172,12 @@ export class FileDestination implements Destination {
     if ((await this.find(key, undefined))?.origin !== before?.origin)
       throw new CopysetError('precondition_failed', 'another program changed the file during the copy');
   }
+}
+
+/** A directory vanishes with its last file, and Copyset has not written to one such as `lost+found`. */
+function unlessGoneOrDenied(error: unknown): undefined {
+  if (!isCopysetError(error, 'not_found', 'disk.not_found', 'access.denied')) throw error;
+  return undefined;
 }
 
 function foundOf({ bytes, modifiedAtMs }: Pick<FileEntry, 'bytes' | 'modifiedAtMs'>): Found {

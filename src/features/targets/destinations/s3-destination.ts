@@ -110,6 +110,12 @@ class S3Destination implements Destination {
     return origin === '' ? { origin: etag, etag } : { origin: digestOf(origin), etag, isSigned: true };
   }
 
+  async *list(prefix: string): AsyncIterable<string> {
+    const folder = this.#pathOf('').key;
+    for await (const { objects } of this.#client.list(this.#bucket, { prefix: folder + prefix }))
+      for (const { key } of objects) if (key !== folder) yield key.slice(folder.length);
+  }
+
   /** If the metadata has no room for the field that names the source, the ETag stands in for it. */
   async originOf(content: Content): Promise<string> {
     const { source, name, version } = content;
