@@ -1,4 +1,4 @@
-/** Decides which settings of its site a joining node takes. What the machine sets itself always stays. */
+/** Decides which settings of its site a joining node takes. The node always keeps its own settings. */
 import { existsSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';

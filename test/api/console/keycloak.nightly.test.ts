@@ -1,4 +1,4 @@
-/** Follows docs/operating/single-sign-on.md with a real Keycloak. What the page does not mention has its default. */
+/** These tests set up a real Keycloak as docs/operating/single-sign-on.md says. Other settings keep their defaults. */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { decodeProtectedHeader } from 'jose';

@@ -1,4 +1,4 @@
-/** What a joining node takes from its site, and what happens if nodes differ. */
+/** These tests check which settings a joining node takes from its site, and how differences are handled. */
 import { existsSync } from 'node:fs';
 import { appendFile, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

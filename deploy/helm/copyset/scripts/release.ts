@@ -1,4 +1,4 @@
-/** What the values of a release ask for, and the pods in which the scripts run their commands. */
+/** This module reads the settings of a release, and runs the scripts' commands in its pods. */
 import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import type { StoreStatus } from '../../../../src/clients/admin/contract.ts';

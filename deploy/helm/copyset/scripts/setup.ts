@@ -98,7 +98,7 @@ async function applyFleet(pod: Pod, { buckets, secretName }: Fleet): Promise<voi
   // If this job is interrupted, the next one must not take an old token for that of the new edge. If another job is
   // adding the edge right now, this write makes it fail before it stores a token that is about to be revoked.
   const claimed = await writeSecret(secret, { token: undefined, pending: randomBytes(8).toString('hex') });
-  // An interrupted job leaves an edge without members and pins, whose token nobody has.
+  // An interrupted job leaves an edge without members and pins. Its token was never stored.
   if (edge !== undefined) await pod.change('edge', 'rm', edgeName, '--yes');
   const { token, accessKeyId, secretAccessKey } = await pod.change<NewEdge>('edge', 'add', ...grant);
   await writeSecret(claimed, { token, accessKeyId, secretAccessKey, pending: undefined });

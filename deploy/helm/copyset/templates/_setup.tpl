@@ -17,7 +17,7 @@
 {{- toJson $keys -}}
 {{- end -}}
 
-{{- /* What the scripts know about the release. scripts/release.ts has the type. */ -}}
+{{- /* This template describes the release to the scripts. scripts/release.ts has the type. */ -}}
 {{- define "copyset.release" -}}
 {{- $name := include "copyset.fullname" . -}}
 {{- $isManaged := eq .Values.mode "managed" -}}

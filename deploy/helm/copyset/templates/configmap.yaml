@@ -8,7 +8,7 @@ data:
   copyset.yaml: |
     {{- include "copyset.config" . | trim | nindent 4 }}
   {{- if ne .Values.mode "single" }}
-  # What depends on the number of pods is here and not in their template, so that growth restarts none of them.
+  # Settings that depend on the number of pods are kept out of the pod template, so that growth restarts no pod.
   pods: {{ include "copyset.replicas" . | quote }}
   {{- (.Files.Glob "scripts/before-stop.sh").AsConfig | nindent 2 }}
   {{- end }}

@@ -1,6 +1,6 @@
 /**
- * The file `new-addresses` has the node ports that `node reconnect` was given. They are places to ask at: a node
- * believes nobody who lacks the site key. The node's own address among them confirms that it has moved, and is no
+ * The file `new-addresses` has the node ports that `node reconnect` was given. The node contacts them, but trusts
+ * only peers that have the site key. If the node's own address is among them, the node has moved and is not a
  * clone. The file is deleted once the node has found its catalog.
  */
 import { rm } from 'node:fs/promises';
