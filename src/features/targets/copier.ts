@@ -55,6 +55,7 @@ export class Copier {
   readonly #systemCalls = new Semaphore('calls of a file system', parallelSystemCalls, Number.POSITIVE_INFINITY);
   #outage: Trouble | undefined;
   #outages = 0;
+  #failedListing: Trouble | undefined;
   /** The keys for which the target had no room, with the error messages. */
   readonly #unfit = new Map<string, string>();
   /** The end of the latest work on each key that is in use. */
@@ -70,7 +71,7 @@ export class Copier {
 
   get trouble(): Trouble | undefined {
     const [problem] = this.#unfit.values();
-    return this.#outage ?? (problem === undefined ? undefined : { trouble: 'full', problem });
+    return this.#outage ?? (problem === undefined ? this.#failedListing : { trouble: 'full', problem });
   }
 
   /** Call this when keys were added, and a few times each second. */
@@ -102,7 +103,7 @@ export class Copier {
     signal.addEventListener('abort', () => this.wake(), { once: true });
     const context = { ...this.#context, destination, signal, confirmation: new RecentConfirmation(this.#context) };
     const running = new InFlight();
-    void running.track(context.leftovers.run(context).catch((error: unknown) => session.abort(error)));
+    void running.track(this.#searchLeftovers(context).catch((error: unknown) => session.abort(error)));
     try {
       for (let checkedMs = clock.monotonicMs(); !signal.aborted; await this.#wakeUp.promise) {
         this.#wakeUp = Promise.withResolvers();
@@ -117,6 +118,23 @@ export class Copier {
     }
     await running.settled();
     throw signal.reason;
+  }
+
+  /** A failed listing must not end the session, because a copy that takes longer than it would never finish. */
+  async #searchLeftovers(context: Omit<CopyContext, 'bucket'>): Promise<void> {
+    const { leftovers, clock } = this.#context;
+    for (let failures = 0; leftovers.isPending; failures++) {
+      try {
+        await leftovers.run(context);
+      } catch (error) {
+        throwIfAborted(context.signal);
+        throwIfBug(error);
+        const problem = `its objects cannot be listed (${toCopysetError(error).message})`;
+        this.#failedListing = { trouble: 'unreachable', problem };
+        await clock.sleep(pauseAfter(failures, maxPauseMs), context);
+      }
+    }
+    this.#failedListing = undefined;
   }
 
   #take() {

@@ -12,6 +12,7 @@
  * intervals, so a late request is undone.
  */
 
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { dayMs } from '../../base/units.ts';
 import type { Content } from '../../clients/transfer/copy-version.ts';
 import type { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
@@ -99,7 +100,7 @@ export class KeyCopy {
       current = await this.#findCurrent(this.#key);
     }
     if (current !== undefined) return await this.#copy(current, turn);
-    if (await this.#isLeftover()) return { problem: describeLeftover(target) };
+    if (await this.#isUnrecorded()) return { problem: describeLeftover(target) };
     await this.#remove(turn);
     return undefined;
   }
@@ -107,11 +108,25 @@ export class KeyCopy {
   /** Deletes the copy of a last file if it is outdated. Such a key is due anyway, so it is copied again later. */
   async withdraw(): Promise<void> {
     const { copy } = this.#records;
-    if (copy === undefined) return;
+    if (copy === undefined && !(await this.#isUnrecorded())) return;
     const current = await this.#findCurrent(this.#key);
-    if (current !== undefined && versionOf(current) === copy.version) return;
+    if (current !== undefined && versionOf(current) === copy?.version) return;
+    if (copy === undefined) await this.#claimOutdated(current);
+    if (this.#records.copy === undefined) return;
     this.#isWithdrawn = true;
     await this.#remove();
+  }
+
+  /** Records a last file from before a move if `current` will replace it. A leftover keeps its shards instead. */
+  async #claimOutdated(current: VersionRecord | undefined): Promise<void> {
+    const { target, destination } = this.#context;
+    if (current === undefined)
+      throw new CopysetError('conflict', `its copy belongs to the checkpoint of ${this.#key}, which the bucket lacks`);
+    const content = contentOf(target, current, this.#context);
+    const found = await destination.find(this.#key, content);
+    if (found === undefined) return;
+    const verdict = await this.#judge(found, versionOf(current), content);
+    if (verdict === 'outdated' || (verdict === 'foreign' && target.overwrites)) await this.#announce(found.origin);
   }
 
   /** Records that the object is not copied, and when to try again. `sinceMs` is explained in `RetryRecord`. */
@@ -170,9 +185,15 @@ export class KeyCopy {
     return looksEqual && found.isSigned === true ? 'equal' : 'outdated';
   }
 
-  async #isLeftover(): Promise<boolean> {
+  /** Whether a moved target has an object under this key, and the ledger has no record of it. */
+  async #isUnrecorded(): Promise<boolean> {
     if (!mayHaveLeftovers(this.#context.target) || this.#records.copy !== undefined) return false;
-    const found = await this.#findSurely();
+    const found = await this.#findSurely().catch((error: unknown) => {
+      // A service that refuses the name has no copy under it.
+      if (!isCopysetError(error) || error.details.status !== 400) throw error;
+      // An expired token causes the same status, but also fails this check.
+      return this.#context.destination.checkReachable().then(() => undefined);
+    });
     return found !== undefined && found.obstacle === undefined && !this.#key.endsWith('/');
   }
 

@@ -9,6 +9,7 @@
  */
 
 import type { TargetProgress, TargetRecord } from '../../store/catalog/records/target.ts';
+import { maxKeyBytes } from '../../store/object/names.ts';
 import type { Backlog } from './backlog.ts';
 import type { Destination } from './destination.ts';
 import type { Ledger } from './ledger.ts';
@@ -50,10 +51,11 @@ export class LeftoverSearch {
 
   /** Adds the keys that may be leftovers to the backlog. After a failure, the next call starts over. */
   async run({ clock, target, ledger, destination, signal }: SearchContext): Promise<void> {
-    if (!this.isPending) return;
     do await clock.sleep(pauseMs, { signal });
     while (this.#isScanning());
     for await (const key of destination.list(target.prefix)) {
+      // Such a name cannot belong to a copy, and the catalog may refuse it.
+      if (Buffer.byteLength(key) > maxKeyBytes || key.includes('\0')) continue;
       if ((await ledger.read(key)).copy !== undefined) continue;
       while (this.#backlog.isFull) await clock.sleep(pauseMs, { signal });
       this.#backlog.add(key, { sinceMs: 0, revision: Number.POSITIVE_INFINITY, bytes: 0 });

@@ -8,7 +8,7 @@ import { Semaphore } from '../../../src/base/async/semaphore.ts';
 import { Attachments } from '../../../src/features/sites/attachments/attachments.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { download, keysIn, statusOf, TestEdge } from '../../support/test-edge.ts';
-import { caughtUp, Elsewhere, patiently, untilStatus, writeCredentials } from '../targets/support.ts';
+import { caughtUp, clientOf, Elsewhere, patiently, untilStatus, writeCredentials } from '../targets/support.ts';
 
 vi.setConfig({ maxConcurrency: 3 });
 
@@ -141,6 +141,75 @@ test.concurrent('a moved target reports the copies of lost writes, keeps them, a
     await west.admin.scanTarget({ name });
     await caughtUp(west.admin, name);
   }
+});
+
+/** Moves a target to west by force, after east has copied the `lost` keys to it, which west never receives. */
+async function failOver(stack: AsyncDisposableStack, url: string, lost: readonly string[] = []): Promise<TestSite> {
+  const { east, west } = await startGroup(stack, 'west');
+  await east.admin.addTarget({ name: 'moved', bucket: Bucket, prefix: '', url, deletes: true });
+  await known(west, 'moved', 'east');
+  await put(east, 'kept');
+  await west.stop();
+  for (const Key of lost) await east.client().putObject({ Bucket, Key, Body: 'lost' });
+  await caughtUp(east.admin, 'moved');
+  await east.stop();
+  await start(west);
+  await west.admin.takeOverBucket({ bucket: Bucket, force: true });
+  await at(west).take(await known(west, 'moved', 'east'), force);
+  return west;
+}
+
+test.concurrent('a moved target ignores a path that is too long for a key', async () => {
+  await using stack = new AsyncDisposableStack();
+  const place = elsewhere.directory();
+  await place.write(`${'directory/'.repeat(220)}file`, 'foreign');
+  await caughtUp((await failOver(stack, place.url)).admin, 'moved');
+});
+
+test.concurrent('a moved target forgets a refused key when its object is deleted', async () => {
+  await using stack = new AsyncDisposableStack();
+  const west = await failOver(stack, (await elsewhere.bucket()).url.replace('?', '/folder?'));
+  const Key = 'k'.repeat(1024);
+  await west.client().putObject({ Bucket, Key, Body: 'refused' });
+  await caughtUp(west.admin, 'moved', { uncopiedObjects: 1 });
+  await west.client().deleteObject({ Bucket, Key });
+  await caughtUp(west.admin, 'moved');
+});
+
+test.concurrent('a moved target finishes slow copies while its listing fails', async ({ expect }) => {
+  await using stack = new AsyncDisposableStack();
+  const { url, proxy, read } = await elsewhere.bucket();
+  let listings = 0;
+  proxy.decide = ({ target }) => (target.includes('list-type') && ++listings > 0 ? 'deny' : undefined);
+  const west = await failOver(stack, url);
+  await untilStatus(west.admin, 'moved', { state: 'unreachable' });
+  const untilListing = (count: number) => vi.waitUntil(() => listings >= count, patiently);
+  proxy.before = ({ method, target }) =>
+    method === 'HEAD' && target.endsWith('/slow') ? untilListing(listings + 2) : undefined;
+  await west.client().putObject({ Bucket, Key: 'slow', Body: 'slow' });
+  await vi.waitFor(async () => expect(await read()).toHaveProperty('slow'), patiently);
+  proxy.before = undefined;
+  proxy.decide = () => undefined;
+  await caughtUp(west.admin, 'moved');
+});
+
+test.concurrent('a moved target never mixes a lost checkpoint with its repetition', async ({ expect }) => {
+  await using stack = new AsyncDisposableStack();
+  const { url, proxy, read } = await elsewhere.bucket();
+  const [shard, last] = ['run/step-1/shard', 'run/step-1/.metadata'];
+  const west = await failOver(stack, url, [shard, last]);
+  const client = stack.adopt(clientOf(west.server.endpoint, west.server.credentials), (each) => each.close());
+  await client.changeCheckpointRules(Bucket, { put: { pattern: '*/step-{step}/', lastFile: '.metadata' } });
+  await caughtUp(west.admin, 'moved', { uncopiedObjects: 2 });
+  await west.client().putObject({ Bucket, Key: shard, Body: 'again' });
+  await caughtUp(west.admin, 'moved', { uncopiedObjects: 2 });
+  expect(await read()).toMatchObject({ [shard]: 'lost', [last]: 'lost' });
+
+  proxy.asked.length = 0;
+  await west.client().putObject({ Bucket, Key: last, Body: 'again' });
+  await vi.waitFor(async () => expect(await read()).toMatchObject({ [shard]: 'again', [last]: 'again' }), patiently);
+  const changes = proxy.asked.filter(({ method, target }) => method !== 'HEAD' && target.includes('step-1'));
+  expect(changes.map(({ method }) => method)).toEqual(['DELETE', 'PUT', 'PUT']);
 });
 
 test.concurrent('an edge finds its new upstream with its key, cache and pins, and never goes back by mistake', async ({
