@@ -91,7 +91,8 @@ export function targetIssues(
   // `target add` accepts whatever is at the path, even the empty mount point of a disk that is missing.
   const mayOverwrite = needsOverwrite && problem === undefined;
   const uncopied = (offer: Offer, show: Offer) =>
-    `${counted(uncopiedObjects, 'object')} cannot be copied to target ${name}${target.deletes ? ' or deleted there' : ''}. ` +
+    `${counted(uncopiedObjects, 'object')} cannot be copied to target ${name}` +
+    `${target.deletes ? ' or deleted there' : ''}. ` +
     `${show(`copyset target ls ${name}`)} lists the reasons.${mayOverwrite ? adviseOverwrite(target, offer) : ''}`;
   const isBehind = (targetLagMs(target, nowMs) ?? 0) > maxLagMs;
   const about = { target: name, buckets: [target.bucket] };

@@ -20,7 +20,7 @@ import { findHindrance, RunListings } from './checkpoint-order.ts';
 import type { Destination } from './destination.ts';
 import { openDestination } from './destinations/open-destination.ts';
 import { type CopyContext, KeyCopy, type Obstacle } from './key-copy.ts';
-import type { LeftoverSearch } from './leftovers.ts';
+import type { LeftoverSearch, SearchContext } from './leftovers.ts';
 import type { TargetParts } from './parts.ts';
 
 export type Trouble = Pick<TargetProgress, 'trouble' | 'problem'>;
@@ -121,7 +121,7 @@ export class Copier {
   }
 
   /** A failed listing must not end the session, because a copy that takes longer than it would never finish. */
-  async #searchLeftovers(context: Omit<CopyContext, 'bucket'>): Promise<void> {
+  async #searchLeftovers(context: SearchContext): Promise<void> {
     const { leftovers, clock } = this.#context;
     for (let failures = 0; leftovers.isPending; failures++) {
       try {

@@ -15,7 +15,7 @@ import type { Destination } from './destination.ts';
 import type { Ledger } from './ledger.ts';
 import type { TargetParts } from './parts.ts';
 
-type SearchContext = Pick<TargetParts, 'clock'> & {
+export type SearchContext = Pick<TargetParts, 'clock'> & {
   readonly target: TargetRecord;
   readonly ledger: Ledger;
   readonly destination: Destination;
