@@ -186,8 +186,8 @@ export function leftOutIssue(names: readonly string[]): Issue {
       `${isOne ? `Node ${names[0]} has` : `Nodes ${listed(names)} have`} been missing since the catalog was ` +
       `recovered, so ${isOne ? 'its' : 'their'} volumes are offline. If clients have written there since, first ` +
       `rescue those writes as docs/operating/second-site.md describes. Run ${offer('copyset node invite')}. If a ` +
-      'machine still has its disks, stop Copyset there, join with that invitation, and start it again. Otherwise ' +
-      `let a new machine join, and run ${offer(`copyset node replace ${names[0]} NEW`)}` +
+      'machine still has its disks, stop Copyset there, join with that invitation and --force, and start it again. ' +
+      `Otherwise let a new machine join, and run ${offer(`copyset node replace ${names[0]} NEW`)}` +
       (isOne ? '.' : ', or the same for the other nodes.'),
   );
 }

@@ -66,7 +66,7 @@ export const issueCodes = {
   'node.lost': problem('The site has given up a node.', 'Start it, or run `copyset node forget`.'),
   'node.left_out': problem(
     'A node has been missing since the catalog was recovered.',
-    'Let it join again with a new invitation, or run `copyset node replace`.',
+    'Let it join again with a new invitation and `--force`, or run `copyset node replace`.',
   ),
   'node.not_started': warning(
     "A machine has joined and has the site's keys, but has not started.",

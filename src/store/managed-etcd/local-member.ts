@@ -47,6 +47,9 @@ const forgivenAfterMs = hourMs;
 const firstPauseMs = 250;
 const maxPauseMs = 5_000;
 
+const oldCopy =
+  'it is an old copy whose vote could undo acknowledged writes, so it waits for the other members to replace it';
+
 export class LocalMember {
   /** Why etcd last ended or could not be started. It is undefined once etcd has run for a while. */
   failure: string | undefined;
@@ -116,6 +119,15 @@ export class LocalMember {
     await this.#stop();
   }
 
+  /** Stops the member with this id for good. Its folder remains a source for a recovery. */
+  async stopAsOldCopy(id: string): Promise<void> {
+    using _ = await this.#turn.acquire(1);
+    if (this.#node.file.member?.id !== id) return;
+    await this.#stop();
+    this.#report(oldCopy);
+    await this.#node.update((file) => ({ ...file, member: file.member && { ...file.member, isOldCopy: true } }));
+  }
+
   /** Records `listedPeers`. Without any, the move is over, and the member restarts to get rid of its relay. */
   async answerAs(listedPeers: readonly string[] | undefined): Promise<void> {
     using _ = await this.#turn.acquire(1);
@@ -148,7 +160,7 @@ export class LocalMember {
     await this.#stop();
     const { member } = this.#node.file;
     await this.#node.update((file) => ({ ...file, member: undefined }));
-    if (member?.mayRunAt !== undefined) this.failure = undefined;
+    if (member?.mayRunAt !== undefined || member?.isOldCopy === true) this.failure = undefined;
     return member && join(this.#node.directory, member.folder);
   }
 
@@ -161,6 +173,10 @@ export class LocalMember {
   #start(initialCluster: string | undefined): void {
     const { member, halted } = this.#node.file;
     if (member === undefined || halted !== undefined || this.#supervision !== undefined || this.#isClosed) return;
+    if (member.isOldCopy === true) {
+      this.#report(oldCopy);
+      return;
+    }
     if (member.mayRunAt !== undefined) {
       this.#report(
         `it may still run at ${member.mayRunAt}, so it waits for the other members to replace it. If they have no ` +

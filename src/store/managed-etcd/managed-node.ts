@@ -125,8 +125,6 @@ export class ManagedNode implements EtcdHost {
   readonly port: RpcPort;
   readonly member: LocalMember;
   readonly disks: MemberDisks;
-  /** Whether this process has ever opened its store. */
-  hasServed = false;
   /** The damaged members as last seen, for decisions that cannot wait for the catalog. */
   damagedMembers: DamagedMembers = new Map();
   /** The client addresses of the voters that are about to be removed or defragmented. */

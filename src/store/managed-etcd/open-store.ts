@@ -47,7 +47,6 @@ export async function openManagedStore(
     throw error;
   });
   storeSignal.throwIfAborted();
-  node.hasServed = true;
   if (options.rootKey === undefined) stack.use(keepRootKeyCopies(node, opened.directory));
   const restarted = Promise.withResolvers<CopysetError>();
   const onRestart = () => {

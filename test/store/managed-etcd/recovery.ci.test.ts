@@ -45,9 +45,10 @@ test('one of three nodes recovers, and the other two serve nothing when they ret
   await Promise.all([a, b].map(expectFenced));
   expect(programs.map(({ out }) => out)).toEqual(['', '']);
 
+  await untilStatusFails(b, 'node join INVITATION --force');
   await b.stop();
   await site.invite(c);
-  await site.join('b');
+  await site.join('b', '--force');
   await put(b, 'after');
   await expectObject(c, 'after');
   for (const [at, { directory }] of site.machines.entries())

@@ -82,6 +82,14 @@ test('a catalog that was moved is not recovered while the other nodes restart', 
   await expectNeedsForce(machine, 'was moved to postgres://db/copyset');
 });
 
+test('a voter that waits for `node reconnect` does not count as running', async () => {
+  await using stack = new AsyncDisposableStack();
+  const { machine, node } = await openWithoutQuorum(stack, `${first.host}:1`);
+  const member = node.file.member && { ...node.file.member, mayRunAt: `${first.host}:2` };
+  await node.update((file) => ({ ...file, member, voters: [file.self.client] }));
+  await expectNeedsForce(machine, 'because they have new addresses: a');
+});
+
 test('a node with an external database is not told to start', async () => {
   const machine = await cloneOfFirst();
   const home = openOsDisk(machine.directory);

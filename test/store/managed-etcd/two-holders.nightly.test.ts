@@ -1,8 +1,10 @@
 /** Follows docs/operating/second-site.md. Instead of a broken network, one side is off while the other one starts. */
-import { cp, writeFile } from 'node:fs/promises';
+import { cp, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PutObjectCommand } from '@aws-sdk/client-s3';
 import { expect, test } from 'vitest';
+import { recoverSite, surveySite } from '../../../src/store/managed-etcd/recovery/recover-site.ts';
+import { readSiteKey } from '../../../src/store/startup/site/site-key.ts';
 import { followAdvice, remedyByHand, untilReported } from '../../support/advice.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
 import { untilVoters } from './members-support.ts';
@@ -68,7 +70,7 @@ test('two halves report each other, and become one site with the writes of both'
   await kill(a);
   await recover([b], 'a,c');
   await site.invite(b);
-  await site.join('c');
+  await site.join('c', '--force');
   await put(b, 'right');
   expect(await codesAt(b)).not.toContain('site.duplicate');
 
@@ -124,6 +126,69 @@ test('the writes of an old majority are rescued, and a conflict is named', async
   expect(again.err).toContain('belong to the same store');
 });
 
+test('an old majority that was switched off never joins by accident', async () => {
+  await using site = await ManagedSite.create(siteOptions);
+  const [a, b, c] = [site.machine('a'), site.machine('b'), site.machine('c')];
+  await startNodes(site, 'a', 'b', 'c');
+  await kill(c);
+  await put(a, 'late');
+  await kill(a, b);
+  await recover([c], 'a,b');
+  await site.invite(c);
+  const expectRefusal = async (when: string) =>
+    expect.soft((await a.run('node', 'join', site.invitation, '--no-start')).err, when).toContain('--force');
+  await expectRefusal('before it has heard');
+
+  // A container joins by itself.
+  await rename(join(b.directory, 'site.json'), join(site.root, 'site.json'));
+  const peers = ['--node-address', `${b.host}:19001`, '--node-listen', `${b.host}:19001`, '--node-peers'];
+  const key = `COPYSET_SITE_KEY=${await readSiteKey(b.directory)}`;
+  const container = b.launch([...peers, `${(await c.file()).self.address},${b.host}:19001`], { under: ['env', key] });
+  await expect.poll(() => container.err, patience).toMatch(/rename that folder|has joined/);
+  expect(container.err).toContain('rename that folder');
+  await rename(join(b.directory, 'etcd'), join(b.directory, 'etcd.old'));
+  await container.printed('\n');
+
+  a.launch();
+  await expectFenced(a);
+  await kill(b, c);
+  const onStep = (text: string) => expect(text).toContain('Stopping');
+  const options = { force: true, lost: ['b', 'c'], onStep };
+  await expect(recoverSite(await surveySite(a.directory, options), options)).rejects.toThrow('Comparing');
+  await kill(a);
+  await c.start();
+  await expectRefusal('after an interrupted rescue');
+});
+
+test('an old copy of a voter does not vote at its own address, and is replaced', async () => {
+  await using site = await ManagedSite.create(siteOptions);
+  const [a, b, c] = [site.machine('a'), site.machine('b'), site.machine('c')];
+  await startNodes(site, 'a', 'b', 'c');
+  await b.stop();
+  await cp(b.root, `${b.root}.old`, { recursive: true });
+  const { id = '', ages } = (await b.file()).member ?? {};
+  await b.start();
+  await expect.poll(async () => (await c.file()).member?.ages?.[id], patience).toBeGreaterThan(ages?.[id] ?? 0);
+  await c.stop();
+  await put(a, 'late');
+  await Promise.all([kill(a), b.destroy()]);
+  await rename(`${b.root}.old`, b.root);
+
+  const copy = b.launch();
+  await untilStatusFails(b, 'waits for its catalog');
+  const witness = c.launch();
+  await expect.poll(() => witness.out !== '' || copy.err.includes('old copy whose vote'), patience).toBe(true);
+  expect(await c.run('ls', 's3://data')).not.toMatchObject({ code: 0 });
+  await b.stop();
+  b.launch();
+  await untilStatusFails(b, 'old copy whose vote');
+  expect((await c.run('catalog', 'recover')).out).toContain('which loses nothing: a');
+  await a.start();
+  await expect.poll(async () => (await b.file()).member?.id ?? id, patience).not.toBe(id);
+  await untilVoters(a, 'a b c');
+  await expectObject(b, 'late');
+});
+
 test('a forgotten node that recovers does not stop the site, and is found although it forgets the site', async () => {
   await using site = await ManagedSite.create(siteOptions);
   const [a, b] = [await site.init('a', '--replicas', '1'), await site.join('b')];
@@ -162,6 +227,8 @@ test('a node that returns after its clone has started is refused, or reported if
   await a.start();
   await untilReported('site.duplicate', secondA.directory);
   await remedyByHand('site.duplicate', a.directory, () => secondA.stop());
+  const flags = ['--listen', new URL(secondA.endpoint).host, '--no-start'];
+  expect((await secondA.run('node', 'join', site.invitation, ...flags)).err).toContain('separate catalog');
 });
 
 test('the machine that a voter has left behind does not vote again', async () => {
@@ -180,6 +247,7 @@ test('the machine that a voter has left behind does not vote again', async () =>
   await kill(a, newB);
 
   b.launch();
+  await untilStatusFails(b, 'waits for its catalog');
   await Promise.race([c.start(), untilStatusFails(b, 'Another machine')]);
   expect(await c.run('ls')).not.toMatchObject({ code: 0 });
   await a.start();

@@ -109,10 +109,9 @@ async function offer({ node, store, check, settings }: Admitting, proof: Proof, 
   // A node that has just failed must not keep its successor from joining.
   const closed = await blockedPorts(ports, call);
   const open = ports.filter((port) => !closed.includes(port));
-  const clusters = [...record.replacedClusters, node.file.cluster];
   return {
     storeId: store.storeId,
-    clusters,
+    cluster: node.file.cluster,
     etcdVersion: node.program.version,
     ports: open,
     files: filesAmong(settings),

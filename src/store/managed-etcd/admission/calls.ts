@@ -14,8 +14,8 @@ export type Proof = { readonly invitation?: string | undefined };
 export type Offer = {
   readonly storeId: StoreId;
   readonly etcdVersion: string;
-  /** The site's cluster of etcd, and those that it has replaced. */
-  readonly clusters: readonly string[];
+  /** The site's cluster of etcd. */
+  readonly cluster: string;
   /** The ports of the site that are open now, each as `host:port`. The new node must reach all of them. */
   readonly ports: readonly string[];
   /** The options that name files. The others can contain passwords, and so come with the audited admission. */

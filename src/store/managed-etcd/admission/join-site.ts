@@ -8,6 +8,7 @@
  *
  * Nothing on this machine changes before step 4. A repeated join is recognized, and replaces the earlier admission.
  */
+import { join } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
@@ -23,8 +24,9 @@ import type { JsonOperation } from '../../rpc/rpc.ts';
 import { actAs, makeDirectoryFor } from '../../startup/directory/file-owner.ts';
 import { saveNextRootKey, writeRootKey } from '../../startup/directory/root-key.ts';
 import { writeStoreFile } from '../../startup/directory/store-file.ts';
-import { type SiteFile, writeSiteFile } from '../../startup/site/site-file.ts';
+import { writeSiteFile } from '../../startup/site/site-file.ts';
 import { readSiteKey, writeSiteKey } from '../../startup/site/site-key.ts';
+import { namesIn } from '../../startup/volumes/volumes.ts';
 import { type NodePlace, placeNode } from '../addresses.ts';
 import { checkEtcdVersion, findEtcd } from '../etcd-program.ts';
 import { lockSiteFile } from '../managed-node.ts';
@@ -47,7 +49,7 @@ export type JoinOptions = NewNode & {
   readonly access: Invitation | { readonly siteKey: string; readonly addresses: readonly string[] };
   /** Rejects if this machine lacks a file that the site's options name. */
   readonly checkFiles?: (files: Offer['files']) => Promise<void>;
-  /** Gives up the node's catalog, although it is not an earlier state of the site's. */
+  /** Gives up the node's catalog, although it may have writes that the site lacks. */
   readonly force?: boolean;
   /** Called with the reason while the site cannot answer. */
   readonly onWaiting?: (reason: string) => void;
@@ -91,11 +93,27 @@ export async function joinSite(options: JoinOptions, call: CallOptions = {}): Pr
 
 type Joining = JoinOptions & Found & { readonly place: NodePlace };
 
-function mayHaveOwnWrites({ cluster, halted, replaced }: SiteFile, clusters: Offer['clusters']): boolean {
-  return halted === undefined ? !clusters.includes(cluster) : replaced?.wasServing === true;
+/** No node knows whether its cluster went on after a recovery elsewhere, so only the operator can give it up. */
+async function refuseOwnCatalog({ directory, site }: Joining, cluster: string): Promise<void> {
+  if (site !== undefined) {
+    // The site has just answered without this node, so a sole voter is a copy.
+    if (site.cluster === cluster && site.voters.join() !== site.self.client) return;
+    throw new CopysetError(
+      'precondition_failed',
+      `Node ${site.self.name} has a separate catalog of this site. If clients have used it, their writes would be ` +
+        'lost, so copy them first, as docs/operating/second-site.md describes. Then add --force',
+    );
+  }
+  const members = join(directory, 'etcd');
+  if ((await namesIn(members)).length === 0) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `${members} may have writes that the site lacks, and site.json is missing. See docs/operating/second-site.md. ` +
+      'To give them up, rename that folder, or add --force to `copyset node join`',
+  );
 }
 
-async function apply(joining: Joining, { storeId, ports, clusters }: Offer, call: CallOptions): Promise<Admission> {
+async function apply(joining: Joining, { storeId, ports, cluster }: Offer, call: CallOptions): Promise<Admission> {
   const { directory, store, site, place, zone, rack } = joining;
   if (store !== undefined && store.storeId !== storeId) {
     const problem = `${directory} is not empty: it has the data of store ${store.storeId}, and the site is ${storeId}`;
@@ -105,13 +123,7 @@ async function apply(joining: Joining, { storeId, ports, clusters }: Offer, call
       "and other volumes, which the package's service does not use";
     throw new CopysetError('volume.foreign', `${problem}. ${advice}`);
   }
-  if (site !== undefined && mayHaveOwnWrites(site, clusters) && joining.force !== true) {
-    throw new CopysetError(
-      'precondition_failed',
-      `Node ${site.self.name} has a separate catalog of this site, whose writes would be lost. Copy them first, as ` +
-        'docs/operating/second-site.md describes, and then add --force',
-    );
-  }
+  if (joining.force !== true) await refuseOwnCatalog(joining, cluster);
   const volumes = await checkDisks(joining, storeId);
   const blocked = await blockedPorts(ports, call);
   if (blocked.length > 0) {

@@ -44,7 +44,7 @@ function reportOf({ file, member: { state, joinFailure, startedAtMs }, disks }: 
   const isStarting = startedAtMs !== undefined && disks.meter === undefined;
   return {
     id: file.member?.id,
-    isBroken: state === 'empty' || state === 'failing',
+    isBroken: state === 'empty' || state === 'failing' || file.member?.isOldCopy === true,
     joinFailure,
     startingMs: isStarting ? systemClock.monotonicMs() - startedAtMs : undefined,
     syncs: disks.times,

@@ -1,12 +1,13 @@
 /**
  * Keeps the members of a replaced cluster from serving as a second site, which they could do if they return together.
  *
- * 1. Before a node starts its member, it exchanges its standing with all other nodes.
+ * 1. Before a node starts its member, it exchanges its standing with all other nodes, also where they once were.
  * 2. It repeats that every few seconds with the nodes that seem down. Either side of an exchange can learn from it.
  * 3. A node that hears that its cluster was replaced records that, and stops its store and its member.
  * 4. A node that has stopped for a recovery follows into the new cluster when it hears of it.
  * 5. A sole voter that lacks changes of members which another node has seen runs from an old copy, and stops too.
  * 6. So does a node that hears that it has moved to another machine.
+ * 7. Any other voter that runs from an old copy loses its vote; see member-ages.ts.
  *
  * No member's folder is deleted, because it may have later writes. An old majority that reaches no informed node
  * keeps serving. So does a site that has forgotten the recovered node; second-holder.ts reports that.
@@ -23,16 +24,19 @@ import type { SiteNode } from '../../catalog/records/site.ts';
 import { jsonOperation } from '../../rpc/rpc.ts';
 import type { SiteFile } from '../../startup/site/site-file.ts';
 import type { ManagedNode } from '../managed-node.ts';
+import { agingOf, compareAges } from './member-ages.ts';
 import { haltIfLeftBehind } from './second-holder.ts';
 import { isReplaced, reactTo, type Standing, standingOf } from './standing.ts';
 
 type News = Standing &
-  Pick<SiteFile, 'voters' | 'changeCount'> & {
+  Pick<SiteFile, 'voters' | 'changeCount' | 'member'> & {
     /** The ids of the sender, and of the node on which its cluster was recovered. */
     readonly origins?: readonly string[];
     /** The nodes that have ever moved, as far as the sender knows. */
     readonly moved?: readonly SiteNode[];
   };
+
+type Place = Pick<SiteNode, 'address'>;
 
 const exchangeCall = jsonOperation<News, News>('site.standing');
 
@@ -44,12 +48,13 @@ const nodesAtOnce = 32;
 const fenced =
   'The catalog of this site was recovered without this node, so it serves nothing. If it has accepted writes since ' +
   'then, first rescue them as docs/operating/second-site.md describes. To add it again, stop it, run ' +
-  '`copyset node invite` on a node that serves, and then `copyset node join` here. If no node serves, run ' +
-  '`copyset catalog recover`.';
+  '`copyset node invite` on a node that serves, and then `copyset node join INVITATION --force` here. If no node ' +
+  'serves, run `copyset catalog recover`.';
 
 const oldCopy =
   'This node was started from an old copy of its data directory, so it serves nothing. To add it again, stop it, run ' +
-  '`copyset node invite` on a node that serves, and then `copyset node join` here.';
+  '`copyset node invite` on a node that serves, and then `copyset node join INVITATION --force` here. That gives up ' +
+  'the writes that the copy has accepted.';
 
 /** Resolves after step 1, so call it before the member starts. Waking the job repeats step 2 at once. */
 export async function startFencing(node: ManagedNode): Promise<BackgroundJob> {
@@ -59,10 +64,16 @@ export async function startFencing(node: ManagedNode): Promise<BackgroundJob> {
       return newsOf(node);
     }),
   );
-  await exchange(node, othersOf(node), {});
+  await exchange(node, [...othersOf(node), ...leftBehind(node)], {});
+  const growOlder = agingOf(node);
   const round: Round = async ({ signal }) => {
-    const absent = shuffled(systemRandom, await findAbsent(node, { signal }));
-    await exchange(node, absent.slice(0, nodesAtOnce), { signal });
+    const live = await findLive(node, { signal });
+    const hasAged = live.length > 0 && (await growOlder());
+    const absent = othersOf(node).filter(({ name }) => !live.includes(name));
+    const witnesses = hasAged ? othersOf(node).filter(({ client }) => node.file.voters.includes(client)) : [];
+    await exchange(node, [...new Set([...witnesses, ...shuffled(systemRandom, absent)])].slice(0, nodesAtOnce), {
+      signal,
+    });
   };
   return node.stack.use(
     node.runner.every('fencing', { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true }, round),
@@ -73,26 +84,34 @@ function othersOf({ file, self }: ManagedNode): SiteNode[] {
   return file.record.nodes.filter(({ id }) => id !== self.id);
 }
 
+/** A machine that a voter has left may be waiting for a quorum, and would vote as soon as this node's member starts. */
+function leftBehind(node: ManagedNode): Place[] {
+  const { member, record } = node.file;
+  if (member === undefined) return [];
+  return (record.formerNodes ?? []).filter(({ id }) => othersOf(node).some((other) => other.id === id));
+}
+
 function newsOf({ file }: ManagedNode): News {
-  const { self, record, replaced, voters, changeCount } = file;
+  const { self, record, replaced, voters, changeCount, member } = file;
   const origins = [self.id, (replaced === undefined && record.recoveredOn) || self.id];
-  return { ...standingOf(file), voters, changeCount, origins, moved: record.nodes.filter(({ moves }) => moves) };
+  const moved = record.nodes.filter(({ moves }) => moves);
+  return { ...standingOf(file), voters, changeCount, member, origins, moved };
 }
 
 function isFromForgotten({ record: { nodes, formerNodes = [] } }: SiteFile, { origins = [] }: News): boolean {
   return formerNodes.some(({ id }) => origins.includes(id) && !nodes.some((node) => node.id === id));
 }
 
-/** Without the catalog, all nodes seem down. */
-async function findAbsent(node: ManagedNode, call: CallOptions): Promise<SiteNode[]> {
-  if (node.file.halted !== undefined) return othersOf(node);
+/** Returns the names of the nodes that are up. Without the catalog, all nodes seem down. */
+async function findLive(node: ManagedNode, call: CallOptions): Promise<string[]> {
+  if (node.file.halted !== undefined) return [];
   using limit = deadline(systemClock, catalogTimeoutMs, 'reading the list of nodes', call);
   const read = async () => (await readSiteState(await node.catalog(limit), limit)).nodes;
   const known = (await read().catch(throwIfBug)) ?? [];
-  return othersOf(node).filter((other) => !known.some(({ name, isLive }) => isLive && name === other.name));
+  return known.flatMap(({ name, isLive }) => (isLive ? name : []));
 }
 
-async function exchange(node: ManagedNode, others: readonly SiteNode[], call: CallOptions): Promise<void> {
+async function exchange(node: ManagedNode, others: readonly Place[], call: CallOptions): Promise<void> {
   await mapBounded(others, nodesAtOnce, async ({ address }) => {
     using limit = deadline(systemClock, exchangeTimeoutMs, `asking the node at ${address}`, call);
     const news = await node.ask(address, exchangeCall, newsOf(node), limit).catch(throwIfBug);
@@ -104,7 +123,10 @@ async function exchange(node: ManagedNode, others: readonly SiteNode[], call: Ca
 async function hear(node: ManagedNode, news: News): Promise<void> {
   const reaction = reactTo(standingOf(node.file), news);
   if (reaction !== 'follow' && isFromForgotten(node.file, news)) return;
-  if (news.cluster === node.file.cluster) await haltIfLeftBehind(node, news.moved ?? []);
+  if (news.cluster === node.file.cluster) {
+    await haltIfLeftBehind(node, news.moved ?? []);
+    await compareAges(node, news.member);
+  }
   if (reaction === 'continue') return await haltIfOldCopy(node, news);
   const isStillDue = (file: SiteFile) => reactTo(standingOf(file), news) === reaction;
   const keptFolder = node.file.member?.folder;
@@ -115,8 +137,7 @@ async function hear(node: ManagedNode, news: News): Promise<void> {
     return;
   }
   node.log.error('The catalog was recovered without this node. It stops serving.', { keptFolder });
-  const wasServing = node.file.halted === undefined ? node.hasServed : node.file.replaced?.wasServing;
-  const replaced = { clusters: news.replaced, successor: isReplaced(news) ? undefined : news.cluster, wasServing };
+  const replaced = { clusters: news.replaced, successor: isReplaced(news) ? undefined : news.cluster };
   try {
     await node.update((file) => (isStillDue(file) ? { ...file, replaced, halted: fenced } : file));
   } finally {

@@ -118,12 +118,10 @@ async function survey(step: Step, { damage }: SurveyRequest, call: CallOptions):
   const { file, self } = node;
   const hasQuorum = file.halted === undefined && (await canReadCatalog(node, call));
   const isVoter = file.voters.includes(self.client) && (await hasData(node));
-  // A member that is about to start counts as running.
-  const isRunning = file.halted === undefined && node.member.state !== 'failing';
   return {
     ...standingOf(file),
     ...(hasQuorum && damage === undefined ? { copies: [], problems: [] } : await findCopies(step, call)),
-    ...(isVoter && { voter: isRunning ? 'running' : 'stopped' }),
+    ...(isVoter && { voter: voterState(node) }),
     name: self.name,
     self,
     nodes: file.record.nodes,
@@ -136,6 +134,12 @@ async function survey(step: Step, { damage }: SurveyRequest, call: CallOptions):
     voterCount: file.voters.length,
     successor: file.replaced?.successor,
   };
+}
+
+/** A member that is about to start counts as running. */
+function voterState({ file, member }: ManagedNode): NodeSurvey['voter'] {
+  if (file.halted !== undefined || file.member?.isOldCopy === true || member.state === 'failing') return 'stopped';
+  return file.member?.mayRunAt === undefined ? 'running' : 'moved';
 }
 
 /** A new connection tries every voter, whereas a read on the shared one may fail because of a single voter. */
@@ -185,7 +189,7 @@ async function stop({ node }: Step, { attempt, clusters, cluster }: StopRequest)
     `\`copyset catalog recover --dir ${shellWord(node.directory)}\`.`;
   await node.update((file) => {
     if (file.cluster !== cluster || attempt <= (file.replaced?.attempt ?? 0)) throw overtaken(file);
-    return { ...file, replaced: { clusters, attempt, wasServing: file.replaced?.wasServing }, halted };
+    return { ...file, replaced: { clusters, attempt }, halted };
   });
   node.log.warn('This node stops for a recovery of the catalog.', { attempt });
   node.restartStore(halted);

@@ -26,8 +26,8 @@ export type Survey = Standing & {
   readonly slowDisks?: readonly SlowDisk[];
   /** The number of voters when the node last saw its cluster. */
   readonly voterCount: number;
-  /** Absent unless the node has the directory of a voter. */
-  readonly voter?: 'running' | 'stopped' | undefined;
+  /** Absent unless the node has the directory of a voter. One that has `moved` waits for `node reconnect`. */
+  readonly voter?: 'running' | 'moved' | 'stopped' | undefined;
   /** The cluster of the node that has fenced this one. */
   readonly successor?: string | undefined;
   /** The database to which the catalog was moved, if the node has seen that. */
@@ -54,6 +54,7 @@ export function planRecovery(surveys: readonly Survey[], { force }: { readonly f
   if (serving !== undefined)
     throw refusal(`The catalog needs no recovery: node ${serving.name} can read it`, 'run `copyset status` there');
   if (!force && !isDamaged) refuseRunningMajority(surveys);
+  if (!force && !isDamaged) refuseMovedMajority(surveys);
   const clusters = orderClusters(surveys);
   const copies = rankSources(
     surveys.flatMap((survey) => survey.copies),
@@ -117,6 +118,17 @@ function refuseRunningMajority(surveys: readonly Survey[]): void {
     hint,
     forceCommand,
   );
+}
+
+/** Waiting does not help such voters, but `node reconnect` does, and loses nothing. */
+function refuseMovedMajority(surveys: readonly Survey[]): void {
+  const intact = surveys.filter((survey) => (survey.voter ?? 'stopped') !== 'stopped' && !isReplaced(survey));
+  if (!intact.some(({ voterCount }) => 2 * intact.length > voterCount)) return;
+  const names = intact.flatMap(({ name, voter }) => (voter === 'moved' ? name : [])).join(', ');
+  const hint =
+    'make sure that these nodes no longer run at their old addresses. Then run ' +
+    '`copyset node reconnect NEW_ADDRESSES` on each, and restart it';
+  throw refusal(`The members of etcd on these nodes do not start, because they have new addresses: ${names}`, hint);
 }
 
 function orderClusters(surveys: readonly Survey[]): string[] {

@@ -16,6 +16,10 @@ export type OwnMember = {
   readonly folder: string;
   /** The peer address at which the member's original may still run. While this is set, the member does not start. */
   readonly mayRunAt?: string | undefined;
+  /** A counter for this member and for each other one, by their ids. See member-ages.ts. */
+  readonly ages?: Readonly<Record<string, number>> | undefined;
+  /** Whether another member has known this one at a higher age. It then never starts again. */
+  readonly isOldCopy?: boolean | undefined;
 };
 
 type Replacement = {
@@ -25,8 +29,6 @@ type Replacement = {
   readonly attempt?: number | undefined;
   /** The new cluster, if a node that has taken no part has heard of it. */
   readonly successor?: string | undefined;
-  /** Whether the news found the node with an open store, so that its cluster may have later writes. */
-  readonly wasServing?: boolean | undefined;
 };
 
 export type SiteFile = {
@@ -73,7 +75,7 @@ export async function findSiteFile(directory: string): Promise<SiteFile | undefi
 }
 
 function damaged(path: string): CopysetError {
-  const advice = 'If the site works without this node, move the file away and run `copyset node join` again';
+  const advice = 'If the site works without this node, move the file away and run `copyset node join --force`';
   return new CopysetError('format.damaged', `${path} is damaged. ${advice}. ${soleMemberAdvice}`);
 }
 
@@ -82,7 +84,7 @@ export async function readSiteFile(directory: string): Promise<SiteFile> {
   const file = await findSiteFile(directory);
   if (file !== undefined) return file;
   if ((await readWholeFile(openOsDisk(directory), 'site-key')) !== undefined) {
-    const advice = 'If the site works without this node, run `copyset node join` again';
+    const advice = 'If the site works without this node, run `copyset node join --force`';
     throw new CopysetError('not_found', `${directory}/${fileName} is missing. ${advice}. ${soleMemberAdvice}`);
   }
   const { catalog } = (await readStoreFile(openOsDisk(directory))) ?? {};
