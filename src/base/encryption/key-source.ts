@@ -27,11 +27,15 @@ export function isKeyName(text: string): boolean {
   return /^\w[\w.-]{0,127}$/.test(text);
 }
 
+/** This is the limit of AWS KMS. The whole id is stored with each object. */
+const maxKeyIdLength = 2048;
+
 /**
  * Returns the name in a key id of AWS KMS, which is `NAME`, `alias/NAME`, or an ARN that ends in `key/NAME` or
  * `alias/NAME`. The form `arn:aws:kms:NAME` comes from MinIO.
  */
 export function keyNameOf(kmsKeyId: string | undefined): string {
+  if ((kmsKeyId?.length ?? 0) > maxKeyIdLength) throw noSuchKey(`A key id has at most ${maxKeyIdLength} characters`);
   const name = kmsKeyId?.replace(/^arn:[\w-]+:kms:([\w-]*:\w*:(key|alias)\/)?|^alias\//, '') ?? defaultKeyName;
   if (name === 'aws/s3') return defaultKeyName;
   if (isKeyName(name)) return name;

@@ -20,7 +20,7 @@ import { listUploads, listVersions } from '../catalog/listing.ts';
 import type { ListingGaps } from '../catalog/listing-gaps.ts';
 import { requireVersioning } from '../catalog/object-lock.ts';
 import { refuseIfPaused } from '../catalog/quotas.ts';
-import { type BucketRecord, bucketKey, classOf, ruleKinds } from '../catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec, bucketKey, classOf, ruleKinds } from '../catalog/records/bucket.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import { isReplicated, requireHome } from '../catalog/replicated.ts';
@@ -109,6 +109,7 @@ export async function changeBucket(
         `bucket ${name} has no write quorum to set, because it has an erasure code`,
       );
     checkOptions(context, changed);
+    checkRecordSize(bucket, changed);
     return isShared && isReplicated(bucket) ? { ...changed, settingsCount: (bucket.settingsCount ?? 0) + 1 } : changed;
   };
   const changed = await changeBucketRecord(context.kv, name, change, request);
@@ -173,6 +174,20 @@ function checkDocuments({ policy = '', cors = '', publicAccessBlock = '' }: Buck
   throw new CopysetError('request.too_large', `a document of a bucket has at most ${maxDocumentBytes} bytes`, {
     details: { reason: 'bucket-document' },
   });
+}
+
+/**
+ * This is half of what a record can hold. Restores, failovers, unseen writes and the bucket's log each add to the
+ * record, and would fail if a client had filled it.
+ */
+const maxSettingsBytes = 256 * 1024;
+
+function checkRecordSize(before: BucketRecord, after: BucketRecord): void {
+  const sizeOf = (bucket: BucketRecord) => bucketCodec.encode({ ...bucket, unseenWrites: undefined }).byteLength;
+  const bytes = sizeOf(after);
+  if (bytes <= maxSettingsBytes || bytes <= sizeOf(before)) return;
+  const problem = 'the settings of the bucket need more than 256 KiB together; remove some rules, tags or documents';
+  throw new CopysetError('request.too_large', problem, { details: { reason: 'bucket-document' } });
 }
 
 export function minQuorum(copies: number): number {

@@ -150,6 +150,8 @@ test("the bucket's default applies to writes that ask for nothing else", async (
   const { s3 } = await start();
   await s3.putObject({ ...object, Body });
   expect(await outcome(encryptByDefault(s3, Bucket, 'unknown'))).toBe('400 KMS.NotFoundException');
+  const padded = `arn:aws:kms:${'a'.repeat(2048)}:1:key/named`;
+  expect(await outcome(encryptByDefault(s3, Bucket, padded))).toBe('400 KMS.NotFoundException');
   const set = (rule: object) =>
     s3.putBucketEncryption({ Bucket, ServerSideEncryptionConfiguration: { Rules: [rule] } });
   expect(await outcome(set({ ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'aws:kms:dsse' } }))).toBe(
