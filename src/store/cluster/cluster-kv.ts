@@ -12,7 +12,7 @@ import { keyPrefixes } from '../catalog/codec/keys.ts';
 import type { Lease } from '../catalog/lease.ts';
 import { LeasedKv, withRoomForOneOperation } from '../catalog/leased-kv.ts';
 import { RecordCache } from '../catalog/record-cache.ts';
-import { settingsKey } from '../catalog/records/lease.ts';
+import { bucketDeletionKey, settingsKey } from '../catalog/records/lease.ts';
 import { maxAttempts } from '../catalog/stored.ts';
 import type { Commit, CommitResult, Expectation, Kv } from '../kv/kv.ts';
 import type { Membership } from './membership.ts';
@@ -28,24 +28,29 @@ export function clusterKv(database: Kv, membership: Membership, random: Random):
   membership.onSettings(() => cache.clear());
 
   const changeSettings = async (commit: Commit, options: CallOptions): Promise<CommitResult> => {
-    const put = [...(commit.put ?? []), { key: settingsKey, value: random.bytes(idBytes) }];
+    const value = random.bytes(idBytes);
+    const put = [...(commit.put ?? []), { key: settingsKey, value }];
+    if (commit.delete?.some(isBucketKey)) put.push({ key: bucketDeletionKey, value });
     const result = await cache.commit(commit, () => kv.commit({ ...commit, put }, options));
     if (result.committed) await membership.waitUntilSeen(result.revision, options);
     return result;
   };
 
-  /** A node that still had a deleted bucket of the same name in its cache would not find the new bucket's objects. */
+  /**
+   * A node that still had a deleted bucket of the same name in its cache would not find the new bucket's objects. Only
+   * deletions count here, because any tenant can change its settings faster than all nodes report them as seen.
+   */
   const createBucket = async (commit: Commit, options: CallOptions): Promise<CommitResult> => {
     const { expect = [] } = commit;
     for (let tries = 0; tries < maxAttempts; tries++) {
-      const latest = await kv.get(settingsKey, options);
+      const latest = await kv.get(bucketDeletionKey, options);
       await membership.waitUntilSeen(latest?.revision ?? 0, options);
       const stillLatest: Expectation =
-        latest === undefined ? { kind: 'absent', key: settingsKey } : { kind: 'value', ...latest };
+        latest === undefined ? { kind: 'absent', key: bucketDeletionKey } : { kind: 'value', ...latest };
       const result = await changeSettings({ ...commit, expect: [...expect, stillLatest] }, options);
       if (result.committed || result.failed < expect.length) return result;
     }
-    throw new CopysetError('busy', `the settings changed ${maxAttempts} times while a bucket was being created`);
+    throw new CopysetError('busy', `${maxAttempts} buckets were deleted while this one was being created; try again`);
   };
 
   const commit: Kv['commit'] = async (change, options = {}) => {
@@ -93,5 +98,9 @@ function changesSettings({ put = [], delete: deletes = [] }: Commit): boolean {
 }
 
 function createsBucket({ expect = [] }: Commit): boolean {
-  return expect.some((each) => each.kind === 'absent' && each.key[0] === bucket.charCodeAt(0));
+  return expect.some((each) => each.kind === 'absent' && isBucketKey(each.key));
+}
+
+function isBucketKey(key: Uint8Array): boolean {
+  return key[0] === bucket.charCodeAt(0);
 }

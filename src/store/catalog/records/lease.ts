@@ -89,6 +89,7 @@ const tags = {
   barrier: 4,
   maintenance: 5,
   members: 6,
+  bucketDeletion: 7,
 } as const;
 
 /** The lock is held briefly by a node that starts, and for the whole of a migration. */
@@ -116,6 +117,9 @@ export function nodeOfKey(key: Uint8Array, kind: 'nodeLease' | 'nodeHeartbeat' |
 
 /** Every commit that changes a record which nodes keep in memory also writes this key. */
 export const settingsKey = keyOf('lease', Uint8Array.of(tags.settings));
+
+/** Every commit that deletes a bucket also writes this key. */
+export const bucketDeletionKey = keyOf('lease', Uint8Array.of(tags.bucketDeletion));
 
 /** The garbage collector writes this key to learn when all writes that are running now have ended. */
 export const barrierKey = keyOf('lease', Uint8Array.of(tags.barrier));
