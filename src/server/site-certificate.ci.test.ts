@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -9,7 +9,7 @@ import { silentLog } from '../base/observe/log.ts';
 import { dayMs } from '../base/units.ts';
 import { keepSiteCertificate } from './site-certificate.ts';
 
-test('the certificate is for servers only, and follows the clock in both directions', async () => {
+test('the certificate is for servers only, follows the clock in both directions, and is repaired', async () => {
   await using stack = new AsyncDisposableStack();
   const folder = stack.adopt(await mkdtemp(join(tmpdir(), 'copyset-tls-')), (path) => rm(path, { recursive: true }));
   let nowMs = Date.UTC(2030, 0);
@@ -29,5 +29,9 @@ test('the certificate is for servers only, and follows the clock in both directi
   for (const days of [2, -365]) {
     nowMs += days * dayMs;
     await expect.poll(async () => (await read()).validToDate.getTime()).toBe(nowMs + 90 * dayMs);
+  }
+  for (const file of [path, join(folder, 'authority.pem')]) {
+    await writeFile(file, 'damaged');
+    await expect.poll(() => readFile(file, 'utf8'), { timeout: 10_000 }).toContain('END CERTIFICATE');
   }
 });

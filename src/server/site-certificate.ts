@@ -4,8 +4,10 @@
  */
 
 import { existsSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
-import { basename, dirname } from 'node:path';
+import { basename, dirname, join } from 'node:path';
+import { type CallOptions, raceAbort } from '../base/async/abort.ts';
 import { type Clock, systemClock } from '../base/clock.ts';
 import { isCopysetError } from '../base/errors.ts';
 import { dayMs } from '../base/units.ts';
@@ -18,26 +20,30 @@ import { authorityPem, serverCertificate } from '../store/startup/site/authority
 import type { SiteTls } from './running-server.ts';
 
 const validMs = 90 * dayMs;
-const pauseMs = 60_000;
+const pauseMs = 5_000;
 
 type Signer = Pick<ManagedNode, 'stack' | 'siteKey' | 'runner'> & { readonly self: { readonly address: string } };
 
-/** Writes the certificate, and `authority.pem` next to it. Renews it daily, and when the machine's addresses change. */
+/**
+ * Writes the certificate, and `authority.pem` next to it. Renews it daily, when the machine's addresses change, and
+ * when one of the files is damaged.
+ */
 export async function keepSiteCertificate(node: Signer, tls: SiteTls, clock: Clock = systemClock): Promise<void> {
   const folder = dirname(tls.path);
-  await makeDirectory(folder);
-  let signed = { names: '', atMs: 0 };
-  const round = async () => {
+  let signed = { names: '', atMs: 0, files: {} };
+  const round = async ({ signal }: CallOptions = {}) => {
     const own = [parseAddress(node.self.address).host, hostname(), ...machineAddresses()];
     const names = [...tls.names, ...own, 'localhost', '127.0.0.1', '::1'].filter((name) => !isWildcard(name));
     const atMs = clock.wallMs();
     // A clock that was corrected backwards needs a new certificate, too.
-    if (names.join() === signed.names && Math.abs(atMs - signed.atMs) < dayMs) return;
+    const isCurrent = names.join() === signed.names && Math.abs(atMs - signed.atMs) < dayMs;
+    if (isCurrent && (await raceAbort(hasFiles(folder, signed.files), signal))) return;
     const validity = { notBefore: new Date(atMs - dayMs), notAfter: new Date(atMs + validMs) };
     const { certificate, key } = await serverCertificate(node.siteKey, names, validity);
-    await replacePrivateFile(folder, 'authority.pem', await authorityPem(node.siteKey));
-    await replacePrivateFile(folder, basename(tls.path), `${certificate}${key}`);
-    signed = { names: names.join(), atMs };
+    const files = { 'authority.pem': await authorityPem(node.siteKey), [basename(tls.path)]: `${certificate}${key}` };
+    await makeDirectory(folder);
+    for (const [name, text] of Object.entries(files)) await replacePrivateFile(folder, name, text);
+    signed = { names: names.join(), atMs, files };
   };
   await round().catch((error: unknown) => {
     // A node with a full disk starts with its previous certificate. The job reports the failure, and tries again.
@@ -46,4 +52,11 @@ export async function keepSiteCertificate(node: Signer, tls: SiteTls, clock: Clo
   node.stack.use(
     node.runner.every('renewal of the certificate', { on: 'every-node', withOldCatalog: 'run', pauseMs }, round),
   );
+}
+
+/** The listeners cannot notice a flipped bit in a certificate, but every client refuses it. */
+async function hasFiles(folder: string, files: Readonly<Record<string, string>>): Promise<boolean> {
+  for (const [name, text] of Object.entries(files))
+    if ((await readFile(join(folder, name), 'utf8').catch(() => undefined)) !== text) return false;
+  return true;
 }
