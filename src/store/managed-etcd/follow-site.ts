@@ -4,7 +4,7 @@
  * or moved while this node was off.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { CallOptions } from '../../base/async/abort.ts';
+import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { Round } from '../../base/jobs/runner.ts';
 import { shuffled, systemRandom } from '../../base/random.ts';
@@ -19,6 +19,7 @@ import { haltIfLeftBehind, haltIfSecondMachine } from './recovery/second-holder.
 import { votersCall } from './site-calls.ts';
 
 const pauseMs = 1_000;
+const repairPauseMs = 10_000;
 const nodesPerSearch = 12;
 
 /** Call this first, so that a node which has moved can hear of a recovery before it starts its member. */
@@ -51,9 +52,10 @@ export function followSite(node: ManagedNode, peers: readonly string[] = []): vo
       if (mayMissLateMember(node.file)) await node.member.relayForOthers({ isWanted: true });
     }
   };
-  node.stack.use(
-    node.runner.every('site follower', { on: 'every-node', withOldCatalog: 'run', pauseMs, isUrgent: true }, round),
-  );
+  const rules = { on: 'every-node', withOldCatalog: 'run' } as const;
+  node.stack.use(node.runner.every('site follower', { ...rules, pauseMs, isUrgent: true }, round));
+  const repair: Round = ({ signal }) => raceAbort(node.repairFile(), signal);
+  node.stack.use(node.runner.every('repair of site.json', { ...rules, pauseMs: repairPauseMs }, repair));
 }
 
 /** Reads the record and the voters, and publishes this node's addresses. Halts the node if it was forgotten. */

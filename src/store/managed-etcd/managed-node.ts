@@ -20,7 +20,7 @@ import { openRpcPort, type RpcPort } from '../rpc/listen.ts';
 import type { JsonOperation, RpcContext, RpcHandlers } from '../rpc/rpc.ts';
 import { type NodeCredentials, nodeCredentials } from '../startup/site/authority.ts';
 import { openSiteCatalog, refuseOldCopy } from '../startup/site/site-catalog.ts';
-import { readSiteFile, type SiteFile, writeSiteFile } from '../startup/site/site-file.ts';
+import { findSiteFile, readSiteFile, type SiteFile, writeSiteFile } from '../startup/site/site-file.ts';
 import { loadSiteKey } from '../startup/site/site-key.ts';
 import type { AddressSettings } from './addresses.ts';
 import { defaultQuotaBytes, type EtcdHost } from './etcd-process.ts';
@@ -206,6 +206,18 @@ export class ManagedNode implements EtcdHost {
     const hosts = certifiedHosts(next.self);
     if (hosts.join() !== certifiedHosts(this.self).join()) this.tls = await nodeCredentials(this.siteKey, hosts);
     this.#file = next;
+  }
+
+  /** Writes site.json again if it is damaged. A missing file stays so, because that makes a container join again. */
+  async repairFile(): Promise<void> {
+    try {
+      await findSiteFile(this.directory);
+    } catch (error) {
+      if (!isCopysetError(error, 'format.damaged')) throw error;
+      using _ = await this.#writing.acquire(1);
+      await writeSiteFile(this.directory, this.#file);
+      this.log.warn('site.json was damaged, and has been written again. Check its disk.', { path: this.directory });
+    }
   }
 
   /** Answers these calls of everybody who has the site key, whether or not the catalog answers. */

@@ -1,5 +1,6 @@
 /** Real servers on file systems that are frozen or full. */
 import { randomBytes } from 'node:crypto';
+import { writeFile } from 'node:fs/promises';
 import { beforeEach, expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
@@ -78,6 +79,15 @@ test('a single server starts beside a frozen disk, and reads when all are frozen
   for (const path of volumes) await disks.thaw(path);
   await expect.poll(async () => (await machine.status()).problems, patience).toEqual([]);
   await client.put(bucket, 'later', body.subarray(1));
+});
+
+test('a running node repairs its site.json', slow, async () => {
+  await using site = await ManagedSite.create();
+  const a = await site.init('a');
+  await expect.poll(async () => (await a.file()).changeCount, patience).toBeDefined();
+  const { member } = await a.file();
+  await writeFile(`${a.directory}/site.json`, 'damaged');
+  await expect.poll(() => a.file(), patience).toMatchObject({ member });
 });
 
 test('a full system disk is announced, is named as the cause, and keeps its member of etcd', slow, async () => {
