@@ -144,7 +144,8 @@ async function startInto(
   const { account } = host;
   const parts = { ...opened, ...started, account, options };
   const isSpaceNeeded = () => started.background.collection.isSpaceNeeded;
-  const { sites, ...replication } = await startSitesFeature({ ...host, isSpaceNeeded }, call);
+  const isCatalogReadOnly = () => catalog.readOnlyIssue()?.code === 'catalog.read_only';
+  const { sites, ...replication } = await startSitesFeature({ ...host, isSpaceNeeded, isCatalogReadOnly }, call);
   stack.use(startLifecycle({ ...monitoring, ...started }));
   startHubCleanup(host, storeOf({ ...started, sites }));
   const backups = await startBackups(host, call);

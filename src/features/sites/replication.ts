@@ -59,6 +59,8 @@ export type ReplicationOptions = {
   readonly isCoordinator: () => boolean;
   /** Whether a volume is nearly full. */
   readonly isSpaceNeeded: () => boolean;
+  /** Whether the catalog can be read, but has lost the journals that any commit needs. */
+  readonly isCatalogReadOnly?: (() => boolean) | undefined;
   /** The system time in milliseconds since the epoch. Watermarks use it, because people compare them with clocks. */
   readonly wallMs: () => number;
   readonly log: Log;

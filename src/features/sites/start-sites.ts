@@ -20,7 +20,14 @@ import { startReplication } from './start-replication.ts';
 export type SitesOptions = Omit<GroupParts, 'kv' | 'random'> &
   Pick<
     ReplicationOptions,
-    'jobs' | 'isSpaceNeeded' | 'limits' | 'arbiter' | 'verifyPeriodMs' | 'findDoubtful' | 'differences'
+    | 'jobs'
+    | 'isSpaceNeeded'
+    | 'isCatalogReadOnly'
+    | 'limits'
+    | 'arbiter'
+    | 'verifyPeriodMs'
+    | 'findDoubtful'
+    | 'differences'
   > & {
     readonly context: ObjectContext;
     readonly sentToEdges?: Counter | undefined;

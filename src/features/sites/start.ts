@@ -44,6 +44,7 @@ export type SiteSettings = {
 type SitesHost = Host<SiteSettings> & {
   /** Whether the volumes are so full that garbage collection must free space. */
   readonly isSpaceNeeded: () => boolean;
+  readonly isCatalogReadOnly: () => boolean;
 };
 
 /** The S3 API, the access keys and the targets use `sites` directly. */
@@ -115,6 +116,7 @@ function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallO
       nodes: () => cluster?.nodes ?? [],
       isCoordinator: () => duties.isCoordinator(),
       isSpaceNeeded: host.isSpaceNeeded,
+      isCatalogReadOnly: host.isCatalogReadOnly,
       findAddresses: () => findAddresses(options),
     },
     call,

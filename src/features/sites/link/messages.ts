@@ -69,6 +69,7 @@ export const readCopies = question(
     listsAll: required(2, flagField),
     source: optional(3, textField),
     listsUnshared: optional(4, flagField),
+    isForFailover: optional(5, flagField),
   },
   { copies: required(1, listField(recordField(defineRecord('copy of a bucket', 1, copyFields)))) },
 );

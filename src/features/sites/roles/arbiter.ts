@@ -165,7 +165,8 @@ export class ArbiterWatch {
       const successor =
         sites.home === sites.self && (entry.record?.epoch ?? 0) > sites.epoch ? entry.record : undefined;
       this.problem = isUnknownStandby ? unknownToArbiter(name, sites) : successor && takenOverBy(name, successor.home);
-      if (!this.#parts.isCoordinator()) return;
+      // A site that cannot commit is as good as down, so it neither sends heartbeats nor takes over.
+      if (!this.#parts.isCoordinator() || this.#parts.isCatalogReadOnly?.() === true) return;
       if (sites.home === sites.self) await this.#beat(entry, options);
       else await this.#watch(entry, isQuiet, options);
     } catch (error) {
@@ -234,7 +235,8 @@ export class ArbiterWatch {
     if (!hasBegun && !mayBegin) return;
     // The home is asked even if the record already names this site. The record may date from before a crash, and the
     // home may have returned since.
-    const [copy] = (await askForCopies(parts, { site: sites.home, buckets: [bucket] }, options)) ?? [];
+    const query = { site: sites.home, buckets: [bucket], isForFailover: true };
+    const [copy] = (await askForCopies(parts, query, options)) ?? [];
     const giveBack = (entry: Pick<Entry, 'replace'>) =>
       entry.replace({ ...sites, standby: undefined, sequence: record.sequence });
     if (copy?.state === 'writing') return hasBegun ? void (await giveBack({ replace })) : undefined;

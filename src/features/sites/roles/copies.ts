@@ -2,6 +2,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { deadline } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import {
   isReplicated,
@@ -28,23 +29,28 @@ type CopyQuery = {
   readonly listsAll?: boolean;
   readonly listsUnshared?: boolean;
   readonly source?: string;
+  /** A site whose catalog is read-only then counts as silent, because it can neither hand over nor take over. */
+  readonly isForFailover?: boolean;
 };
 
 /**
  * Sends this site's roles to another site, and resolves with that site's copies, or undefined if it does not answer.
  */
 export async function askForCopies({ peers, context }: SiteParts, query: CopyQuery, options: CallOptions) {
-  const { site, listsAll = false, listsUnshared, source } = query;
+  const { site, listsAll = false, listsUnshared, source, isForFailover } = query;
   const buckets = query.buckets.map(({ name, id, sites }) => ({ name, id, roles: sites }));
   using limit = deadline(context.clock, maxCallMs, `the answer of site ${site}`, options);
-  const request = { buckets, listsAll, listsUnshared, source };
+  const request = { buckets, listsAll, listsUnshared, source, isForFailover };
   const answer = ask({ peers, site }, readCopies, request, { signal: limit.signal, reachMs });
-  return (await answer.catch(ignorePassing))?.copies;
+  const ignore = (error: unknown) => (isCopysetError(error, 'read_only') ? undefined : ignorePassing(error));
+  return (await answer.catch(ignore))?.copies;
 }
 
 export function serveCopies(parts: SiteParts): PeerMethod {
   const { kv } = parts.context;
-  return answering(readCopies, async ({ buckets, listsAll, listsUnshared, source }, peer, options) => {
+  return answering(readCopies, async ({ buckets, listsAll, listsUnshared, source, isForFailover }, peer, options) => {
+    if (isForFailover === true && parts.isCatalogReadOnly?.() === true)
+      throw new CopysetError('read_only', 'the catalog is read-only');
     const found = new Map<string, BucketRecord>();
     for (const bucket of listsAll ? await parts.context.buckets.where(isReplicated, options) : [])
       if (listsUnshared === true || sitesOf(bucket.sites).includes(peer.name)) found.set(bucket.name, bucket);

@@ -17,7 +17,8 @@ export async function surveyGroup(parts: SiteParts, group: GroupView, options: C
   const copiesBySite = new Map<string, readonly Copy[]>();
   const askSite = async (site: string) => {
     const buckets = before.filter(({ sites }) => sitesOf(sites).includes(site));
-    const copies = await askForCopies(parts, { site, buckets, listsAll: true, listsUnshared: true }, options);
+    const query = { site, buckets, listsAll: true, listsUnshared: true, isForFailover: true };
+    const copies = await askForCopies(parts, query, options);
     if (copies !== undefined) copiesBySite.set(site, copies);
     for (const copy of copies ?? []) {
       const own = before.find(({ id }) => id === copy.id);

@@ -123,7 +123,7 @@ async function survey(parts: SiteParts, bucket: BucketRecord, options: CallOptio
   const { self, home: source } = bucket.sites;
   const copies = new Map<string, Copy>();
   const askSite = async (site: string) => {
-    const [copy] = (await askForCopies(parts, { site, buckets: [bucket], source }, options)) ?? [];
+    const [copy] = (await askForCopies(parts, { site, buckets: [bucket], source, isForFailover: true }, options)) ?? [];
     if (copy === undefined) return;
     if (haveSameRoles(copy.roles, bucket.sites)) copies.set(site, copy);
     else await adoptNewerRoles(parts, bucket, copy.roles, options);
