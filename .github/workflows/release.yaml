@@ -14,7 +14,7 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    # The package takes etcd from Debian 12, and the build starts a Docker daemon of its own.
+    # The build needs Debian 12, and starts a Docker daemon of its own.
     container:
       image: node:24-bookworm
       options: --privileged --init --cgroupns=host --volume /tmp

@@ -10,6 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { buildEtcd } from '../etcd/build.ts';
 import { buildPackage } from '../npm/build.ts';
+import { requirePinned, shippedPrograms } from '../pins.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const here = fileURLToPath(new URL('.', import.meta.url));
@@ -39,7 +40,8 @@ Description: replicated S3 object store
 /** Copies the Node that the tests use. Its license is in the npm package for this platform. */
 async function addNode(tree: string): Promise<void> {
   const node = join(root, 'node_modules/node');
-  await cp(join(node, 'bin/node'), join(tree, 'usr/lib/copyset/node_modules/node/bin/node'));
+  await cp(join(node, 'bin/node'), join(tree, shippedPrograms.node));
+  requirePinned('node', tree);
   const license = join(node, `node_modules/node-linux-${process.arch}/LICENSE`);
   await cp(license, join(tree, 'usr/share/doc/copyset/LICENSE.node'));
 }
@@ -47,7 +49,8 @@ async function addNode(tree: string): Promise<void> {
 /** Debian's own etcd is out of support, and an upgrade of the system would change it under a running site. */
 async function addEtcd(tree: string): Promise<void> {
   const etcd = buildEtcd();
-  await cp(join(etcd, 'bin/etcd'), join(tree, 'usr/lib/copyset/libexec/etcd'));
+  await cp(join(etcd, 'bin/etcd'), join(tree, shippedPrograms.etcd));
+  requirePinned('etcd', tree);
   await cp(join(etcd, 'licenses'), join(tree, 'usr/share/doc/copyset/etcd'), { recursive: true });
 }
 

@@ -7,9 +7,12 @@
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { htmlFolder } from '../../tools/docs/website/pages.ts';
+import { requirePinned } from '../pins.ts';
 import { packFolder } from './artifacts.ts';
 import { files, version } from './files.ts';
 import { condaProgram, shell } from './programs.ts';
+
+type Component = Record<string, unknown>;
 
 const consoleLicenses = 'usr/lib/copyset/console/dist/licenses.md';
 
@@ -42,7 +45,8 @@ async function writeBill(tree: string, path: string): Promise<void> {
   const syft = await condaProgram('syft', ['syft=1.44']);
   const scan = `SYFT_CHECK_FOR_APP_UPDATE=false SYFT_FILE_METADATA_SELECTION=none "$1" scan dir:. --quiet \\
     --override-default-catalogers image --source-name copyset --source-version "$2" --output cyclonedx-json`;
-  const bill = JSON.parse(await shell(tree, scan, syft, version)) as { components: object[] };
+  const bill = JSON.parse(await shell(tree, scan, syft, version)) as { components: Component[] };
+  addChecksums(bill.components, tree);
   const bundled = (await readFile(join(tree, consoleLicenses), 'utf8')).matchAll(/^## (\S+) - (\S+)(?: \((.*)\))?$/gm);
   for (const [, name = '', version, expression] of bundled) {
     const purl = `pkg:npm/${name.replace('@', '%40')}@${version}`;
@@ -50,6 +54,16 @@ async function writeBill(tree: string, path: string): Promise<void> {
     bill.components.push({ type: 'library', name, version, purl, licenses, description: 'Part of the web console' });
   }
   await writeFile(path, `${JSON.stringify(bill, null, 2)}\n`);
+}
+
+/** Syft reads the versions from the programs, so this also proves that the pins state the right ones. */
+function addChecksums(components: readonly Component[], tree: string): void {
+  for (const [program, name, prefix] of [['node', 'node', ''], ['etcd', 'go.etcd.io/etcd/server/v3', 'v']] as const) {
+    const pin = requirePinned(program, tree);
+    const component = components.find((each) => each.name === name && each.version === prefix + pin.version);
+    if (component === undefined) throw new Error(`The image has no ${program} ${pin.version}. Correct deploy/pins.txt.`);
+    component.hashes = [{ alg: 'SHA-256', content: pin.checksum }];
+  }
 }
 
 async function writeLicenses(tree: string, folder: string): Promise<void> {

@@ -2,7 +2,7 @@
 import manifest from '../../package.json' with { type: 'json' };
 
 export const { version } = manifest;
-const architecture = process.arch === 'x64' ? 'amd64' : process.arch;
+export const architecture = process.arch === 'x64' ? 'amd64' : process.arch;
 
 export const files = {
   npm: `copyset-${version}.tgz`,

@@ -6,6 +6,7 @@ import { mkdtemp, readFile, realpath, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { pinOf, shippedPrograms } from '../../../deploy/pins.ts';
 import { files, version } from '../../../deploy/release/files.ts';
 import { shell } from '../../../deploy/release/programs.ts';
 import { root } from '../../../tools/process.ts';
@@ -134,6 +135,19 @@ if (releaseFolder !== undefined) {
         (name) => !names.includes(name),
       ),
     ).toEqual([]);
+  });
+
+  test('the Debian package has the pinned Node and etcd, and the bill has their versions and hashes', async () => {
+    const { components } = JSON.parse(await readFile(join(dist, files.sbom), 'utf8')) as { components: { name: string }[] };
+    const named = (name: string) => components.filter((each) => each.name === name);
+    for (const [program, name, prefix] of [['node', 'node', ''], ['etcd', 'go.etcd.io/etcd/server/v3', 'v']] as const) {
+      const pin = pinOf(program);
+      const script = 'dpkg-deb --fsys-tarfile "$1" | tar -xO "./$2" | sha256sum';
+      expect(await shell(dist, script, files.debian, shippedPrograms[program])).toContain(pin.checksum);
+      const hashes = [{ alg: 'SHA-256', content: pin.checksum }];
+      expect(named(name)).toMatchObject([{ version: prefix + pin.version, hashes }]);
+    }
+    expect(named('stdlib')).toMatchObject([{ version: `go${pinOf('go').version}` }]);
   });
 
   test.each([

@@ -32,7 +32,7 @@ const contentInputs = [
   ...['bin', 'src', 'planner', 'console', 'docs', 'README.md', 'CHANGELOG.md', 'LICENSE'],
   ...['npm', 'compose', 'kubernetes', 'monitoring'].map((name) => `deploy/${name}`),
 ];
-const debianInputs = [...contentInputs, 'deploy/debian', 'deploy/etcd'];
+const debianInputs = [...contentInputs, 'deploy/debian', 'deploy/etcd', 'deploy/pins.*'];
 const imageInputs = [...debianInputs, 'deploy/docker', 'test/project/deploy/docker.ts'];
 
 /** Hashes the inputs as they are in the work tree, without tests, and the `others`. A folder counts by its names. */
