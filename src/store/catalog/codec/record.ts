@@ -9,6 +9,7 @@
  * Tags are frozen. Unknown fields are preserved and written back. The version byte increases only when older programs
  * would misread the record, so a record with a newer version is rejected.
  */
+import { channel } from 'node:diagnostics_channel';
 import { ByteReader, ByteWriter } from '../../../base/byte-stream.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { FieldCodec } from './fields.ts';
@@ -45,11 +46,16 @@ export type RecordDecoder<R> = { decode(bytes: Uint8Array): R };
 export type RecordCodec<R> = RecordDecoder<R> & { encode(record: R): Uint8Array };
 
 export type RecordDefinition<R> = RecordCodec<R> & {
+  readonly name: string;
+  readonly fields: readonly KnownField[];
   /** Decodes only these fields, for long scans. The result must not be written back. */
   only<const K extends keyof R & string>(...names: readonly K[]): RecordDecoder<Pick<R, K>>;
   /** Works like `only` for all other fields. */
   without<const K extends keyof R & string>(...names: readonly K[]): RecordDecoder<Omit<R, K>>;
 };
+
+/** Announces each definition, so that a test can require a stored example of it. */
+export const recordDefinitions = channel('copyset.record-definitions');
 
 /** A codec for records with these fields; `name` appears in error messages. */
 export function defineRecord<F extends Readonly<Record<string, Field<unknown>>>>(
@@ -65,12 +71,16 @@ export function defineRecord<F extends Readonly<Record<string, Field<unknown>>>>
     const selection = definitionOf(name, version, selected, { keepsUnknown: false });
     return { decode: (bytes: Uint8Array) => decodeRecord(selection, bytes) as never };
   };
-  return {
+  const definition: RecordDefinition<RecordOf<F>> = {
+    name,
+    fields: known,
     encode: (record) => encodeRecord(version, known, record as Readonly<Record<string, unknown>>),
     decode: (bytes) => decodeRecord(all, bytes) as RecordOf<F>,
     only: (...names) => decoderOf((key) => names.some((each) => each === key)),
     without: (...names) => decoderOf((key) => names.every((each) => each !== key)),
   };
+  recordDefinitions.publish(definition);
+  return definition;
 }
 
 function definitionOf(
@@ -148,5 +158,5 @@ export function decodeOnce<R extends object>(codec: RecordCodec<R>, isSmall?: (r
     if (isSmall?.(record) !== false) decoded.set(bytes, record);
     return record;
   };
-  return { encode: (record) => codec.encode(record), decode: (bytes) => decoded.get(bytes) ?? decode(bytes) };
+  return { ...codec, decode: (bytes) => decoded.get(bytes) ?? decode(bytes) };
 }

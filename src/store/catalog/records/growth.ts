@@ -2,7 +2,7 @@
  * How the stored data has grown recently. The record has durations instead of times, so it does not depend on any
  * wall clock.
  */
-import { type FieldCodec, floatField, listField, uintField } from '../codec/fields.ts';
+import { floatField, listField, recordField, uintField } from '../codec/fields.ts';
 import { keyOf } from '../codec/keys.ts';
 import { defineRecord, type RecordOf, required } from '../codec/record.ts';
 
@@ -16,12 +16,7 @@ const intervalFields = {
 export type GrowthInterval = RecordOf<typeof intervalFields>;
 const intervalCodec = defineRecord('growth interval', 1, intervalFields);
 
-const intervalField: FieldCodec<GrowthInterval> = {
-  write: (writer, interval) => writer.bytes(intervalCodec.encode(interval)),
-  decode: (bytes) => intervalCodec.decode(bytes),
-};
-
 /** The oldest interval comes first. */
-export const growthCodec = defineRecord('growth', 1, { intervals: required(1, listField(intervalField)) });
+export const growthCodec = defineRecord('growth', 1, { intervals: required(1, listField(recordField(intervalCodec))) });
 
 export const growthKey = Uint8Array.from(keyOf('growth'));
