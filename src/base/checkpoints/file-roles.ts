@@ -15,7 +15,7 @@ export type FileRole = {
 export const lastNames = ['.metadata', 'meta.pt', 'commit_success.txt', '_SUCCESS'];
 const weights = /\.(ckpt|pt|pth|safetensors|bin)$/;
 /** Only this many folders above a file can be guessed to be its checkpoint, because a key may have 500. */
-const maxGuessedFolders = 16;
+export const maxGuessedFolders = 16;
 
 export function fileRoles(layouts: readonly CheckpointLayout[]): (key: string) => FileRole {
   const rules = layouts.map(({ pattern, lastFile = '' }) => ({ pattern: parsePattern(pattern), lastFile }));

@@ -309,3 +309,28 @@ test('forced deletes of a checkpoint begin with its last file, and spare the sha
       ...['restored -step-1/shard', 'skipped -step-2/shard'],
     ]);
   }));
+
+test('the files of a lost run stay out of a folder that its repetition has completed', () =>
+  tellRoles(two, async (sites) => {
+    await write(sites, 'a', 'old/_SUCCESS');
+    await failOver(
+      sites,
+      () => write(sites, 'a', 'out/day=1/part-a', 'old/part-a'),
+      () => write(sites, 'b', 'out/day=1/part-b', 'out/_SUCCESS'),
+    );
+    expect(await handle(sites, 'restore')).toEqual(['skipped out/day=1/part-a', 'restored old/part-a']);
+    expect(await handle(sites, 'restore', { force: true })).toEqual(['restored out/day=1/part-a']);
+  }));
+
+test('versions do not replace each other if the failover has undone the versioning', () =>
+  tellRoles(two, async (sites) => {
+    await sites.write('a', 'key', '0');
+    await failOver(sites, async () => {
+      await sites.client('a').changeBucket(bucket, { versioning: 'enabled' });
+      for (const text of ['1', '2']) await sites.write('a', 'key', text);
+    });
+    expect(await handle(sites, 'restore')).toEqual(['skipped key', 'skipped key']);
+    await sites.client('b').changeBucket(bucket, { versioning: 'enabled' });
+    await handle(sites, 'restore');
+    expect(await history(sites)).toEqual(['key=2', 'key=1', 'key=0']);
+  }));

@@ -68,7 +68,8 @@ export async function setAside(run: LinkRun, name: VersionName, options: SetAsid
     const { stored } = await readLocal(run, name);
     if (stored === undefined || onlyIf?.(stored.record) === false) return {};
     const leaving = replace === undefined ? removing(stored) : replacing(stored, replace(stored.record));
-    const arriving = await withFreeId(run, holder.record, { ...stored.record, isNull: false, mayBeDeleted });
+    const held = { ...stored.record, isNull: false, mayBeDeleted, wasVersioned: !stored.record.isNull || undefined };
+    const arriving = await withFreeId(run, holder.record, held);
     // The version's stamp may be ahead of this site's clock, and a new write must not get the same id.
     if (siteNumberOf(name) === run.bucket.sites.selfNumber) run.parts.context.stamps.next(name.stamp);
     const from = await planChange(run, run.bucket, leaving);

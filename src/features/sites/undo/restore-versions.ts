@@ -289,6 +289,7 @@ function restoredFrom(version: VersionRecord, nowMs: number): NewVersion {
     parentSite: undefined,
     removedAtMs: undefined,
     mayBeDeleted: undefined,
+    wasVersioned: undefined,
     undoOf: originalOf(version),
     lock: protectionOf(lock, { nowMs }) === undefined ? undefined : { ...lock, lineage: undefined },
   };

@@ -3,9 +3,10 @@
  * be judged in their order. docs/decisions/failover.md gives the reasons for the rules.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { findReplaceable, keepsVersions } from '../../../store/catalog/find-version.ts';
-import { isLastFile, roleOf } from '../../../store/catalog/last-files.ts';
+import { isLastFile, possibleLastFiles, roleOf } from '../../../store/catalog/last-files.ts';
 import { protectionOf } from '../../../store/catalog/object-lock.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { siteNumberOf, type VersionRecord, versionKey } from '../../../store/catalog/records/version.ts';
@@ -32,6 +33,7 @@ export type Scope = CallOptions & {
 const tableLog =
   /^((?:.*\/)?(?:_delta_log|\.hoodie))\/|^((?:.*\/)?metadata)\/(?:[^/]*\.metadata\.json(?:\.gz)?|version-hint\.text)$/s;
 const maxRemembered = 200_000;
+const maxCachedLastFiles = 1_000;
 
 export class Judge {
   readonly #scope: Scope;
@@ -44,6 +46,8 @@ export class Judge {
   readonly #incomplete = new Map<string, string | undefined>();
   /** The folders whose last file stays, although a write that was set aside has deleted it. */
   readonly #stillComplete = new Set<string>();
+  /** The epochs in which clients wrote the last files that were looked up recently. A missing file has 0. */
+  readonly #lastFileEpochs = new BoundedMap<string, number>(maxCachedLastFiles);
 
   constructor(scope: Scope) {
     this.#scope = scope;
@@ -73,8 +77,12 @@ export class Judge {
       return skip('the key was written or deleted since; --force replaces that');
     if (!force && write.mayBeDeleted === true)
       return skip('the home may have deleted it, or lost it in a restore or a failover; --force brings it back');
+    if (!force && write.wasVersioned === true && original.versioning !== 'enabled')
+      return skip("it was made with versioning, and could now destroy other versions; enable the bucket's versioning");
     if (!force && write.isDeleteMarker && (removes !== undefined || original.versioning !== 'enabled'))
       return skip('it deletes data for good that may be in use again; --force does that');
+    if (!force && (await this.#isInNewerFolder(write)))
+      return skip('another run has completed its folder since; --force mixes the files of both runs');
     if (this.#breaksCheckpoint(write, current, removes))
       return skip('it deletes a file of a checkpoint whose last file has stayed');
     if (await this.#completesFolder(write))
@@ -114,6 +122,24 @@ export class Judge {
     if (!write.isDeleteMarker || (removes !== undefined && removes.stamp !== current?.stamp)) return false;
     const { last, checkpoints } = roleOf(this.#scope.original, write.key);
     return checkpoints.some(({ path }) => path !== last?.of && this.#stillComplete.has(path));
+  }
+
+  /**
+   * Whether a folder above the write got its last file after the failover. A job that was repeated there may have given
+   * its files other names, as Spark does, so that the write replaces nothing and still spoils the result.
+   */
+  async #isInNewerFolder(write: VersionRecord): Promise<boolean> {
+    const { context, original } = this.#scope;
+    for (const key of possibleLastFiles(original, write.key)) {
+      let epoch = this.#lastFileEpochs.get(key);
+      if (epoch === undefined) {
+        const last = (await findReplaceable(context.kv, original, key, this.#scope)).current?.record;
+        epoch = last?.isDeleteMarker === false && last.undoOf === undefined ? last.homeEpoch : 0;
+        this.#lastFileEpochs.set(key, epoch);
+      }
+      if (epoch > write.homeEpoch) return true;
+    }
+    return false;
   }
 
   /** Returns the version that a delete removes for good. Undefined means that the delete adds a marker. */

@@ -97,6 +97,8 @@ const fields = {
   removedAtMs: optional(71, uintField),
   /** Only in a version that was set aside: the home may have deleted it, and dropped the tombstone too early. */
   mayBeDeleted: optional(72, flagField),
+  /** Only in a version that was set aside: it was not a `null` version in its own bucket. */
+  wasVersioned: optional(73, flagField),
   /** Only in a bucket with checkpoint rules: the size of the object that this one has overwritten. */
   replacedBytes: optional(75, uintField),
 };
