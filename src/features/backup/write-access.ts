@@ -9,6 +9,8 @@ import { equalBytes } from '../../base/bytes.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import { bucketRange } from '../../store/catalog/records/bucket.ts';
 import { type RepositoryRecord, repositoryCodec, repositoryKey } from '../../store/catalog/records/repository.ts';
 import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import { untilAnswered } from '../../store/kv/retried-reads.ts';
@@ -56,6 +58,11 @@ export async function inspect(
     // Job files can be lost, and the copy in a volume has none, so the newest snapshot counts as well.
     const maker = snapshots.at(-1)?.storeId ?? source.storeId;
     const other = maker === source.storeId ? await findOtherStore(repository, source, { signal }) : maker;
+    if (
+      maker !== source.storeId &&
+      (await source.kv.range({ ...bucketRange, limit: 1 }, { signal })).entries.length === 0
+    )
+      throw notRestored(url, maker);
     if (other !== undefined) throw belongsToOther(url, { other, own: source.storeId, snapshots });
   }
   const isEmpty = snapshots.length + damaged.length === 0;
@@ -69,6 +76,16 @@ export async function inspect(
       },
     });
   return { snapshots, damaged, last };
+}
+
+/** An empty store often stands in for a lost one. If it adopted the backups, its empty snapshots would replace them. */
+function notRestored(url: string, maker: string): CopysetError {
+  const command = `copyset backup restore ${shellWord(url)}`;
+  const problem = `The backups in ${url} belong to another store, ${maker}, and this store is empty`;
+  const hint =
+    `if it replaces that store, bring the data back with \`${command}\`, or from the other sites if it had any. ` +
+    'Otherwise choose another backup-url. Do not use --adopt --force yet, because the newest snapshot would be empty';
+  return new CopysetError('precondition_failed', problem, { details: { hint, commands: [command] } });
 }
 
 type Dispute = { readonly other: string; readonly own: string; readonly snapshots: readonly Snapshot[] };

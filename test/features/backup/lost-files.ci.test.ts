@@ -91,3 +91,18 @@ test('a drill does not pass with the snapshot of another copy of the store', asy
   await followAdvice('backup.failed', site.directory);
   expect((await run('verify')).code).toBe(0);
 });
+
+test('an empty store in place of a lost one is told to restore the backups before it adopts them', async () => {
+  const { site, client, url, run, create } = await startWithBackups();
+  await client.putObject({ Bucket: 'models', Key: 'key', Body: 'content' });
+  await create();
+  await site.stop();
+  await site.erase();
+  await site.start();
+  await run('create');
+  expect(await commandsFor('backup.failed', site.directory)).toEqual([`restore ${url}`, 'create']);
+  await run('restore', url);
+  await run('create');
+  await followAdvice('backup.failed', site.directory, { choose: '--adopt --force' });
+  expect((await run('ls')).lines).toMatchObject([{ versions: 1 }, { versions: 1 }]);
+});
