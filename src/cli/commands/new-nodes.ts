@@ -125,6 +125,7 @@ function rekeySteps(siteKey: string, otherNodes: readonly string[]): string {
      copyset node rekey ${siteKey}
 
 2. Stop all nodes, and start them again. Until then, the old key works. Nodes with different keys refuse each other.
+   With \`tls: site\`, clients then fail until they have the new tls/authority.pem from a data directory.
 3. The thief also has the root key. Replace it and the access keys, as docs/operating/replace-secrets.md describes.
 `;
 }

@@ -7,6 +7,9 @@ import { renewedCertificate, testCertificate } from '../../../../test/support/te
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { JobRunner } from '../../../base/jobs/runner.ts';
 import { createLog } from '../../../base/observe/log.ts';
+import { systemRandom } from '../../../base/random.ts';
+import { serverCertificate } from '../../../store/startup/site/authority.ts';
+import { newSiteKey } from '../../../store/startup/site/site-key.ts';
 import { readCertificate, watchCertificate } from './certificate-files.ts';
 import type { Certificate } from './http-server.ts';
 
@@ -62,3 +65,19 @@ test('a key of another type than that of the certificate is rejected', async () 
   await writeFile(files.key, generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' }));
   await expect(readCertificate(files)).rejects.toThrow('not a valid pair');
 });
+
+test.for([true, false])(
+  'an expired certificate is reported, and replaces no valid one (in use: %s)',
+  async (isInUse) => {
+    const validity = { notBefore: new Date(0), notAfter: new Date(1_000) };
+    const expired = await serverCertificate(newSiteKey(systemRandom), ['localhost'], validity);
+    await writeFile(files.cert, expired.certificate);
+    await writeFile(files.key, expired.key);
+    const current = isInUse ? await readCertificate(files) : testCertificate;
+    const lines: string[] = [];
+    const log = createLog({ level: 'warn', clock, write: (line) => void lines.push(line) });
+    await using runner = new JobRunner({ clock, log });
+    watchCertificate('S3', { files, current, onChange: () => expect.unreachable(), runner, log });
+    await expect.poll(() => lines[0]).toContain(isInUse ? 'clients refuse it' : 'stays in use');
+  },
+);

@@ -1,6 +1,8 @@
 /** Reads the certificate files of the S3 API, and reads them again when they change. */
+import { X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { readAuthorities } from '../../../base/authorities-file.ts';
+import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
@@ -48,20 +50,34 @@ type WatchOptions = {
 
 /**
  * Polls the files and calls `onChange` for each new certificate. If the files are invalid, perhaps because only one of
- * them has been replaced so far, the previous certificate stays in use.
+ * them has been replaced so far, the previous certificate stays in use. An expired certificate does not replace a
+ * valid one either, and makes the job fail, so that `status` reports it.
  */
 export function watchCertificate(api: 'S3' | 'admin', options: WatchOptions): BackgroundJob {
   const { files, onChange, runner, log } = options;
-  let current = JSON.stringify(options.current);
+  let current = options.current;
   const rules: JobRules = { on: 'every-node', withOldCatalog: 'run', pauseMs: pollEveryMs };
   return runner.every(`certificate of the ${api} API`, rules, async () => {
     const certificate = await readCertificate(files).catch((cause: unknown) => {
       const { code, message } = toCopysetError(cause);
       throw new CopysetError(code, `${message}. The previous certificate stays in use`, { cause });
     });
-    if (JSON.stringify(certificate) === current) return;
-    onChange(certificate);
-    current = JSON.stringify(certificate);
-    log.info('The TLS certificate changed. New connections use the new one.', { path: files.cert });
+    const isExpired = hasExpired(certificate);
+    if (JSON.stringify(certificate) !== JSON.stringify(current) && (!isExpired || hasExpired(current))) {
+      onChange(certificate);
+      current = certificate;
+      log.info('The TLS certificate changed. New connections use the new one.', { path: files.cert });
+    }
+    if (!isExpired) return;
+    const effect = hasExpired(current) ? 'clients refuse it' : 'the previous certificate stays in use';
+    throw new CopysetError(
+      'request.invalid',
+      `${files.cert} has expired, so ${effect}. Renew it, or correct the clock`,
+    );
   });
+}
+
+/** Only the server's own certificate counts, because clients can often do without an expired one in its chain. */
+function hasExpired({ cert }: Certificate): boolean {
+  return new X509Certificate(cert).validToDate.getTime() < systemClock.wallMs();
 }
