@@ -6,6 +6,7 @@ import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { give } from '../../base/block-memory.ts';
 import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
+import { hex } from '../../base/bytes.ts';
 import { type CopyResult, type CopyTurn, copyInOrder } from '../../base/checkpoints/copy-order.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
@@ -17,10 +18,10 @@ import { bindingRetention } from '../../store/catalog/object-lock.ts';
 import { adding, planVersions } from '../../store/catalog/plan-versions.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { epochKey } from '../../store/catalog/records/layout-entry.ts';
-import { type VersionRecord, versionCodec, versionKey } from '../../store/catalog/records/version.ts';
+import { haveSameBlocks, type VersionRecord, versionCodec, versionKey } from '../../store/catalog/records/version.ts';
 import { requireWriter } from '../../store/catalog/replicated.ts';
 import { maxAttempts, readRecord, type Stored, unchanged } from '../../store/catalog/stored.ts';
-import { reloadBucket, removeVersion } from '../../store/catalog/versions.ts';
+import { changeContent, reloadBucket, removeVersion } from '../../store/catalog/versions.ts';
 import type { Expectation, Put } from '../../store/kv/kv.ts';
 import { walkContent } from '../../store/object/content/manifest.ts';
 import { writeContent } from '../../store/object/content/write-content.ts';
@@ -30,6 +31,7 @@ import { chooseEncryption, wrapContentKey } from '../../store/object/encryption/
 import { encryptionInfo } from '../../store/object/encryption/encryption.ts';
 import { headersOf } from '../../store/object/info.ts';
 import { tryCommitVersion } from '../../store/object/objects.ts';
+import { hasFollowers } from '../../store/object/tensors/cut-new-version.ts';
 import { type FindSaved, joinsOtherSave, keepsDate } from './checkpoint-dates.ts';
 import { KeyCheck } from './needed-keys.ts';
 import { blocksOf, DamageList, type NeededBlock, type ReadBlock } from './records.ts';
@@ -196,7 +198,10 @@ export class Restore {
     // `addAll` has reported why it left this version out.
     if (wasAdded && own === undefined) return 'failed';
     const isLost = own !== undefined && !(await this.#isReadable(own.record));
-    if (isLost) await this.#heal(bucket, own.record, saved);
+    if (isLost && !(await this.#heal(bucket, own, saved))) {
+      if (isCurrent) return await this.#writeObject(bucket, saved, { ...turn, checked: undefined, isCounted: false });
+      this.damage.add(saved, this.#names, hasOtherBlocks);
+    }
     const isCounted = wasAdded || isLost;
     if (isCurrent) return await this.#writeObject(bucket, saved, { ...turn, checked: own?.record, isCounted });
     if (!isCounted) this.#advance(version.bytes);
@@ -214,7 +219,8 @@ export class Restore {
     const { kv } = this.#context;
     const found = await findReplaceable(kv, bucket.record, saved.version.key, this.#call);
     const current = found.current?.record;
-    const encrypts = needsEncryption(bucket.record, saved.version);
+    // The bucket's default cannot have encrypted an object with a client's key.
+    const encrypts = needsEncryption(bucket.record, saved.version) && current?.encryption?.kind !== 'sse-c';
     const isSame =
       current !== undefined && isSameObject(encrypts ? { ...current, encryption: undefined } : current, saved.version);
     const isIntact = isSame && (current.stamp === checked?.stamp || (await this.#isReadable(current)));
@@ -309,16 +315,29 @@ export class Restore {
     }
   }
 
-  /** Stores the blocks of a version again. The version itself stays as it is. */
-  #heal({ record }: Stored<BucketRecord>, { classId }: VersionRecord, saved: Saved): Promise<void> {
-    const session = new WriteSession(this.#context, { classId, quorum: record.writeQuorum });
-    const heal = async () => {
-      if (!(await this.#copyBlocks(session, saved))) return;
-      // No record changes, but the session queues the copies that it could not write.
-      await session.commit(async () => undefined, { ...this.#call, contents: [saved.version] });
-      this.#count(saved);
-    };
-    return heal().finally(session.end);
+  /**
+   * Stores the blocks of a version again. If it was cut at its tensors since, it gets its former blocks back. Resolves
+   * with false if its record cannot be changed, for example because other sites or edges may have it.
+   */
+  async #heal(opened: Stored<BucketRecord>, own: Stored<VersionRecord>, saved: Saved): Promise<boolean> {
+    const { kv } = this.#context;
+    const { blocks, manifest, manifestDepth } = saved.version;
+    const content = { classId: own.record.classId, blocks, manifest, manifestDepth };
+    const wasCut = !haveSameBlocks(own.record, content);
+    const bucket = wasCut ? await reloadBucket(kv, opened, this.#call) : opened;
+    if (wasCut && (await hasFollowers(kv, bucket.record, this.#call))) return false;
+    const session = new WriteSession(this.#context, { classId: content.classId, quorum: bucket.record.writeQuorum });
+    using _ = { [Symbol.dispose]: session.end };
+    // A block that the backup lacks has been reported, and leaves nothing else to try.
+    if (!(await this.#copyBlocks(session, saved))) return true;
+    const change = { version: own, content, expect: [unchanged(bucket)] };
+    // Even if no record changes, the session queues the copies that it could not write.
+    const isHealed = await session.commit(
+      async (guard) => !wasCut || (await changeContent(kv, { ...change, guard }, this.#call)),
+      { ...this.#call, contents: [content] },
+    );
+    if (isHealed) this.#count(saved);
+    return isHealed;
   }
 
   async #inSession<T>({ record }: Stored<BucketRecord>, work: (session: WriteSession) => Promise<T>): Promise<T> {
@@ -386,6 +405,7 @@ export class Restore {
 }
 
 const differsInStore = 'the store has another object with this name';
+const hasOtherBlocks = 'the backup has this lost version in other blocks; use a later backup, or --into';
 
 function needsEncryption(bucket: BucketRecord, version: VersionRecord): boolean {
   return version.encryption === undefined && bucket.encryption?.kind !== undefined;
@@ -455,7 +475,7 @@ function requireSameRestore(opened: BucketRecord, now: BucketRecord): void {
 
 function isSameObject(left: VersionRecord, right: VersionRecord): boolean {
   const describe = (version: VersionRecord) => {
-    const { isDeleteMarker, etag, bytes, tags = {}, acl } = version;
+    const { isDeleteMarker, etag, bytes, tags = {}, acl, encryption } = version;
     return JSON.stringify([
       isDeleteMarker,
       etag,
@@ -463,7 +483,9 @@ function isSameObject(left: VersionRecord, right: VersionRecord): boolean {
       headersOf(version),
       tags,
       acl,
-      encryptionInfo(version.encryption),
+      encryptionInfo(encryption),
+      // A copy onto itself can change the client's key and nothing else.
+      encryption?.kind === 'sse-c' && hex(encryption.wrappedKey),
     ]);
   };
   return describe(left) === describe(right);

@@ -1,11 +1,11 @@
-/** A restore into an existing bucket follows that bucket's default encryption. */
+/** A restore into an existing bucket follows that bucket's default encryption, and undoes a change of keys. */
 
 import { expect, test } from 'vitest';
 import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { allVersions, versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';
 import { walkContent } from '../../../src/store/object/content/manifest.ts';
-import { readAll } from '../../support/bodies.ts';
+import { bodyOf, readAll } from '../../support/bodies.ts';
 import { Backups } from './in-memory.ts';
 
 const contents = { empty: '', small: 'a secret', 'with-manifest': 'a secret'.repeat(1000) };
@@ -34,6 +34,9 @@ test('objects that were not encrypted come back encrypted, and only once', async
       expect(Buffer.from(block).includes('a secret')).toBe(false);
     }
   expect(await restore()).toMatchObject({ restored: 0, unchanged: 3 });
+  const path = { bucket: 'runs', key: 'small' };
+  await store.copy(path, path, { encryption: { kind: 'sse-c', customerKey: backups.random.bytes(32) } });
+  expect(await restore()).toMatchObject({ restored: 1, unchanged: 2 });
 });
 
 test('an object whose blocks the backup lacks is reported, and not stored', async () => {
@@ -41,4 +44,21 @@ test('an object whose blocks the backup lacks is reported, and not stored', asyn
   for await (const { name } of backups.files.list('packs', {})) await backups.files.delete(`packs/${name}`, {});
   expect(await restore()).toMatchObject({ restored: 1, damagedVersions: 2 });
   await expect(backups.storage.store.head('runs', 'small')).rejects.toMatchObject({ code: 'not_found' });
+});
+
+test("an object that was copied onto itself with another client's key differs from its backup", async () => {
+  const backups = await Backups.start();
+  const { store, context } = backups.storage;
+  const newKey = () => ({ kind: 'sse-c', customerKey: backups.random.bytes(32) }) as const;
+  const encryption = newKey();
+  const { customerKey } = encryption;
+  const path = { bucket: 'runs', key: 'mine' };
+  await store.put('runs', 'mine', { headers: { metadata: {} }, body: bodyOf(Buffer.from('a secret')), encryption });
+  const snapshot = await backups.backUp();
+  await store.copy({ ...path, customerKey }, path, { encryption: newKey() });
+  const restore = (options = {}) => restoreObjects(backups.open(), snapshot, context, options);
+  expect(await restore()).toMatchObject({ keptVersions: 1 });
+  expect(await restore({ overwrites: true })).toMatchObject({ restored: 1 });
+  expect(Buffer.from(await readAll(await store.get('runs', 'mine', { customerKey }))).toString()).toBe('a secret');
+  expect(await restore()).toMatchObject({ unchanged: 1 });
 });
