@@ -9,8 +9,9 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { give } from '../../../base/block-memory.ts';
 import { type BlockName, partitionOf } from '../../../base/block-name.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import { enqueueRepairs, findRepair, type RepairEntry } from '../../catalog/repair-queue.ts';
@@ -24,7 +25,12 @@ import { SettledBlocks } from './settled-blocks.ts';
 /** Background work fails with `disk.full` rather than take the space that is kept for clients. */
 type Urgency = { readonly isBackground?: boolean };
 
-type WritePolicy = Urgency & { readonly classId: number; readonly quorum: number };
+type WritePolicy = Urgency & {
+  readonly classId: number;
+  readonly quorum: number;
+  /** Reads each block that the volumes have already, and replaces it if that fails. */
+  readonly checksPresent?: boolean;
+};
 
 type CommitOptions = CallOptions & {
   /** What the commit refers to. Without it, a long write fails with `busy` if settled blocks have to move. */
@@ -74,12 +80,25 @@ export class WriteSession {
     using _ = isBackground ? await room?.claimBlock(block, quorum, options) : undefined;
     await this.#protect(name, options);
     const found = await blocks.write(block, { ...options, quorum });
-    // The copies of a block that is queued for repair may be damaged, and this upload may have the only good data.
-    const isDoubtful = found.wasPresent && (await findRepair(this.#context.kv, block.address, options)) !== undefined;
+    const isDoubtful = found.wasPresent && (await this.#mayBeDamaged(block, options));
     const written = isDoubtful ? await blocks.write(block, { ...options, quorum, replace: true }) : found;
     this.#written.set(name, written);
     if (this.#isFull()) await this.#settle(options);
     return written;
+  }
+
+  async #mayBeDamaged({ address }: BlockToWrite, options: CallOptions): Promise<boolean> {
+    const { kv, blocks } = this.#context;
+    // The copies of a block that is queued for repair may be damaged, and this upload may have the only good data.
+    if ((await findRepair(kv, address, options)) !== undefined) return true;
+    if (this.#placing.checksPresent !== true) return false;
+    try {
+      give(await blocks.read({ name: address.name, classId: this.classId }, { ...options, skipsTiers: true }));
+      return false;
+    } catch (error) {
+      if (isCopysetError(error, 'block.unavailable')) return true;
+      throw error;
+    }
   }
 
   /**

@@ -1,4 +1,4 @@
-/** A version that was cut at its tensors after a backup has other blocks than the backup. */
+/** A restore makes objects readable whose data the store has lost. */
 
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
@@ -8,12 +8,13 @@ import { edgeCodec, edgeKey } from '../../../src/store/catalog/records/edge.ts';
 import { allVersions, versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';
 import { cutVersion } from '../../../src/store/object/tensors/cut-later.ts';
+import type { MemoryVolume } from '../../../src/store/volume/memory/memory-volume.ts';
 import { readAll } from '../../support/bodies.ts';
 import { deleteBlock } from '../../support/delete-block.ts';
 import { safetensorsOf } from '../../support/safetensors.ts';
 import { Backups } from './in-memory.ts';
 
-test.each([false, true])('a restore brings back its lost data (with an edge: %s)', async (hasEdge) => {
+test.each([false, true])('the version was cut at its tensors since (with an edge: %s)', async (hasEdge) => {
   const backups = await Backups.start();
   const { store, context } = backups.storage;
   const model = safetensorsOf(['a', 'b', 'c'].map((name) => ({ name, data: backups.random.bytes(1500) })));
@@ -31,4 +32,17 @@ test.each([false, true])('a restore brings back its lost data (with an edge: %s)
   expect(Buffer.from(await readAll(await store.get('runs', 'model')))).toEqual(model);
   // An edge learns the blocks of a version only once, so it needs a new version.
   expect((await readVersion()).stamp > name.stamp).toBe(hasEdge);
+});
+
+test.each(['runs', 'other'])('blocks have damage that no reader has met yet (into %s)', async (into) => {
+  const backups = await Backups.start();
+  const { store, context } = backups.storage;
+  const content = Buffer.from(backups.random.bytes(2000));
+  await backups.put('model', content);
+  const snapshot = await backups.backUp();
+  const volume = backups.volume as MemoryVolume;
+  for (const { address } of await volume.list({ limit: 100 })) volume.corrupt(address, (stored) => stored.fill(0, -50));
+
+  await restoreObjects(backups.open(), snapshot, context, { bucket: 'runs', into });
+  expect(Buffer.from(await readAll(await store.get(into, 'model')))).toEqual(content);
 });
