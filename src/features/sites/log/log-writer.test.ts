@@ -5,6 +5,7 @@ import { seededRandom } from '../../../base/random.ts';
 import { logBatchKey, logCursorCodec, logCursorKey, logHeadCodec } from '../../../store/catalog/records/bucket-log.ts';
 import { tombstonePut } from '../../../store/catalog/records/tombstone.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
+import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
 import { LogWriter } from './log-writer.ts';
 import { judgePosition, readBatches } from './read-log.ts';
@@ -12,8 +13,8 @@ import { judgePosition, readBatches } from './read-log.ts';
 function start() {
   const random = seededRandom(1);
   const kv = new MemoryKv({ random });
-  const newWriter = (wallMs = () => 0) =>
-    new LogWriter({ kv, random, log: silentLog, wallMs, signal: new AbortController().signal });
+  const newWriter = (wallMs = () => 0, view: Kv = kv) =>
+    new LogWriter({ kv: view, random, log: silentLog, wallMs, signal: new AbortController().signal });
   const remove = (bucket: BucketId, stamps: readonly number[], key = 'key') =>
     stamps.map((stamp) => tombstonePut(bucket, { key, stamp, site: 1 }, 0));
   /** Returns the stamps of all removals in the bucket's log. */
@@ -37,6 +38,39 @@ test('a revision that does not fit into one commit is logged exactly once, by co
   await kv.commit({ put: buckets.flatMap((bucket) => remove(bucket, [3])) });
   await Promise.all([newWriter().catchUp(), newWriter().catchUp()]);
   for (const bucket of buckets) expect(await logged(bucket)).toEqual([2, 1, 3]);
+});
+
+test('a backlog that is spread over many buckets is read once, and takes one batch for each', async () => {
+  const { kv, newWriter, remove, logged } = start();
+  const buckets = Array.from({ length: 48 }, (_, at) => bucketId(at));
+  for (const bucket of buckets) await newWriter().open(bucket);
+  const stamps = [1, 2, 3, 4, 5];
+  for (const stamp of stamps) await kv.commit({ put: buckets.flatMap((bucket) => remove(bucket, [stamp])) });
+  const work = { pages: 0, commits: 0 };
+  const counting = withCommit(kv, (commit) => kv.commit(commit).finally(() => work.commits++));
+  const changes: Kv['changes'] = (after, limit) => kv.changes(after, limit).finally(() => work.pages++);
+  await newWriter(undefined, { ...counting, changes }).catchUp();
+  expect(work).toEqual({ pages: 1, commits: 2 });
+  for (const bucket of buckets) expect(await logged(bucket)).toEqual(stamps);
+});
+
+test.each([1, 2, 3, 100])('writers that crash after %i commits log each change once, in order', async (commits) => {
+  const { kv, newWriter, remove, logged } = start();
+  const buckets = Array.from({ length: 30 }, (_, at) => bucketId(at));
+  for (const bucket of buckets) await newWriter().open(bucket);
+  // The changes of two buckets are too large for one commit.
+  const stampsOf = (at: number, round: number) =>
+    Array.from({ length: at % 15 === 7 ? 35 : 1 }, (_, older) => 100 * round - older);
+  const rounds = [1, 2, 3, 4, 5, 6, 7, 8, 9];
+  for (const round of rounds)
+    await kv.commit({ put: buckets.flatMap((bucket, at) => remove(bucket, stampsOf(at, round), 'k'.repeat(1_000))) });
+  for (let crashes = 0; crashes < 6; crashes++) {
+    let left = commits;
+    const crashing = withCommit(kv, (commit) => (left-- > 0 ? kv.commit(commit) : Promise.reject(new Error('crash'))));
+    await Promise.allSettled([newWriter(undefined, crashing).catchUp()]);
+  }
+  for (const [at, bucket] of buckets.entries())
+    expect(await logged(bucket)).toEqual(rounds.flatMap((round) => stampsOf(at, round)));
 });
 
 test('a writer that is behind does not log what was committed before a log was opened', async () => {

@@ -5,19 +5,20 @@
  *
  * 1. It reads the clock, and then the catalog's revision.
  * 2. It reads the change log from its cursor up to that revision.
- * 3. It appends one batch for each bucket that has a log, and moves its cursor in the same commit.
+ * 3. It appends one batch for each bucket that has a log, and moves its cursor in the same commit. If that takes
+ *    several commits, some logs get ahead of the cursor, and their heads say how far they are.
  *
  * The logs then cover everything that was committed before the time of step 1; watermarks rely on that. Every node may
  * run the writer, because its commits expect the cursor. If the changes after the cursor are lost, the writer starts a
  * new generation, in which all logs begin again and all replicas scan.
  */
 
-import { assert } from '../../../base/assert.ts';
+import { assert, present } from '../../../base/assert.ts';
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import { mapBounded } from '../../../base/async/promises.ts';
 import { compareBytes, equalBytes, hex } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { type BucketId, newId } from '../../../base/ids.ts';
-import { getOrCreate } from '../../../base/memoize.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
 import { KiB } from '../../../base/units.ts';
@@ -57,6 +58,7 @@ export type LogWriterOptions = {
 };
 
 const revisionsPerPage = 200;
+const headsAtOnce = 256;
 /** One commit has room for this many buckets and bytes. A single larger change is committed alone. */
 const maxBucketsPerCommit = 24;
 const maxBytesPerCommit = 256 * KiB;
@@ -66,7 +68,8 @@ const bytesPerBatch = 80;
 const maxUnstoredRevisions = 1_000;
 const maxUnstoredMs = 60_000;
 
-type Heads = ReadonlyMap<BucketId, Stored<LogHead>>;
+/** An append replaces the heads that it has changed. */
+type Heads = Map<BucketId, Stored<LogHead>>;
 
 export class LogWriter {
   readonly #options: LogWriterOptions;
@@ -195,7 +198,7 @@ export class LogWriter {
     return { ...cursor, revision: last.revision, logged, coveredMs: last.atMs };
   }
 
-  /** Makes at most one commit. Resolves with true if the logs then cover `goal`. */
+  /** Logs at most one page of changes. Resolves with true if the logs then cover `goal`. */
   async #logUpTo(stored: Stored<LogCursor>, from: LogCursor, goal: Coverage, options: CallOptions): Promise<boolean> {
     let read = from;
     while (read.revision < goal.revision) {
@@ -205,22 +208,35 @@ export class LogWriter {
       const logged = puts.filter(
         ({ bucket, revision }) => revision > (heads.get(bucket)?.record.afterRevision ?? revision),
       );
-      const taken = logged.slice(0, countThatFit(logged));
-      const left = logged[taken.length];
-      read =
-        left === undefined
-          ? { ...read, revision: changes.at(-1)?.revision ?? goal.revision, logged: 0 }
-          : { ...read, revision: left.revision - 1, logged: left.index };
-      if (taken.length === 0) continue;
+      read = { ...read, revision: changes.at(-1)?.revision ?? goal.revision, logged: 0 };
+      if (logged.length === 0) continue;
       const isDone = read.revision >= goal.revision;
       const cursor = { ...read, coveredMs: isDone ? goal.atMs : read.coveredMs };
-      return (await this.#append(stored, { cursor, puts: taken, heads, sinceMs: from.coveredMs }, options)) && isDone;
+      const page = { cursor, puts: logged, heads, sinceMs: from.coveredMs };
+      return (await this.#appendPage(stored, page, options)) && isDone;
     }
     const unstored = read.revision - stored.record.revision;
     const isOverdue = unstored !== 0 && Math.abs(goal.atMs - this.#seenAtMs) >= maxUnstoredMs;
     if (unstored < maxUnstoredRevisions && !isOverdue) return true;
     const cursor = { ...read, coveredMs: goal.atMs };
-    return this.#append(stored, { cursor, puts: [], heads: new Map(), sinceMs: from.coveredMs }, options);
+    return this.#appendPage(stored, { cursor, puts: [], heads: new Map(), sinceMs: from.coveredMs }, options);
+  }
+
+  /** Appends the puts in as few commits as possible. Resolves with false if another commit has come between them. */
+  async #appendPage(first: Stored<LogCursor>, page: Append, options: CallOptions): Promise<boolean> {
+    let left = page.puts;
+    for (let stored: Stored<LogCursor> | undefined = first; stored !== undefined; ) {
+      const whole = wholeBucketsThatFit(left);
+      const taken = new Set(whole.length > 0 ? whole : left.slice(0, countThatFit(left)));
+      left = left.filter((put) => !taken.has(put));
+      const [next] = left;
+      const stop = next && { revision: next.revision - 1, logged: next.index, coveredMs: page.sinceMs };
+      const cursor: LogCursor = { ...page.cursor, recent: stored.record.recent, ...stop };
+      const isAhead = whole.length > 0 && next !== undefined;
+      stored = await this.#append(stored, { ...page, cursor, puts: [...taken], isAhead }, options);
+      if (next === undefined) return stored !== undefined;
+    }
+    return false;
   }
 
   /**
@@ -228,35 +244,42 @@ export class LogWriter {
    * opened before one of them was committed is always found.
    */
   async #readHeads(puts: readonly LoggedPut[], generation: string, options: CallOptions): Promise<Heads> {
-    const heads = new Map<BucketId, Stored<LogHead>>();
-    for (const bucket of new Set(puts.map((put) => put.bucket))) {
+    const buckets = [...new Set(puts.map((put) => put.bucket))];
+    const heads = await mapBounded(buckets, headsAtOnce, async (bucket) => {
       const head = await readRecord(this.#options.kv, logHeadCodec, logHeadKey(bucket), options);
-      if (head?.record.generation === generation) heads.set(bucket, head);
-    }
-    return heads;
+      return head?.record.generation === generation ? [[bucket, head] as const] : [];
+    });
+    return new Map(heads.flat());
   }
 
-  async #append(stored: Stored<LogCursor>, { cursor, puts, heads, sinceMs }: Append, options: CallOptions) {
+  /** Makes one commit. Resolves with the new cursor, or with undefined if the cursor or a head has changed. */
+  async #append(
+    stored: Stored<LogCursor>,
+    { cursor, puts, heads, sinceMs, isAhead }: Append & Pick<BatchOptions, 'isAhead'>,
+    options: CallOptions,
+  ): Promise<Stored<LogCursor> | undefined> {
     const { kv, random, wallMs } = this.#options;
-    const byBucket = new Map<BucketId, LoggedPut[]>();
-    for (const put of puts) getOrCreate(byBucket, put.bucket, () => []).push(put);
+    const byBucket = Map.groupBy(puts, ({ bucket }) => bucket);
     const changed = [...heads].filter(([bucket]) => byBucket.has(bucket));
     assertCursorAdvances(stored.record, cursor);
     assert(
       changed.every(([, head]) => head.record.generation === cursor.generation),
       'batches are appended only to logs of the current generation',
     );
-    const value = logCursorCodec.encode(withAppends(cursor, [...byBucket.keys()]));
-    const batches = changed.flatMap(([bucket, head]) =>
-      batchPuts(bucket, head.record, byBucket.get(bucket) ?? [], { sinceMs, nonce: newId(random) }),
+    const record = withAppends(cursor, [...byBucket.keys()]);
+    const value = logCursorCodec.encode(record);
+    const planned = changed.map(([bucket, head]) =>
+      planBatch(bucket, head.record, byBucket.get(bucket) ?? [], { sinceMs, isAhead, nonce: newId(random) }),
     );
+    const batches = planned.flatMap(({ batch, head }) => [batch, { key: head.key, value: head.value }]);
     const expect = [unchanged(stored), ...changed.map(([, head]) => unchanged(head))];
     const put = [{ key: logCursorKey, value }, ...batches];
-    if (!(await kv.commit({ expect, put, isEssential: puts.length === 0 }, options)).committed) return false;
+    if (!(await kv.commit({ expect, put, isEssential: puts.length === 0 }, options)).committed) return undefined;
+    for (const { bucket, head } of planned) heads.set(bucket, head);
     this.#seenCursor = value;
     this.#seenAtMs = wallMs();
     this.#notify((bucket) => byBucket.has(bucket));
-    return true;
+    return { key: logCursorKey, value, record };
   }
 
   /** Removes the cursor. A full catalog can then trim its change log, and the next `open` starts a new generation. */
@@ -320,6 +343,22 @@ type Append = {
   readonly sinceMs: number;
 };
 
+/**
+ * Returns all puts of as many buckets as fit into one commit. In the order of their revisions, writes that are spread
+ * over many buckets would each need a batch, and the writer could not keep up with the clients.
+ */
+function wholeBucketsThatFit(puts: readonly LoggedPut[]): LoggedPut[] {
+  const taken: LoggedPut[][] = [];
+  let room = maxBytesPerCommit;
+  for (const own of Map.groupBy(puts, ({ bucket }) => bucket).values()) {
+    const bytes = own.reduce((sum, { value }) => sum + value.byteLength, 0);
+    if (bytes > room) continue;
+    room -= bytes;
+    if (taken.push(own) === maxBucketsPerCommit) break;
+  }
+  return taken.flat();
+}
+
 /** Returns how many of the first puts fit into one commit. */
 function countThatFit(puts: readonly LoggedPut[]): number {
   const buckets = new Set<BucketId>();
@@ -331,13 +370,12 @@ function countThatFit(puts: readonly LoggedPut[]): number {
   return beyond < 0 ? puts.length : Math.max(1, beyond);
 }
 
+/** `isAhead` says that the cursor may stay before the puts. They must include all of their last revision. */
+type BatchOptions = { readonly sinceMs: number; readonly nonce: string; readonly isAhead: boolean };
+
 /** Returns the records of the next batch and of the new head. */
-function batchPuts(
-  bucket: BucketId,
-  head: LogHead,
-  puts: readonly LoggedPut[],
-  { sinceMs, nonce }: { readonly sinceMs: number; readonly nonce: string },
-): Put[] {
+function planBatch(bucket: BucketId, head: LogHead, puts: readonly LoggedPut[], options: BatchOptions) {
+  const { sinceMs, nonce, isAhead } = options;
   assert(puts.length > 0, 'a batch has at least one change');
   const changes = puts.map(toBucketChange);
   const end = {
@@ -349,8 +387,12 @@ function batchPuts(
     recordBytes: puts.reduce((sum, { value }) => sum + value.byteLength, head.end.recordBytes + bytesPerBatch),
   };
   const sinceRevision = (puts[0]?.revision ?? 1) - 1;
-  return [
-    { key: logBatchKey(bucket, end.sequence), value: logBatchCodec.encode({ end, sinceMs, sinceRevision, changes }) },
-    { key: logHeadKey(bucket), value: encodeHead({ ...head, end }) },
-  ];
+  const afterRevision = isAhead ? present(puts.at(-1), 'the last change').revision : head.afterRevision;
+  const record = { ...head, end, afterRevision };
+  const value = logBatchCodec.encode({ end, sinceMs, sinceRevision, changes });
+  return {
+    bucket,
+    batch: { key: logBatchKey(bucket, end.sequence), value },
+    head: { key: logHeadKey(bucket), value: encodeHead(record), record },
+  };
 }

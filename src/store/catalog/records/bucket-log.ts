@@ -60,7 +60,10 @@ const headFields = {
    */
   start: required(2, logPositionField),
   end: required(3, logPositionField),
-  /** Changes up to this revision are not logged, because their removals may have no tombstones. */
+  /**
+   * The writer skips the changes up to this revision. They are already logged, or they are older than the log, so that
+   * their removals may have no tombstones.
+   */
   afterRevision: required(4, uintField),
 };
 
