@@ -294,3 +294,14 @@ test('a first copy follows the log between large versions, drops tombstones, and
     expect(sites.keys('b')).not.toContain('key-199');
     expect(await undoAll(sites)).toMatchObject({ restored: 1 });
   }));
+
+test('a planned move also catches up with what was written while it caught up', () =>
+  tellRoles(two, async (sites) => {
+    sites.network.bytesPerSecond = 5;
+    await sites.put('backlog');
+    const moving = sites.replication('b').takeOver(bucket);
+    await sites.clock.sleep(15_000);
+    await sites.put('meanwhile');
+    expect(await moving).toMatchObject({ kind: 'planned' });
+    expect(sites.keys('b')).toEqual(['backlog', 'meanwhile']);
+  }));

@@ -20,7 +20,7 @@ import { movedRoles } from '../core/change-roles.ts';
 import { requestHome } from '../link/messages.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
-import { askAbout, findAgreed } from './agree.ts';
+import { askAbout, findAgreed, type Partner } from './agree.ts';
 import { becomeWriter } from './become-writer.ts';
 import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
@@ -41,9 +41,24 @@ export async function moveHere(
   { isTemporary, ...options }: MoveOptions,
 ): Promise<void> {
   const home = { parts, bucket, site: bucket.sites.home };
-  await catchUpWith(home, options);
+  await closeInOn(home, options);
   if (waitsToWrite(bucket.sites)) return await becomeWriter(parts, bucket, options);
   await adoptNewerRoles(parts, bucket, (await askAbout(home, requestHome, { isTemporary }, options)).roles, options);
+}
+
+/**
+ * What clients write during a long catch-up would not arrive while the home holds its writes back. So this catches up
+ * again, for as long as that keeps getting quicker.
+ */
+async function closeInOn(home: Partner, options: CallOptions): Promise<void> {
+  const { clock } = home.parts.context;
+  for (let earlierMs = Number.POSITIVE_INFINITY; ; ) {
+    const beganMs = clock.monotonicMs();
+    await catchUpWith(home, options);
+    const tookMs = clock.monotonicMs() - beganMs;
+    if (tookMs < maxMoveMs / 2 || tookMs >= earlierMs) return;
+    earlierMs = tookMs;
+  }
 }
 
 /** Creates the method with which the old home answers the request for a planned move. */

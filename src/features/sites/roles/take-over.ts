@@ -98,7 +98,10 @@ function explainFailedMove({ name, sites: { home } }: ReplicatedBucket) {
     // A home that is busy with another move is healthy, and its error already says what to do.
     if (!isSiteFailure(cause) || cause.code === 'site.not_home') throw cause;
     const problem = `Site ${home} could not hand over bucket ${name}: ${cause.message}`;
-    const advice = `A failover is forced only if the home is silent, so stop site ${home} if you cannot repair it`;
+    const advice =
+      cause.code === 'timeout'
+        ? 'Try again when `copyset status` shows that its links are in sync, or pause the clients that write to it'
+        : `A failover is forced only if the home is silent, so stop site ${home} if you cannot repair it`;
     throw new CopysetError(cause.code, `${problem}. ${advice}`, { cause });
   };
 }
