@@ -11,6 +11,7 @@
 
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -22,6 +23,7 @@ import { byAge } from '../startup/prepare-store.ts';
 import type { Volume } from '../volume/volume.ts';
 import { collectorsOf } from './assign-work.ts';
 import { EngineVolumes } from './engine-volumes.ts';
+import type { SettingsChange } from './membership.ts';
 import type { NodeParts } from './node-parts.ts';
 import { VolumeReports } from './volume-reports.ts';
 
@@ -50,14 +52,14 @@ export class ClusterVolumes implements Duties {
       onChange: () => this.onChange(),
     });
     directory.reserve = (id) => this.#reserve(id);
-    membership.onSettings((call) => this.#reload(call));
+    membership.onSettings((change) => this.#reload(change));
     membership.onRound(() => this.#update());
   }
 
   /** Loads the registry and opens the volumes that belong to this node. */
   async start(call: CallOptions = {}): Promise<void> {
     const { storage, directory, membership } = this.#parts;
-    await this.#reload(call);
+    await this.#reload({ ...call, isDoubted: false });
     await membership.refresh(call);
     const own = storage.registry.all().filter(({ entry }) => entry.state !== 'lost' && this.mayOpen(entry));
     await Promise.all(own.map(({ entry }) => directory.open(entry, call)));
@@ -146,25 +148,26 @@ export class ClusterVolumes implements Duties {
   }
 
   /** Reloads run one after the other, so that an older snapshot never replaces a newer one. */
-  #reload(call: CallOptions): Promise<void> {
-    const loading = this.#loading.then(() => this.#load(call));
+  #reload(change: SettingsChange): Promise<void> {
+    const loading = this.#loading.then(() => this.#load(change));
     this.#loading = loading.catch(throwIfBug);
     return loading;
   }
 
   /** Applies only what has changed in the catalog, because this node may be about to commit other changes. */
-  async #load(call: CallOptions): Promise<void> {
+  async #load({ isDoubted, ...call }: SettingsChange): Promise<void> {
     const { database, storage, directory } = this.#parts;
     const { registry, layouts } = storage;
     const before = this.#loaded;
     // Most changes of the settings leave all volumes as they were, so only a new revision is decoded.
     const entries = (await Array.fromAsync(scanPages(database, allVolumes, call))).flat().map((entry) => {
       const known = before.get(idOfVolumeKey(entry.key));
-      return known?.revision === entry.revision ? known : { ...entry, record: volumeCodec.decode(entry.value) };
+      const isSame = known?.revision === entry.revision && equalBytes(known.value, entry.value);
+      return isSame ? known : { ...entry, record: volumeCodec.decode(entry.value) };
     });
     assert(this.#loaded === before, 'loads of the volume registry never overlap');
     this.#loaded = new Map(entries.map((stored) => [stored.record.id, stored]));
-    const changed = entries.filter(({ record, revision }) => before.get(record.id)?.revision !== revision);
+    const changed = entries.filter((stored) => before.get(stored.record.id) !== stored);
     for (const { record } of changed.sort((left, right) => byAge(left.record, right.record))) {
       const old = before.get(record.id);
       registry.set(record, undefined);
@@ -174,9 +177,12 @@ export class ClusterVolumes implements Duties {
       if (this.#loaded.has(id)) continue;
       registry.delete(id);
       const isKnown = directory.known.some((known) => known.id === id);
-      void (isKnown ? directory.forget(id).catch(throwIfBug) : this.#release(id));
+      // If the database has lost the entry, the volume may still have the only copies of some blocks.
+      if (isDoubted) directory.noteUnlisted(id);
+      void (isKnown && !isDoubted ? directory.forget(id).catch(throwIfBug) : this.#release(id));
     }
     this.#update();
+    if (isDoubted) await layouts.replaceAll(call);
     for (const { classId } of layouts.allCached()) await layouts.refresh(classId, call);
   }
 

@@ -38,6 +38,9 @@ export type MembershipOptions = {
   readonly log: Log;
 };
 
+/** `isDoubted` says that what this node has read before may be wrong, even if it looks newer than the catalog. */
+export type SettingsChange = CallOptions & { readonly isDoubted: boolean };
+
 /** The first pause between two reads while this node waits for the others. It doubles up to a tenth of a lease. */
 const firstPollMs = 4;
 /** A node that renews its lease but does not apply a change makes the change fail after this many lease durations. */
@@ -56,7 +59,7 @@ export class Membership {
   readonly #silence: SilenceDetector;
   readonly #stop = new AbortController();
   readonly #work = new InFlight();
-  readonly #settingsListeners: ((options: CallOptions) => Promise<void> | void)[] = [];
+  readonly #settingsListeners: ((change: SettingsChange) => Promise<void> | void)[] = [];
   readonly #roundListeners: (() => void)[] = [];
   #state: SiteState = { nodes: [], settings: undefined, barrier: 0 };
   /** The other nodes of `#state` that hold a lease, by their process ids. */
@@ -73,13 +76,11 @@ export class Membership {
   #nextRound: Promise<SiteState> | undefined;
   /**
    * The revision of the settings that this node has applied. Invariant: it rises only after all listeners have applied
-   * them, and falls only if it came from a damaged member of the database.
+   * them, and falls only if the database has lost commits, or if it came from a damaged member.
    */
   #seen: Revision = 0;
   /** The value of `SiteState.doubtedTo` when the settings were last applied. */
   #doubtedTo: Revision | undefined;
-  /** The latest barrier that this node has recorded in its lease. Invariant: it never falls. */
-  #passed: Revision = 0;
   /** Whether `#pass` is running. Invariant: this node passes only one barrier at a time. */
   #isPassing = false;
   #hasReportedClock = false;
@@ -130,7 +131,7 @@ export class Membership {
   }
 
   /** `apply` is called after every change of the settings, and must not change any itself. */
-  onSettings(apply: (options: CallOptions) => Promise<void> | void): void {
+  onSettings(apply: (change: SettingsChange) => Promise<void> | void): void {
     this.#settingsListeners.push(apply);
   }
 
@@ -226,12 +227,14 @@ export class Membership {
     this.#owners = byVolume(this.#others.values());
     this.#formerOwners = byVolume(others.filter(({ isLive }) => !isLive).reverse());
     for (const listener of this.#roundListeners) listener();
-    if (state.barrier > this.#passed && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
+    // The catalog says which barrier this node has passed, because a failover of the database can lose that commit.
+    const passed = state.nodes.find(({ name }) => name === this.name)?.lease.passed ?? 0;
+    if (state.barrier > passed && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
     for (const node of silent) if (node.name !== this.name) await this.#expel(node, call);
     const settings = state.settings?.revision ?? 0;
-    const isDoubted = state.doubtedTo !== this.#doubtedTo;
+    const isDoubted = state.doubtedTo !== this.#doubtedTo || settings < this.#seen;
     if (settings > this.#seen || isDoubted) {
-      for (const apply of this.#settingsListeners) await apply(call);
+      for (const apply of this.#settingsListeners) await apply({ ...call, isDoubted });
       assert(settings > this.#seen || isDoubted, 'no other round has applied settings meanwhile');
       this.#seen = settings;
       this.#doubtedTo = state.doubtedTo;
@@ -270,8 +273,6 @@ export class Membership {
     try {
       await this.writes?.snapshot().ended(call);
       await this.lease.rewrite({ passed: barrier }, call);
-      assert(barrier > this.#passed, 'a node passes barriers in order');
-      this.#passed = barrier;
     } catch (error) {
       throwIfBug(error); // The next round tries again.
     } finally {

@@ -6,8 +6,8 @@ import { newId, type ProcessId } from '../../base/ids.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
 import { defaultLeaseMs as leaseMs } from '../catalog/lease.ts';
-import { barrierKey } from '../catalog/records/lease.ts';
-import { withCommit } from '../kv/kv.ts';
+import { barrierKey, nodeKeys, settingsKey } from '../catalog/records/lease.ts';
+import { type Entry, withCommit } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { joinCluster } from './join.ts';
 
@@ -79,4 +79,26 @@ test('the wait for a barrier ends if the database has lost it', async () => {
   const barrier = await run(membership.raiseBarrier());
   await kv.commit({ delete: [barrierKey] });
   await expect(run(barrier.passed())).rejects.toMatchObject({ code: 'conflict' });
+});
+
+test('a node passes a barrier again if the database has lost its record of that', async () => {
+  const { kv, join, run } = newSite();
+  const { membership } = await join('a');
+  const lease = (await kv.get(nodeKeys('a').lease)) as Entry;
+  const barrier = await run(membership.raiseBarrier());
+  await run(barrier.passed());
+  await kv.commit({ put: [lease] });
+  await expect(run(barrier.passed())).resolves.toBeUndefined();
+});
+
+test('a node doubts what it has cached if the database has lost a change of the settings', async () => {
+  const { kv, join, run } = newSite();
+  const { membership } = await join('a');
+  const doubts: boolean[] = [];
+  membership.onSettings(({ isDoubted }) => void doubts.push(isDoubted));
+  await kv.commit({ put: [{ key: settingsKey, value: key }] });
+  await run(membership.refresh());
+  await kv.commit({ delete: [settingsKey] });
+  await run(membership.refresh());
+  expect(doubts).toEqual([false, true]);
 });

@@ -139,8 +139,9 @@ export type RangeResult = {
   /** True if the range has entries after those that were returned. */
   readonly more: boolean;
   /**
-   * Reads before this revision may have come from a damaged member of the database. When it changes, drop what you have
-   * cached. The change log is trimmed to this revision, so its readers need not look here.
+   * Reads before this revision may have come from a damaged member of the database, or from a former primary. When it
+   * changes, drop what you have cached. Readers of the change log need not look here, because either the log is trimmed
+   * to this revision, or the incarnation has changed.
    */
   readonly doubtedTo?: Revision;
 };

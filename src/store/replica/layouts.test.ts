@@ -63,6 +63,16 @@ test('a delayed response does not replace a newer layout', async () => {
   expect(newest.epoch).toBe(2);
 });
 
+test('goes back to an earlier layout that the catalog has returned to', async () => {
+  const { kv, layouts } = await twoStores();
+  const { entries } = await kv.range({ from: new Uint8Array(0), limit: 100 });
+  await changeVolumes(kv, () => [entryOf(3)]);
+  await layouts.refresh(3);
+  await kv.commit({ put: entries });
+  await layouts.replaceAll();
+  expect((await layouts.guard(3)).epoch).toEqual(Uint8Array.of(1));
+});
+
 test('a store without volumes rejects writes', async () => {
   const layouts = new Layouts(new MemoryKv({ random: seededRandom(1) }));
   await expect(layouts.guard(3)).rejects.toMatchObject({ code: 'read_only' });

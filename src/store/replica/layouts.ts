@@ -68,6 +68,17 @@ export class Layouts {
     return this.#learn(stored.record);
   }
 
+  /** Takes the catalog's layouts even if their epochs are not higher, as after a failover that has lost commits. */
+  async replaceAll(options: CallOptions = {}): Promise<void> {
+    for (const [classId, known] of [...this.#known]) {
+      const stored = await readLayout(this.#kv, classId, options);
+      // A layout that was cached during this read may be newer than its result.
+      if (this.#known.get(classId) !== known) continue;
+      if (stored === undefined) this.#known.delete(classId);
+      else this.#known.set(classId, stored.record);
+    }
+  }
+
   /**
    * Caches a layout unless a newer one is already cached. Otherwise a slow read of the catalog could make `guard`
    * return an old epoch.

@@ -70,6 +70,7 @@ describe.skipIf(missing !== undefined)('two primaries of PostgreSQL', () => {
     await pair.promote();
     await expect.poll(() => kv.commit(heartbeat), { timeout: 30_000 }).toMatchObject({ committed: true });
     await refused(kv.confirmReads(revision), 'busy');
+    expect((await kv.range({ from: key, limit: 1 })).doubtedTo).toBeGreaterThan(revision);
     await kv.confirmReads((await kv.status()).revision);
   });
 

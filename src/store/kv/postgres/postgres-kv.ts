@@ -111,6 +111,9 @@ export class PostgresKv implements Kv {
   #newestStatus: Revision = -1;
   /** Reads that began at this revision or earlier are never confirmed. */
   #newestDoubted: Revision = -1;
+  /** Whether another primary has taken over since the last range was returned. */
+  #hasFailedOver = false;
+  #doubtedTo: Revision = 0;
   #indexFile: number | undefined;
   #hasFailedVerification = false;
   #session: Promise<Session> | undefined;
@@ -148,7 +151,11 @@ export class PostgresKv implements Kv {
       const rows = isShort
         ? await this.#shortRanges.read({ from, to }, options)
         : await this.#read<RangeRow>(rangeStatement(this.#names, query), laneOf(query));
-      return rangeOf(this.#names, rows, query);
+      const page = rangeOf(this.#names, rows, query);
+      // The value must change with each failover, even if the revision has gone back.
+      if (this.#hasFailedOver) this.#doubtedTo = Math.max(page.revision, this.#doubtedTo + 1);
+      this.#hasFailedOver = false;
+      return this.#doubtedTo > 0 ? { ...page, doubtedTo: this.#doubtedTo } : page;
     });
   }
 
@@ -318,7 +325,10 @@ export class PostgresKv implements Kv {
   #reconnect(failed: Promise<Session> | undefined): Promise<Session> {
     if (this.#session !== failed) return this.#connected();
     const session = openSession(this.#options, this.#latest).then((opened) => {
-      if (opened.incarnation !== this.#latest?.incarnation) this.#doubtEarlierReads();
+      if (this.#latest !== undefined && opened.incarnation !== this.#latest.incarnation) {
+        this.#doubtEarlierReads();
+        this.#hasFailedOver = true;
+      }
       this.#latest = opened;
       return opened;
     });

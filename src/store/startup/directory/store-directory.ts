@@ -35,7 +35,7 @@ export class StoreDirectory {
   readonly #volumes = new Map<VolumeId, Volume>();
   /** The monotonic time at which each volume was last opened. */
   readonly #opened = new Map<VolumeId, number>();
-  readonly #idsAtStart: ReadonlySet<VolumeId>;
+  readonly #idsAtStart: Set<VolumeId>;
   /** The volumes being opened. Each has at most one attempt, so that a hanging path blocks only one thread. */
   readonly #opening = new Set<VolumeId>();
   /** When each volume last made progress with its index. */
@@ -88,6 +88,11 @@ export class StoreDirectory {
   /** The known volumes, without those that this process has added or is about to add to the catalog. */
   get knownAtStart(): readonly KnownVolume[] {
     return this.known.filter(({ id }) => this.#idsAtStart.has(id));
+  }
+
+  /** Counts a volume whose entry the catalog has lost among `knownAtStart`, as a restart would. */
+  noteUnlisted(id: VolumeId): void {
+    this.#idsAtStart.add(id);
   }
 
   /** The volumes that are being opened, or that were opened so recently that they may still count as offline. */
