@@ -41,16 +41,16 @@ export async function recordProgress(
     // reports an earlier position, and must lose its watermark.
     const hasAdvanced = covered !== undefined && (before?.applied?.sequence ?? 0) <= (valid?.sequence ?? 0);
     const known = [coveredMs, progress.watermarkMs, hasAdvanced ? before?.watermarkMs : undefined];
-    // A time in the future was read from a clock that has since been corrected.
-    const times = known.filter((time) => time !== undefined).filter((time) => time <= coverage.atMs);
     const misdated = covered && findMisdated(before, covered, coverage);
-    const latestMs = Math.min(Math.max(...times), misdated?.misdatedAtMs ?? coverage.atMs);
+    const latestMs = misdated?.misdatedAtMs ?? coverage.atMs;
+    // A time in the future was read from a clock that has since been corrected.
+    const times = known.filter((time) => time !== undefined).filter((time) => time <= latestMs);
     return {
       ...misdated,
       // A report that was sent before a scan began must not release the log that the scan needs.
       applied: valid ?? before?.applied,
       revision: covered?.revision ?? 0,
-      watermarkMs: verdict === 'foreign' || times.length === 0 ? undefined : latestMs,
+      watermarkMs: verdict === 'foreign' || times.length === 0 ? undefined : Math.max(...times),
       confirmedMs: times.find((time) => time === progress.watermarkMs),
       isScanning: covered === undefined,
       pendingChanges: leftVersions,
