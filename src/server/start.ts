@@ -68,6 +68,7 @@ import { explainInStatus, explainWhileOpening, explainWhileWaiting } from './mis
 import { fillCounter, lentCounter } from './monitoring/data-path-metrics.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
+import { writeProblem } from './monitoring/serve-observability.ts';
 import { storeMetrics } from './monitoring/status-metrics.ts';
 import { reportReadiness } from './report-readiness.ts';
 import { reportRivals } from './report-rivals.ts';
@@ -145,7 +146,10 @@ async function startInto(
   const parts = { ...opened, ...started, account, options };
   const isSpaceNeeded = () => started.background.collection.isSpaceNeeded;
   const isCatalogReadOnly = () => catalog.readOnlyIssue()?.code === 'catalog.read_only';
-  const { sites, ...replication } = await startSitesFeature({ ...host, isSpaceNeeded, isCatalogReadOnly }, call);
+  const writeQuorum = defaultQuorum(store.copies);
+  const canWrite = () => writeProblem(started.storage, writeQuorum) === undefined;
+  const sitesHost = { ...host, isSpaceNeeded, isCatalogReadOnly, canWrite };
+  const { sites, ...replication } = await startSitesFeature(sitesHost, call);
   stack.use(startLifecycle({ ...monitoring, ...started }));
   startHubCleanup(host, storeOf({ ...started, sites }));
   const backups = await startBackups(host, call);
@@ -157,7 +161,6 @@ async function startInto(
   stack.defer(() => s3.drain(options.drainTimeoutMs));
   const { endpoint, backend } = await announce(opened, s3.address, options);
   warnAboutConfiguration(opened, started.storage, options);
-  const writeQuorum = defaultQuorum(store.copies);
   const consoleHost: ConsoleHost = { ...parts, sites, endpoint, consoleAddress: console, adminUrl: () => admin };
   // `status` lists the issues of the features in this order. A feature that is started here stops before the S3 API.
   const features = [

@@ -45,6 +45,8 @@ type SitesHost = Host<SiteSettings> & {
   /** Whether the volumes are so full that garbage collection must free space. */
   readonly isSpaceNeeded: () => boolean;
   readonly isCatalogReadOnly: () => boolean;
+  /** Whether this node reaches enough volumes for a write. */
+  readonly canWrite: () => boolean;
 };
 
 /** The S3 API, the access keys and the targets use `sites` directly. */
@@ -115,6 +117,7 @@ function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallO
       node: cluster?.name,
       nodes: () => cluster?.nodes ?? [],
       isCoordinator: () => duties.isCoordinator(),
+      whyUnfit: () => cluster?.clockProblem?.message ?? cluster?.isolation(host.canWrite),
       isSpaceNeeded: host.isSpaceNeeded,
       isCatalogReadOnly: host.isCatalogReadOnly,
       findAddresses: () => findAddresses(options),

@@ -76,6 +76,7 @@ export class Group {
         log,
         limitOf,
         auditing: records.parts.auditing,
+        whyUnfit: parts.whyUnfit,
         methods: this.#methods,
         findCaller: (identity) =>
           others.findCaller(identity) ?? (records.latest && findCaller(records.latest, identity)),

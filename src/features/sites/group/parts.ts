@@ -49,6 +49,8 @@ export type GroupParts = {
   /** Returns all nodes of this site, including this one. The list is empty for a store on one machine. */
   readonly nodes: () => readonly { readonly name: string; readonly isLive: boolean }[];
   readonly isCoordinator: () => boolean;
+  /** Why other sites and edges must call another node; undefined if they may call this one. */
+  readonly whyUnfit?: (() => string | undefined) | undefined;
   /** Finds where this node listens for other sites, and the address that they call. */
   readonly findAddresses: (options: CallOptions) => Promise<SiteAddresses>;
 };

@@ -67,6 +67,7 @@ export type Answering = {
   /** Throws `site.refused` if the caller's key is no longer valid. */
   readonly checkCaller: () => Caller;
   readonly onTeam: (team: string) => void;
+  readonly whyUnfit?: (() => string | undefined) | undefined;
 };
 
 /** Answers the call. It never rejects, but sends any error to the caller. */
@@ -126,6 +127,9 @@ async function run(call: Call, answering: Answering): Promise<void> {
   const { request, caller } = call;
   const { share } = answering;
   checkVersion(request, caller.peer);
+  const problem = answering.whyUnfit?.();
+  // This code makes the caller turn to another node.
+  if (problem !== undefined) throw new CopysetError('not_serving', `The node that was called is not ready: ${problem}`);
   const limit = Number(request.headers[fields.limit]);
   if (caller.onlyMethods === undefined) share.bandwidth.requested = limit > 0 ? limit : undefined;
   if (request.url === `/${limitMethod}`) return;

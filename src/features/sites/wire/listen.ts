@@ -32,6 +32,8 @@ export type PeerListenerOptions = {
   readonly findCaller: (identity: string) => Caller | undefined;
   /** Called before the handshake of a new connection, so that a key that another node has just stored is known. */
   readonly refreshCallers: () => Promise<void>;
+  /** Why peers must call another node of this site; undefined if they may call this one. */
+  readonly whyUnfit?: (() => string | undefined) | undefined;
   /** This site's limit for bulk answers to a peer, in bytes per second. The peer's own limit applies if it is lower. */
   readonly limitOf: (site: string) => number | undefined;
 };
@@ -63,7 +65,9 @@ export async function listenForPeers(options: PeerListenerOptions): Promise<Peer
     onSecure: (socket, proof) => connections.add(socket, proof),
   });
   const tcp = { noDelay: true, pauseOnConnect: true, keepAlive: true, keepAliveInitialDelay: stallMs };
-  const server = createServer(tcp, (socket) => void gate.admit(socket));
+  // A caller whose new connection is closed tries the next node, so its call does not fail.
+  const admit = (socket: Socket) => void (options.whyUnfit?.() === undefined ? gate.admit(socket) : socket.destroy());
+  const server = createServer(tcp, admit);
   try {
     await once(server.listen({ host: listen.host, port: listen.port, backlog: listenBacklog }), 'listening');
   } catch (cause) {
