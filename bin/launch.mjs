@@ -21,6 +21,7 @@ const programs = {
   engines: ['tools/engines/main.ts'],
   package: ['deploy/npm/build.ts'],
   'package:debian': ['deploy/debian/build.ts'],
+  baseline: ['test/server/upgrade/baseline/main.ts'],
   release: ['deploy/release/main.ts'],
 };
 

@@ -58,10 +58,14 @@ async function writeBill(tree: string, path: string): Promise<void> {
 
 /** Syft reads the versions from the programs, so this also proves that the pins state the right ones. */
 function addChecksums(components: readonly Component[], tree: string): void {
-  for (const [program, name, prefix] of [['node', 'node', ''], ['etcd', 'go.etcd.io/etcd/server/v3', 'v']] as const) {
+  for (const [program, name, prefix] of [
+    ['node', 'node', ''],
+    ['etcd', 'go.etcd.io/etcd/server/v3', 'v'],
+  ] as const) {
     const pin = requirePinned(program, tree);
     const component = components.find((each) => each.name === name && each.version === prefix + pin.version);
-    if (component === undefined) throw new Error(`The image has no ${program} ${pin.version}. Correct deploy/pins.txt.`);
+    if (component === undefined)
+      throw new Error(`The image has no ${program} ${pin.version}. Correct deploy/pins.txt.`);
     component.hashes = [{ alg: 'SHA-256', content: pin.checksum }];
   }
 }

@@ -42,7 +42,8 @@ const features: Readonly<Record<string, Partial<Record<Kind, string>>>> = {
       catalog, node-name, zone, rack, node-listen, node-address, node-lost-after, encrypt-blocks,
       catalog-copy-period, other-site-is-gone, undo, timeout, dry-run, force`,
     operations: `
-      drainNode, replaceNode, forgetNode, estimateNodeChange, setMaintenance, checkStop, acceptOldCatalog, takeVolumes`,
+      drainNode, replaceNode, forgetNode, estimateNodeChange, setMaintenance, checkStop,
+      acceptOldCatalog, takeVolumes`,
     statusFields: 'node, nodes, database, survives, isRebalancing, oldCatalog, catalogCopies',
     sharedFields: 'node, ofNode, member',
     errors: 'node.*, kv.*',

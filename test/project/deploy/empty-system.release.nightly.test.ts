@@ -138,9 +138,14 @@ if (releaseFolder !== undefined) {
   });
 
   test('the Debian package has the pinned Node and etcd, and the bill has their versions and hashes', async () => {
-    const { components } = JSON.parse(await readFile(join(dist, files.sbom), 'utf8')) as { components: { name: string }[] };
+    const { components } = JSON.parse(await readFile(join(dist, files.sbom), 'utf8')) as {
+      components: { name: string }[];
+    };
     const named = (name: string) => components.filter((each) => each.name === name);
-    for (const [program, name, prefix] of [['node', 'node', ''], ['etcd', 'go.etcd.io/etcd/server/v3', 'v']] as const) {
+    for (const [program, name, prefix] of [
+      ['node', 'node', ''],
+      ['etcd', 'go.etcd.io/etcd/server/v3', 'v'],
+    ] as const) {
       const pin = pinOf(program);
       const script = 'dpkg-deb --fsys-tarfile "$1" | tar -xO "./$2" | sha256sum';
       expect(await shell(dist, script, files.debian, shippedPrograms[program])).toContain(pin.checksum);

@@ -1,50 +1,28 @@
-/**
- * Creates the store that later versions are tested with. For each release, run `node test/server/upgrade/make-store.ts`
- * once. It writes test/server/upgrade/stores/VERSION.tar.zst and never replaces one. An argument names another file.
- */
-import { existsSync } from 'node:fs';
-import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { version } from '../../../src/server/version.ts';
+/** Writes the store that small-store.ts describes. */
+import { rename } from 'node:fs/promises';
+import { join } from 'node:path';
 import { S3Client } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { copiesOn, flipByte, isManifest } from '../../support/segment-frames.ts';
-import {
-  archiveOf,
-  bucket,
-  copied,
-  deleted,
-  multipart,
-  pack,
-  patternOf,
-  underReplicatedObjects,
-  wholeObjects,
-} from './small-store.ts';
+import { bucket, copied, deleted, multipart, patternOf, underReplicatedObjects, wholeObjects } from './small-store.ts';
 import { beginUpload } from './unfinished-upload.ts';
 
-const archive = process.argv[2] ?? archiveOf(version);
-if (existsSync(archive)) throw new Error(`${archive} is there already; a released store never changes`);
-const folder = await mkdtemp(join(tmpdir(), 'copyset-upgrade-'));
-try {
-  await withStore(fill);
-  await rename(away(), `${away()}.away`);
-  await withStore(leaveUnderReplicated, '--lost-after', '1h');
-  await rename(`${away()}.away`, away());
-  await corruptCopies();
-  await mkdir(dirname(archive), { recursive: true });
-  pack(folder, archive);
-} finally {
-  await rm(folder, { recursive: true });
-}
-
-/** The last volume, which has no journal. */
-function away(): string {
-  return join(folder, 'volumes', 'v4');
+export async function makeStore(folder: string): Promise<void> {
+  // The last volume has no journal.
+  const last = join(folder, 'volumes', 'v4');
+  await withStore(folder, fill);
+  await rename(last, `${last}.away`);
+  await withStore(folder, leaveUnderReplicated, '--lost-after', '1h');
+  await rename(`${last}.away`, last);
+  await corruptCopies(folder);
 }
 
 /** Kills the server at the end, like a crash. */
-async function withStore(work: (client: S3Client) => Promise<void>, ...options: readonly string[]): Promise<void> {
+async function withStore(
+  folder: string,
+  work: (client: S3Client) => Promise<void>,
+  ...options: readonly string[]
+): Promise<void> {
   await using dev = await startDev(folder, '--block-bytes', '1MiB', ...options);
   using client = new S3Client(dev.ready);
   await work(client);
@@ -66,7 +44,7 @@ async function leaveUnderReplicated(client: S3Client): Promise<void> {
 }
 
 /** Corrupts one copy of some packed blocks, a large block and a manifest, on different volumes. */
-async function corruptCopies(): Promise<void> {
+async function corruptCopies(folder: string): Promise<void> {
   const harmed = new Set<string>();
   for (const number of [1, 2, 3]) {
     const copies = [...(await copiesOn(join(folder, 'volumes', `v${number}`)))];

@@ -1,28 +1,30 @@
 /** The two programs of the upgrade test. Both run with the current dependencies. */
 import { execFileSync, spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { cp, mkdir, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { supportedFormatLevel } from '../../../src/base/format-level.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { root } from '../../../tools/process.ts';
+import { exampleOf, newestBaseline } from './baseline/examples.ts';
 import { edit } from './markers.ts';
 
-/** The commit of the previous release. There is none yet, so by default this program is its own predecessor. */
-const commit = process.env.COPYSET_PREVIOUS;
+/** By default, the previous release is the program that wrote the newest baseline. */
+const commit = process.env.COPYSET_PREVIOUS ?? readFileSync(exampleOf(newestBaseline, 'commit'), 'utf8').trim();
 
 export const nextVersion = '99.0.0';
 export const nextFormatLevel = supportedFormatLevel + 1;
 
 /** Returns the reason why the tests of upgrades cannot run, if there is one. */
 export function whyNoUpgrade(): string | undefined {
-  if (commit === undefined) return whyNoEtcd();
   const isInClone = spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: root }).status === 0;
-  return isInClone ? whyNoEtcd() : `this clone lacks the commit ${commit}`;
+  return isInClone
+    ? whyNoEtcd()
+    : `this clone lacks the commit ${commit} of the previous release; fetch the whole history`;
 }
 
 /** Returns the directory of the previous release. */
 export async function unpackPrevious(folder: string): Promise<string> {
-  if (commit === undefined) return root;
   const previous = await makeProgramDirectory(folder, 'previous');
   const input = execFileSync('git', ['archive', commit], { cwd: root, maxBuffer: 2 ** 28 });
   execFileSync('tar', ['-x', '-C', previous], { input });

@@ -1,13 +1,9 @@
 /**
- * The content of the stores in stores/, which releases have written and which are kept forever: packed and large
+ * The content of the stores in baseline/, which releases have written and which are kept forever: packed and large
  * objects, objects with several parts and a manifest, a copy, an overwritten and a deleted object, an unfinished
  * upload, missing copies, and corrupt copies. Do not change the description of a released store.
  */
 
-import { spawnSync } from 'node:child_process';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
-import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import { MiB } from '../../../src/base/units.ts';
 import type { S3Client } from '../../support/client.ts';
 
@@ -74,37 +70,4 @@ export async function differences(client: S3Client): Promise<string[]> {
   const listed = (await client.list(bucket)).map(({ key }) => key);
   const strangers = listed.filter((key) => !expected.has(key));
   return [...wrong, ...strangers.map((key) => `${key} is there and should not be`)];
-}
-
-/** The archive with the store of this version. */
-export function archiveOf(version: string): string {
-  return fileURLToPath(new URL(`stores/${version}.tar.zst`, import.meta.url));
-}
-
-/** Larger than the distance between two copies of a block. */
-const windowLog = 27;
-/** Files that reserve disk space; a store creates them again if they are missing. */
-const reserves = ['catalog.sqlite-reserve', 'journal/reserve'];
-
-export function pack(directory: string, archive: string): void {
-  const order = ['--sort=name', '--mtime=@0', '--owner=0', '--group=0', '--numeric-owner'];
-  const tar = runTar(['-cf', '-', ...order, ...reserves.map((name) => `--exclude=${name}`), '-C', directory, '.']);
-  const params = {
-    [constants.ZSTD_c_compressionLevel]: 3,
-    [constants.ZSTD_c_windowLog]: windowLog,
-    [constants.ZSTD_c_enableLongDistanceMatching]: 1,
-  };
-  writeFileSync(archive, zstdCompressSync(tar, { params }));
-}
-
-export function unpack(archive: string, directory: string): void {
-  const params = { [constants.ZSTD_d_windowLogMax]: windowLog };
-  mkdirSync(directory, { recursive: true, mode: 0o700 });
-  runTar(['-xpf', '-', '-C', directory], zstdDecompressSync(readFileSync(archive), { params }));
-}
-
-function runTar(args: readonly string[], input?: Buffer): Buffer {
-  const { status, stdout, stderr } = spawnSync('tar', args, { input, maxBuffer: 2 ** 30 });
-  if (status !== 0) throw new Error(`tar: ${stderr.toString()}`);
-  return stdout;
 }

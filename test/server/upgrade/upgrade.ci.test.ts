@@ -1,23 +1,21 @@
 /**
- * Every version must open, verify, repair and serve its own stores and those of all releases, which are in stores/.
+ * Every version must open, verify, repair and serve its own stores and those of all releases, which are in baseline/.
  * make-store.ts creates them, and ends them with kill -9, with corrupt and missing copies.
  */
-import { execFile } from 'node:child_process';
-import { globSync } from 'node:fs';
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { basename, join } from 'node:path';
-import { promisify } from 'node:util';
+import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { S3Client } from '../../support/client.ts';
 import { copyset, type DevProcess, startDev } from '../../support/dev-process.ts';
 import { copiesOn, isIntact } from '../../support/segment-frames.ts';
-import { archiveOf, bucket, differences, keptObjects, patternOf, unfinished, unpack } from './small-store.ts';
+import { baselines, confirmDate, exampleOf, pack, unpack } from './baseline/examples.ts';
+import { makeStore } from './make-store.ts';
+import { bucket, differences, keptObjects, patternOf, unfinished } from './small-store.ts';
 import { completeUpload } from './unfinished-upload.ts';
 
-const released = globSync(archiveOf('*')).map((path) => basename(path, '.tar.zst'));
-const versions = [...released, 'current'];
+const versions = [...baselines, 'current'];
 const copies = 3;
 
 let folder: string;
@@ -26,12 +24,13 @@ let currentArchive: string;
 beforeAll(async () => {
   const scratch = await mkdtemp(join(tmpdir(), 'copyset-upgrade-'));
   currentArchive = join(scratch, 'current.tar.zst');
-  await promisify(execFile)(process.execPath, [join(import.meta.dirname, 'make-store.ts'), currentArchive]);
+  await makeStore(join(scratch, 'store'));
+  pack(join(scratch, 'store'), currentArchive);
   return () => rm(scratch, { recursive: true });
 }, 120_000);
 
 function unpackStore(version: string): void {
-  unpack(version === 'current' ? currentArchive : archiveOf(version), folder);
+  unpack(version === 'current' ? currentArchive : exampleOf(version, 'store.tar.zst'), folder);
 }
 
 beforeEach(async () => {
@@ -46,6 +45,7 @@ test.each(versions)('a store of version %s can be opened, verified, repaired and
   await using dev = await startDev(folder);
   using client = new S3Client(dev.ready);
   expect(await differences(client)).toEqual([]);
+  await confirmDate(folder);
   expect(await scrub()).toEqual(['done', []]);
   expect(await dev.status()).toMatchObject({ state: 'serving', problems: [], underReplicatedBlocks: 0 });
   for (const key of keptObjects().keys()) expect(await badCopies(key)).toEqual([]);

@@ -9,7 +9,6 @@
  * Tags are frozen. Unknown fields are preserved and written back. The version byte increases only when older programs
  * would misread the record, so a record with a newer version is rejected.
  */
-import { channel } from 'node:diagnostics_channel';
 import { ByteReader, ByteWriter } from '../../../base/byte-stream.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { FieldCodec } from './fields.ts';
@@ -54,8 +53,8 @@ export type RecordDefinition<R> = RecordCodec<R> & {
   without<const K extends keyof R & string>(...names: readonly K[]): RecordDecoder<Omit<R, K>>;
 };
 
-/** Announces each definition, so that a test can require a stored example of it. */
-export const recordDefinitions = channel('copyset.record-definitions');
+/** Modules define their records once, when they load. A test requires a stored example of each. */
+export const recordDefinitions: object[] = [];
 
 /** A codec for records with these fields; `name` appears in error messages. */
 export function defineRecord<F extends Readonly<Record<string, Field<unknown>>>>(
@@ -79,7 +78,7 @@ export function defineRecord<F extends Readonly<Record<string, Field<unknown>>>>
     only: (...names) => decoderOf((key) => names.some((each) => each === key)),
     without: (...names) => decoderOf((key) => names.every((each) => each !== key)),
   };
-  recordDefinitions.publish(definition);
+  recordDefinitions.push(definition);
   return definition;
 }
 

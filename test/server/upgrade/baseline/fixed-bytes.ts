@@ -1,0 +1,163 @@
+/** Encodes the keys of each kind of catalog record, and each kind of frame of the node protocol. */
+import type { BlockName } from '../../../../src/base/block-name.ts';
+import { hex } from '../../../../src/base/bytes.ts';
+import { CopysetError } from '../../../../src/base/errors.ts';
+import type { BucketId, UploadId, VolumeId } from '../../../../src/base/ids.ts';
+import { checkpointPassKey } from '../../../../src/features/checkpoints/records.ts';
+import { keyOf, type RecordKind } from '../../../../src/store/catalog/codec/keys.ts';
+import { accessKeyKey } from '../../../../src/store/catalog/records/access-key.ts';
+import { appLockKey, lockLedgerKey } from '../../../../src/store/catalog/records/app-lock.ts';
+import { attachmentKey } from '../../../../src/store/catalog/records/attachment.ts';
+import { backupJobsKey, backupRunKey, storeRestoreKey } from '../../../../src/store/catalog/records/backup-run.ts';
+import { bucketKey } from '../../../../src/store/catalog/records/bucket.ts';
+import { bucketChangesKey } from '../../../../src/store/catalog/records/bucket-changes.ts';
+import { logBatchKey, logCursorKey, logHeadKey } from '../../../../src/store/catalog/records/bucket-log.ts';
+import { catalogCopyKey } from '../../../../src/store/catalog/records/catalog-copy.ts';
+import { contentCountKey } from '../../../../src/store/catalog/records/content-count.ts';
+import { damageKey } from '../../../../src/store/catalog/records/damage.ts';
+import { dataKeyKey } from '../../../../src/store/catalog/records/data-key.ts';
+import { dateKey } from '../../../../src/store/catalog/records/date.ts';
+import { additionKey, edgeKey, edgeReportKey } from '../../../../src/store/catalog/records/edge.ts';
+import { memberKey } from '../../../../src/store/catalog/records/edge-member.ts';
+import { usedKeysKey } from '../../../../src/store/catalog/records/encryption.ts';
+import { endedTokensKey } from '../../../../src/store/catalog/records/ended-tokens.ts';
+import { eventKey, eventQueueKey } from '../../../../src/store/catalog/records/event.ts';
+import { finishedUploadKey } from '../../../../src/store/catalog/records/finished-upload.ts';
+import {
+  greetersKey,
+  groupChangeKey,
+  groupKey,
+  groupPositionKey,
+  siteListenerKey,
+} from '../../../../src/store/catalog/records/group.ts';
+import { growthKey } from '../../../../src/store/catalog/records/growth.ts';
+import {
+  claimKey,
+  missingMarkKey,
+  newestMarkKey,
+  withheldKey,
+  writerMarkKey,
+} from '../../../../src/store/catalog/records/history-mark.ts';
+import { jobPositionKey } from '../../../../src/store/catalog/records/job-position.ts';
+import { keptOf, tallyKey } from '../../../../src/store/catalog/records/kept.ts';
+import { epochKey, layoutKey } from '../../../../src/store/catalog/records/layout-entry.ts';
+import {
+  barrierKey,
+  lockKeys,
+  maintenanceKey,
+  memberChangesKey,
+  nodeKeys,
+  settingsKey,
+} from '../../../../src/store/catalog/records/lease.ts';
+import { lifecyclePassKey } from '../../../../src/store/catalog/records/lifecycle.ts';
+import { linkKey, linkReportKey, stagedBlockKey } from '../../../../src/store/catalog/records/link.ts';
+import { moveKey } from '../../../../src/store/catalog/records/move.ts';
+import { partKey } from '../../../../src/store/catalog/records/part.ts';
+import { queuedCutsOf } from '../../../../src/store/catalog/records/queued-cut.ts';
+import { quotaNoteKey } from '../../../../src/store/catalog/records/quota-count.ts';
+import { quotaShareKeys } from '../../../../src/store/catalog/records/quota-share.ts';
+import { repairKey } from '../../../../src/store/catalog/records/repair-entry.ts';
+import { repositoryKey } from '../../../../src/store/catalog/records/repository.ts';
+import { slicesKey } from '../../../../src/store/catalog/records/slices.ts';
+import { stampBoundKey } from '../../../../src/store/catalog/records/stamp-bound.ts';
+import { storeKey } from '../../../../src/store/catalog/records/store-entry.ts';
+import {
+  copyKey,
+  retryKey,
+  targetKey,
+  targetProgressKey,
+  targetRunKey,
+} from '../../../../src/store/catalog/records/target.ts';
+import { tombstoneKey } from '../../../../src/store/catalog/records/tombstone.ts';
+import { trashKey } from '../../../../src/store/catalog/records/trash.ts';
+import { uploadKey } from '../../../../src/store/catalog/records/upload.ts';
+import { verificationKey } from '../../../../src/store/catalog/records/verification.ts';
+import { versionKey } from '../../../../src/store/catalog/records/version.ts';
+import { volumeKey } from '../../../../src/store/catalog/records/volume-entry.ts';
+import { volumePositionKey } from '../../../../src/store/catalog/records/volume-position.ts';
+import { encodeCallFields, encodeFrame, errorFrame, frameKinds } from '../../../../src/store/rpc/frames.ts';
+
+const id = '0123456789abcdef';
+const [bucket, volume, upload] = [id as BucketId, id as VolumeId, id as UploadId];
+const digest = new Uint8Array(16).fill(7);
+const block = { name: `1e${'ab'.repeat(32)}` as BlockName, classId: 258 };
+const version = { key: 'café', stamp: 2 ** 50, site: 258 };
+
+/** A new kind of record does not compile until it is here. */
+const keys: Readonly<Record<RecordKind, readonly Uint8Array[]>> = {
+  lease: [
+    lockKeys.lease,
+    lockKeys.heartbeat,
+    nodeKeys('a').lease,
+    nodeKeys('a').heartbeat,
+    maintenanceKey('a'),
+    settingsKey,
+    barrierKey,
+    memberChangesKey,
+  ],
+  bucket: [bucketKey('a')],
+  bucketChanges: [bucketChangesKey],
+  backupRun: [backupRunKey('drill'), backupJobsKey, storeRestoreKey],
+  repair: [repairKey(block)],
+  epoch: [epochKey(258)],
+  finished: [finishedUploadKey(upload)],
+  growth: [growthKey],
+  group: [groupKey, attachmentKey(id), groupChangeKey(id, 2), groupPositionKey, siteListenerKey('a'), greetersKey(2)],
+  accessKey: [accessKeyKey('A')],
+  bucketLog: [logBatchKey(bucket, 258)],
+  cursor: [logCursorKey],
+  layout: [layoutKey(258)],
+  move: [moveKey(bucket)],
+  tombstone: [tombstoneKey(bucket, version)],
+  object: [versionKey(bucket, version)],
+  part: [partKey(upload, 258)],
+  quota: [0, 1].flatMap((page) => quotaShareKeys(bucket, page).slice(-1)),
+  stampBound: [stampBoundKey(258)],
+  store: [storeKey],
+  trash: [trashKey(block)],
+  upload: [uploadKey(bucket, 'a', upload)],
+  volume: [volumeKey(volume)],
+  volumePosition: [volumePositionKey(volume)],
+  jobPosition: [jobPositionKey('move', bucket), quotaNoteKey(bucket, 1, 2)],
+  dataKey: [dataKeyKey],
+  staged: [stagedBlockKey(bucket, { ...version, ...block, source: 'a' })],
+  damage: [damageKey],
+  catalogCopy: [catalogCopyKey(volume)],
+  usedKeys: [usedKeysKey],
+  date: [dateKey],
+  slices: [slicesKey],
+  event: [eventKey({ webhook: 'a', team: 'b' }, 258, digest)],
+  eventQueue: [eventQueueKey('a')],
+  edge: [edgeKey(id), edgeReportKey(id), memberKey(id, 'a'), additionKey],
+  history: [newestMarkKey, writerMarkKey(id), missingMarkKey(id), claimKey(id), withheldKey(volume)],
+  site: [keyOf('site')],
+  lifecyclePass: [lifecyclePassKey(bucket)],
+  logHead: [logHeadKey(bucket)],
+  link: [linkKey(bucket, 'a')],
+  linkReport: [linkReportKey(bucket, { from: 'a', to: 'b' })],
+  checkpointPass: [checkpointPassKey(bucket)],
+  contentCount: [contentCountKey(bucket, digest)],
+  repository: [repositoryKey('s3://a')],
+  endedTokens: [endedTokensKey(digest)],
+  undo: [keptOf(bucket, 'a').from, tallyKey(bucket)],
+  verification: [verificationKey(bucket, 'a')],
+  target: [targetKey('a'), targetRunKey(id), targetProgressKey(id), copyKey(id, 'a'), retryKey(id, 'a')],
+  queuedCut: [queuedCutsOf('a').from],
+  appLock: [appLockKey(bucket, 'a')],
+  lockLedger: [lockLedgerKey],
+};
+
+const call = encodeCallFields({ isBlockTransfer: true, requestBytes: 300, operation: 'volume.put', queue: id, via: 2 });
+
+function frameOf(kind: number): Uint8Array {
+  if (kind === frameKinds.error) return Buffer.concat(encodeFrame(errorFrame(258, new CopysetError('busy', 'Wait'))));
+  return Buffer.concat(
+    encodeFrame({ kind, id: 258, ...(kind === frameKinds.call && { fields: call, body: [digest] }) }),
+  );
+}
+
+/** The lines of bytes.txt. */
+export const fixedBytes = [
+  ...Object.entries(keys).flatMap(([kind, list]) => list.map((key) => `key ${kind} ${hex(key)}`)),
+  ...Object.entries(frameKinds).map(([name, kind]) => `frame ${name} ${hex(frameOf(kind))}`),
+];
