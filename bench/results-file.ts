@@ -26,7 +26,6 @@ export type ResultSection =
   | 'scale'
   | 'scale-real'
   | 'clusters'
-  | 'site-costs'
   | 'repair'
   | 'erasure'
   | 'sites'
@@ -43,7 +42,6 @@ export type ResultSection =
   | 'teams'
   | 'team-attacks'
   | 'limits'
-  | 'baseline'
   | 'overview';
 
 /** Writes the result below the day and the command of this run. */

@@ -176,17 +176,19 @@ const about = `catalog in ${options.catalog.name}; ${machine()}; ${load}`;
 const effort = `median of ${options.repeats} runs of ${options.cellMs / 1000} s`;
 const sections = [
   ['scaling', scaling.length > 0 ? [scalingTable(scaling)] : []],
-  ['clusters', rows.length > 0 ? [summaryTable(summary), peerTable(rows), effort] : []],
-  [
-    'site-costs',
-    [...(costs.length > 0 ? [requestCostTable(costs)] : []), ...(idle.length > 0 ? [idleTable(idle)] : [])],
-  ],
+  ['clusters', rows.length > 0 ? [summaryTable(summary), effort] : []],
 ] as const;
+const details = [
+  ...(rows.length > 0 ? [peerTable(rows)] : []),
+  ...(costs.length > 0 ? [requestCostTable(costs)] : []),
+  ...(idle.length > 0 ? [idleTable(idle)] : []),
+];
+const printed = [...sections.flatMap(([, parts]) => parts), ...details, about].join('\n\n');
 const results = {
   ...(scaling.length > 0 && { scaling: { about, rows: scaling, idle } }),
   ...(rows.length > 0 && { clusters: { about: `${effort}; ${about}`, summary, rows, costs } }),
 };
-console.log(options.json ? JSON.stringify(results) : [...sections.flatMap(([, parts]) => parts), about].join('\n\n'));
+console.log(options.json ? JSON.stringify(results) : printed);
 if (options.write) {
   for (const [name, parts] of sections) if (parts.length > 0) await writeResult(name, [...parts, about].join('\n\n'));
   await saveResults(results);

@@ -70,12 +70,13 @@ async function main({ rows, quick, json, write, repeats, cellMs, dir }: Options)
   if (json) return console.log(JSON.stringify({ about, missing, verdicts, cells, peaks }));
   const left = Object.entries(missing).map(([who, why]) => `without ${who}: ${why}`);
   const sum = quick ? `${summarize(verdicts)} (quick run, not representative)` : summarize(verdicts);
-  const result = [verdictTable(verdicts), '', sum, '', ...about, ...left, '', cellTable(cells)].join('\n');
-  console.log(result);
+  const result = [verdictTable(verdicts), '', sum, '', ...about, ...left].join('\n');
+  console.log(`${result}\n\n${cellTable(cells)}`);
   if (write) await writeResult('data-plane', result);
 }
 
 async function compareVersions({ rows, quick, json, write, repeats, cellMs, dir, baseline }: Options): Promise<void> {
+  if (write) throw new Error('A comparison of two versions is only printed. Leave out --write.');
   const asked = askBoth(askedBy(rows, tableWorkloads(quick)));
   const { names } = await prepareContenders(asked.flatMap(({ of }) => of));
   const { samples, ran, about, missing } = await measured({
@@ -93,7 +94,6 @@ async function compareVersions({ rows, quick, json, write, repeats, cellMs, dir,
   const left = Object.entries(missing).map(([who, why]) => `without ${who}: ${why.split('\n')[0]}`);
   const result = [baselineTable(samples), '', ...about, ...left].join('\n');
   console.log(result);
-  if (write) await writeResult('baseline', result);
 }
 
 if (import.meta.main) {

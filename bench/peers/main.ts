@@ -80,10 +80,9 @@ async function main({ only, workloads, json, write, repeats, cellMs, dir }: Opti
     .map(({ server, durable: how }) => `${server}: ${how}`);
   const missing = Object.entries({ ...ready.missing, ...result.missing }).map(([who, why]) => `without ${who}: ${why}`);
   const notes = ['durable when it acknowledges (seen by strace):', ...durable, '', ...missing];
-  const tables = [summaryTable(summary), '', peerTable(rows)];
-  const printed = [...tables, '', ...about, '', ...notes].join('\n');
+  const printed = [summaryTable(summary), '', ...about, '', ...notes].join('\n');
   const results = { day: new Date().toISOString().slice(0, 10), about, durable, missing, summary, rows };
-  console.log(json ? JSON.stringify(results) : printed);
+  console.log(json ? JSON.stringify(results) : `${peerTable(rows)}\n\n${printed}`);
   if (!write) return;
   await writeResult('peers', printed);
   await writeFile(resultsJson, `${JSON.stringify(results, undefined, 2)}\n`);

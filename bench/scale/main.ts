@@ -2,11 +2,11 @@
  * Counts what the nodes of a large site ask of each other and of the catalog. It simulates the production code.
  *
  *   npm run bench -- scale [--quick] [--json] [--write] [--nodes N,...] [--only start,idle,writes,node,rack]
- *                          [--seconds S] [--cpu-seconds S] [--before]
+ *                          [--seconds S] [--cpu-seconds S]
  *   npm run bench -- scale --real [--write] [--nodes N] [--seconds S] [--dir PATH]
  *
  * Each size has one process for `start` and one for the other scenarios, and `--cpu-seconds` limits each process.
- * `--write` replaces only the results that this run has produced, and `--before` makes them those of the earlier code.
+ * `--write` replaces only the results that this run has produced.
  * `--real` compares the simulation with a site of real processes.
  */
 import { fork } from 'node:child_process';
@@ -38,9 +38,9 @@ const heapOptions = [
 
 function readOptions(args: readonly string[]) {
   const [text, flag] = [{ type: 'string' }, { type: 'boolean', default: false }] as const;
-  const own = { nodes: text, only: text, 'cpu-seconds': text, before: flag, real: flag };
+  const own = { nodes: text, only: text, 'cpu-seconds': text, real: flag };
   const { values } = parseArgs({ args: [...args], options: { ...commonOptions, ...own } });
-  const { before, real, quick, 'cpu-seconds': limit } = values;
+  const { real, quick, 'cpu-seconds': limit } = values;
   const given = values.nodes ?? (quick ? '4' : real ? '16' : '16,50,100,250');
   const sizes = given.split(',').map((size) => wholeNumber('--nodes', Number(size)));
   const only = values.only?.split(',') ?? scenarios;
@@ -52,7 +52,7 @@ function readOptions(args: readonly string[]) {
   const cpuSeconds = wholeNumber('--cpu-seconds', Number(limit ?? defaultCpuSeconds));
   // The frequent jobs of a node repeat every four seconds. Real nodes need longer, because their pace varies.
   const common = readCommon(values, { repeats: 1, seconds: real ? 20 : 4, quickSeconds: 1 });
-  return { ...common, sizes, chosen, cpuSeconds, before, real };
+  return { ...common, sizes, chosen, cpuSeconds, real };
 }
 
 const options = optionsOrExit(readOptions);
@@ -75,24 +75,20 @@ async function* simulate(nodes: number, wanted: Task['scenarios']): AsyncGenerat
 }
 
 async function countSimulated(): Promise<void> {
-  const code = options.before ? 'before' : 'after';
-  let results = await loadResults();
-  if (!options.write)
-    results = { before: results.before.filter(({ nodes }) => options.sizes.includes(nodes)), after: [] };
-  const printed = () => `${scaleTables(results)}\n\n${machine()}`;
+  let results = options.write ? await loadResults() : [];
   const groups = [...Map.groupBy(options.chosen, (scenario) => scenario === 'start').values()];
   for (const [nodes, group] of options.sizes.flatMap((size) => groups.map((each) => [size, each] as const))) {
     for await (const result of simulate(nodes, group)) {
       const outcome = result.counts === undefined ? 'did not finish' : `${result.counts.cpuMs} ms of CPU time`;
       console.error(`${nodes} nodes, ${result.scenario}: ${outcome}`);
-      results = { ...results, [code]: withResult(results[code], result) };
+      results = withResult(results, result);
       if (!options.write) continue;
       await saveResults(results);
-      await writeResult('scale', printed());
+      await writeResult('scale', machine());
       await writeFile(chartFile, scaleChart(results));
     }
   }
-  console.log(options.json ? JSON.stringify(results) : printed());
+  console.log(options.json ? JSON.stringify(results) : `${scaleTables(results)}\n\n${machine()}`);
 }
 
 async function compareWithReal(): Promise<void> {

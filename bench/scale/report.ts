@@ -72,10 +72,10 @@ function headingOf(scenario: Scenario): string {
   return `${titles[scenario]}, per node${isSteady(scenario) ? ' and second' : ''}`;
 }
 
-/** One table for each scenario, with columns for the code before and after at each size. */
+/** One table for each scenario, with a column for each size. */
 export function scaleTables(results: Results): string {
   const tables = scenarios.flatMap((scenario) => {
-    const columns = labelled(results)
+    const columns = results
       .filter((result) => result.scenario === scenario)
       .toSorted((left, right) => left.nodes - right.nodes);
     if (columns.length === 0) return [];
@@ -84,14 +84,10 @@ export function scaleTables(results: Results): string {
       measure.name,
       ...columns.map((result) => (result.counts ? format(perNode(measure, result)) : '')),
     ]);
-    const heads = columns.map(({ nodes, code }) => `${nodes} ${code}`);
+    const heads = columns.map(({ nodes }) => `${nodes} nodes`);
     return markdownTable([headingOf(scenario), ...heads], [['simulated seconds', ...seconds], ...rows]);
   });
   return tables.join('\n\n');
-}
-
-function labelled(results: Results) {
-  return (['before', 'after'] as const).flatMap((code) => results[code].map((result) => ({ ...result, code })));
 }
 
 /** Compares a real site with the simulation of the same size. */
@@ -111,15 +107,14 @@ export function ratioTable(real: Result, simulated: Result): string {
 /** Returns an SVG file with one small chart for each scenario and count. A flat curve means that a count scales. */
 export function scaleChart(results: Results): string {
   const measures = [calls, ...others];
-  const all = labelled(results);
   // A logarithmic scale cannot show zero. Such a point is kept without a value, so that its chart keeps its axes.
-  const points = all.flatMap((result) =>
+  const points = results.flatMap((result) =>
     measures.map((measure) => {
       const value = perNode(measure, result) || undefined;
       return { ...result, scenario: titles[result.scenario], measure: measure.name, value };
     }),
   );
-  const place = { fx: 'scenario', fy: 'measure', x: 'nodes', y: 'value', stroke: 'code' };
+  const place = { fx: 'scenario', fy: 'measure', x: 'nodes', y: 'value', stroke: '#1d4ed8' };
   const ticks = [0.1, 1, 10, 100, 1_000, 10_000, 100_000];
   const shown = [...ticks, ...points.flatMap(({ value }) => value ?? [])];
   const svg = Plot.plot({
@@ -133,7 +128,7 @@ export function scaleChart(results: Results): string {
     style: { fontSize: '12px', background: 'white', color: '#1f2937' },
     fx: { label: null, domain: scenarios.map((scenario) => titles[scenario]), padding: 0.08 },
     fy: { label: null, domain: measures.map(({ name }) => name), padding: 0.08 },
-    x: { type: 'log', ticks: [...new Set(all.map(({ nodes }) => nodes))], tickFormat: String, inset: 12 },
+    x: { type: 'log', ticks: [...new Set(results.map(({ nodes }) => nodes))], tickFormat: String, inset: 12 },
     y: {
       type: 'log',
       domain: [Math.min(...shown), Math.max(...shown)],
@@ -141,14 +136,9 @@ export function scaleChart(results: Results): string {
       tickFormat: formatTick,
       grid: true,
       inset: 6,
-      label: 'per node, and per second while idle or under writes; before in gray, after in blue; zero is not drawn',
+      label: 'per node, and per second while idle or under writes; zero is not drawn',
     },
-    color: { domain: ['before', 'after'], range: ['#9ca3af', '#1d4ed8'] },
-    marks: [
-      Plot.frame({ stroke: '#d1d5db' }),
-      Plot.line(points, { ...place, z: 'code' }),
-      Plot.dot(points, { ...place, r: 2 }),
-    ],
+    marks: [Plot.frame({ stroke: '#d1d5db' }), Plot.line(points, place), Plot.dot(points, { ...place, r: 2 })],
   });
   svg.setAttribute('xmlns', 'http://www.w3.org/2000/svg');
   return `${svg.outerHTML}\n`;

@@ -21,8 +21,7 @@ export type Counts = {
 /** A scenario that did not finish has no counts. */
 export type Result = { readonly nodes: number; readonly scenario: Scenario; readonly counts?: Counts | undefined };
 
-/** `before` is the code as it was before the work on large sites. */
-export type Results = { readonly before: readonly Result[]; readonly after: readonly Result[] };
+export type Results = readonly Result[];
 
 const file = new URL('../../docs/benchmarks-scale.json', import.meta.url);
 
@@ -53,7 +52,7 @@ export async function loadResults(): Promise<Results> {
 }
 
 /** Writes one line for each result. */
-export async function saveResults({ before, after }: Results): Promise<void> {
-  const lines = (results: readonly Result[]) => results.map((result) => `\n${JSON.stringify(result)}`).join();
-  await writeFile(file, `{"before": [${lines(before)}\n], "after": [${lines(after)}\n]}\n`);
+export async function saveResults(results: Results): Promise<void> {
+  const lines = results.map((result) => `\n${JSON.stringify(result)}`);
+  await writeFile(file, `[${lines.join()}\n]\n`);
 }
