@@ -1,7 +1,7 @@
 /**
  * Damages every kind of file that a store has written, one at a time, as in "Redundancy Does Not Imply Fault Tolerance"
  * (Ganesan et al., FAST 2017). The kinds are taken from the disk, so a new one needs no entry here. A sample gives each
- * kind one fault. `COPYSET_SEED` chooses other files, places and samples. docs/testing.md has the printed table.
+ * kind one fault. `COPYSET_SEED` chooses other files, places and samples. docs/testing.md explains the outcomes.
  */
 import { afterAll, test } from 'vitest';
 import { seedsToRun, trace } from '../../support/seeds.ts';
