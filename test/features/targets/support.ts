@@ -49,9 +49,9 @@ export async function writeCredentials(path: string, { accessKeyId, secretAccess
 export type Outside = {
   readonly url: string;
   /** The content of each object, by its key. */
-  read(): Promise<Record<string, string>>;
-  write(key: string, text: string): Promise<unknown>;
-  remove(key: string): Promise<unknown>;
+  readonly read: () => Promise<Record<string, string>>;
+  readonly write: (key: string, text: string) => Promise<unknown>;
+  readonly remove: (key: string) => Promise<unknown>;
 };
 
 export type OutsideBucket = Outside & { readonly bucket: string; readonly proxy: UnrulyProxy };
