@@ -106,6 +106,7 @@ function lostData(lost: LostData | undefined, backupUrl = 'URL'): Issue[] {
         `${describeLoss(lost)}. ${show('copyset object lost')} lists them. Bring back a volume or node that has a ` +
         `copy, or run ${offer(`copyset backup restore ${shellWord(backupUrl)} s3://${bucket}`)}, or upload these ` +
         `objects again with ${offer(`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +
+        'A restore also brings back objects that were deleted after the backup; a prefix limits that. ' +
         'A cache may still have some: `copyset export` saves what can be read.',
     ),
   ];

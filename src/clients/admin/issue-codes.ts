@@ -179,6 +179,10 @@ export const issueCodes = {
     'The last backup lacks objects that the store could not read.',
     'Restore or delete them, and run `copyset backup create`.',
   ),
+  'backup.partial_replica': warning(
+    "The last backup was made while the site's copy of a replicated bucket may have lacked objects.",
+    'Run `copyset backup create` when the copy has caught up.',
+  ),
   'backup.drill_failed': problem(
     'The last drill failed, or a drill is overdue.',
     'Run `copyset backup verify`. If the backup is damaged, first run `copyset backup create`.',

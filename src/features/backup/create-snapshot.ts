@@ -30,10 +30,12 @@ import { beginReads } from '../../store/catalog/confirm-reads.ts';
 import { isRestored } from '../../store/catalog/copy-catalog.ts';
 import { openCursor, removeCursor } from '../../store/catalog/cursors.ts';
 import { allVersions, contentDecoder, versionCodec } from '../../store/catalog/records/version.ts';
+import { mayLackVersions } from '../../store/catalog/replicated.ts';
 import type { KeyRange } from '../../store/catalog/stored.ts';
 import type { Kv, Put, Revision } from '../../store/kv/kv.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import { alongside } from './alongside.ts';
+import { requireOutsideStore } from './job-files.ts';
 import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
 import type { PackWriter } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
@@ -70,6 +72,7 @@ const repeats = { aboveMs: 60_000, max: 5 };
 /** Beyond this many revisions for each segment, a scan is cheaper than the change log. */
 const maxLagPerSegment = 10_000;
 const maxRetriedVersions = 1_000;
+const maxNamedBuckets = 10;
 const maxBaseAgeMs = 7 * 24 * 60 * 60_000;
 const recordsPerPage = 1_000;
 const segmentBytes = MiB;
@@ -104,6 +107,7 @@ export async function createSnapshot(
   const source = { ...store, kv: withRetriedReads(store.kv, repository.clock) };
   const isQuickAfter = (newest: Snapshot | undefined) => newest !== undefined && isLarge(newest, options);
   const access = await takeWriteAccess(repository, source, { ...options, isQuickAfter });
+  await requireOutsideStore(repository, source, call);
   if (options.scope === 'store') await repository.keepReserve(call);
   await using run = new Run(repository, source, options);
   const draft = await run.draft(access, await run.findParent(access));
@@ -436,7 +440,9 @@ class Run {
     const parent = this.#parent;
     const damage = new DamageList();
     const unreadableKeys: Uint8Array[] = [];
-    const names = new Map((await listBuckets(kv, this.#call)).map(({ id, name }) => [id, name]));
+    const buckets = await listBuckets(kv, this.#call);
+    const partial = scope === 'store' ? buckets.filter(mayLackVersions).slice(0, maxNamedBuckets) : [];
+    const names = new Map(buckets.map(({ id, name }) => [id, name]));
     for await (const version of this.#records.existing(allVersions, {
       ...this.#call,
       round: this.#records.round + 1,
@@ -462,6 +468,7 @@ class Run {
       addedBytes: this.#writer.writtenBytes + written.bytes,
       unreadable: damage.count,
       ...(damage.count > 0 && { unreadableKeys }),
+      ...(partial.length > 0 && { partialBuckets: partial.map(({ name }) => name) }),
       ...(scope === 'catalog' && { incarnation, revision }),
     };
     return { snapshot, moment: { revision, incarnation }, unreadable: damage.named };
@@ -485,6 +492,7 @@ class Run {
       if (bytes >= segmentBytes) await write();
     }
     if (records.length > 0) await write();
+    await this.#records.requireAll(this.#call);
     return written;
   }
 

@@ -13,8 +13,11 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import { backupJobsCodec, backupJobsKey, backupJobsKeyOf } from '../../store/catalog/records/backup-run.ts';
+import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
+import { versionsIn } from '../../store/catalog/records/version.ts';
 import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import type { Repository } from './repository.ts';
@@ -51,7 +54,7 @@ export async function writeJobFile(
   { adopts, ...options }: CallOptions & { readonly adopts: boolean },
 ): Promise<JobFile | undefined> {
   const { files } = repository;
-  const place = hex(sha256(utf8(files.url))).slice(0, 16);
+  const place = placeOf(files.url);
   // A copy of this store must find the new number too high, so an adoption continues after the copy's numbers.
   const adopted = adopts ? await listJobFiles(repository, options) : [];
   const takeNumber = async () => {
@@ -68,6 +71,27 @@ export async function writeJobFile(
   const withdraws = !adopts && others.some((file) => file.storeId !== storeId || file.number >= number);
   for (const { name } of withdraws ? [own] : others) await files.delete(name, options);
   return withdraws ? undefined : own;
+}
+
+function placeOf(url: string): string {
+  return hex(sha256(utf8(url))).slice(0, 16);
+}
+
+/**
+ * Rejects with `precondition_failed` if the store finds its job file among its own objects. Unlike a comparison of
+ * addresses, that also works behind a proxy, and for a bucket that another site replicates to this one.
+ */
+export async function requireOutsideStore({ files }: Repository, { kv, storeId }: Store, options: CallOptions) {
+  const object = files.objectOf?.(`owner/${storeId}-${placeOf(files.url)}-`);
+  if (object === undefined) return;
+  const bucket = await readRecord(kv, bucketCodec, bucketKey(object.bucket), options);
+  if (bucket === undefined) return;
+  const { entries } = await kv.range({ ...versionsIn(bucket.record.id, object.key), limit: 1 }, options);
+  if (entries.length === 0) return;
+  const problem = `${files.url} is in bucket ${object.bucket} of this store, so each backup would contain all others`;
+  throw new CopysetError('precondition_failed', problem, {
+    details: { hint: 'choose a backup-url outside this store and its replicated buckets' },
+  });
 }
 
 export async function hasJobFile({ files }: Repository, { name }: JobFile, options: CallOptions) {

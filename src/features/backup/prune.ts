@@ -219,7 +219,10 @@ class NeededBlocks {
     for (const snapshot of snapshots.filter(({ scope }) => scope === 'store')) {
       const { id, segments } = snapshot;
       const done = loaded?.every((each, at) => segments[at] === each) ? loaded.length : 0;
-      if (done === 0) records.clear();
+      if (done === 0) {
+        await records.requireAll(options);
+        records.clear();
+      }
       records.round += 1;
       try {
         await records.load({ id, segments: segments.slice(done) }, options);
@@ -231,6 +234,7 @@ class NeededBlocks {
         loaded = undefined;
       }
     }
+    await records.requireAll(options);
     return broken;
   }
 

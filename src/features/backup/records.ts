@@ -35,6 +35,7 @@ export class Records {
   round = 0;
   readonly #repository: Repository;
   #database: DatabaseSync;
+  #count = 0;
 
   constructor(repository: Repository) {
     this.#repository = repository;
@@ -42,13 +43,17 @@ export class Records {
   }
 
   async apply(records: readonly ChangedRecord[], options: CallOptions, round = this.round): Promise<void> {
-    const put = this.#database.prepare('INSERT OR REPLACE INTO records VALUES (?, ?, ?)');
+    const add = this.#database.prepare('INSERT OR IGNORE INTO records VALUES (?, ?, ?)');
+    const replace = this.#database.prepare('REPLACE INTO records VALUES (?, ?, ?)');
     const steps = new Steps(this.#repository.clock);
     for (let at = 0; at < records.length; at += recordsPerPage) {
       if (steps.isPauseDue()) await steps.pause(options);
       inTransaction(this.#database, () => {
-        for (const { key, value } of records.slice(at, at + recordsPerPage))
-          put.run(key, value === undefined ? null : withChecksum(key, value), round);
+        for (const { key, value } of records.slice(at, at + recordsPerPage)) {
+          const stored = value === undefined ? null : withChecksum(key, value);
+          if (add.run(key, stored, round).changes > 0) this.#count += 1;
+          else replace.run(key, stored, round);
+        }
       });
     }
   }
@@ -61,7 +66,25 @@ export class Records {
   clear(): void {
     const former = this.#database;
     this.#database = openScratch(this.#repository.workDir, schema);
+    this.#count = 0;
     closeScratch(former);
+  }
+
+  /** Rejects with `disk.io` if records are missing. No checksum reveals a page whose last write the disk has lost. */
+  async requireAll(options: CallOptions): Promise<void> {
+    const page = this.#database.prepare(
+      'SELECT count(*) AS count, max(key) AS last FROM (SELECT key FROM records WHERE key > ? ORDER BY key LIMIT ?)',
+    );
+    const steps = new Steps(this.#repository.clock);
+    let found = 0;
+    for (let row = page.get('', recordsPerPage); row?.last; row = page.get(row.last, recordsPerPage)) {
+      found += Number(row.count);
+      if (steps.isPauseDue()) await steps.pause(options);
+    }
+    if (found === this.#count) return;
+    throw new CopysetError('disk.io', `A scratch file in ${this.#repository.workDir} has lost records`, {
+      details: { hint: 'check that disk, and try again' },
+    });
   }
 
   /** Yields the records of the range in key order, including deleted ones. With `round`, only those of that round. */
@@ -138,6 +161,7 @@ export async function* readRecords(
   using records = new Records(repository);
   await records.load(snapshot, options);
   for (const range of kinds?.map((kind) => rangeOf(kind)) ?? [everything]) yield* records.existing(range, options);
+  await records.requireAll(options);
 }
 
 /** A block of a version. A block of its manifest comes with its content, which is undefined if it cannot be read. */

@@ -19,6 +19,10 @@ export type ListedFile = { readonly name: string; readonly bytes: number };
 export type RepositoryFiles = {
   /** The URL for messages. It contains no secrets. */
   readonly url: string;
+  /** The URL for commands, if that needs options for access which `url` leaves out. */
+  readonly fullUrl?: string;
+  /** Where the files are, if they are objects at an S3 endpoint. */
+  readonly objectOf?: (name: string) => { readonly bucket: string; readonly key: string };
   /** A file has at most about 160 MiB. The pieces must not change until the call settles. */
   put(name: string, pieces: readonly Uint8Array[], options: CallOptions): Promise<void>;
   /** Resolves with bytes that the caller owns, or undefined if the file is missing. A range is clipped to its end. */

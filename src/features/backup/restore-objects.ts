@@ -1,7 +1,13 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type BucketRecord, bucketCodec, bucketRange, classOf } from '../../store/catalog/records/bucket.ts';
+import {
+  type BucketRecord,
+  bucketCodec,
+  bucketRange,
+  classOf,
+  lastingIdOf,
+} from '../../store/catalog/records/bucket.ts';
 import { versionCodec, versionsIn, versionsOf } from '../../store/catalog/records/version.ts';
 import { isReplicated, mayLackVersions } from '../../store/catalog/replicated.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
@@ -101,6 +107,7 @@ export async function restoreObjects(
     await context.kv.requireSameIncarnation(call);
     await closeBucket(context, { ...task, state, isDamaged: restore.damage.count > damagedBefore }, call);
   }
+  await records.requireAll(call);
   const unfinished = buckets.filter((saved) => saved.restore?.isNew === true).map(({ name }) => name);
   const { counts, kept, spared, damage, keys } = restore;
   return {
@@ -163,6 +170,12 @@ const prunes = ({ checkpointRules = [] }: BucketRecord) => checkpointRules.some(
 const isCoded = (bucket: BucketRecord) => isCodedClass(classOf(bucket));
 
 const losses: readonly Loss[] = [
+  {
+    applies: ({ saved, restored }) => saved.name === restored.name && lastingIdOf(saved) !== lastingIdOf(restored),
+    describe: (buckets) =>
+      `The store already had ${buckets}, so only the current objects were restored there. Old versions and settings, ` +
+      'such as versioning, encryption and the policy, come back only in a bucket that the restore creates.',
+  },
   {
     applies: ({ saved }) => mayLackVersions(saved),
     describe: (buckets) =>

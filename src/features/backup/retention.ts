@@ -9,14 +9,18 @@ export type Retention = {
   readonly weekly: number;
 };
 
-type Dated = { readonly atMs: number; readonly unreadable: number };
+type Dated = {
+  readonly atMs: number;
+  readonly unreadable: number;
+  readonly partialBuckets?: readonly string[] | undefined;
+};
 
 /** The first day of 1970 was a Thursday. */
 const daysSinceMonday = 3;
 
 /**
  * `snapshots` must be in the order in which they were made; after a wrong clock, their dates need not ascend. The
- * newest is always kept, and so is the newest that lacks nothing.
+ * newest is always kept, and so are the newest without unreadable versions and the newest without partial buckets.
  */
 export function chooseKept<S extends Dated>(snapshots: readonly S[], keep: Retention, nowMs: number): Set<S> {
   const lastOfEach = (count: number, periodOf: (day: number) => number) => {
@@ -26,6 +30,7 @@ export function chooseKept<S extends Dated>(snapshots: readonly S[], keep: Reten
   return new Set([
     ...snapshots.slice(-1),
     ...snapshots.filter(({ unreadable }) => unreadable === 0).slice(-1),
+    ...snapshots.filter(({ partialBuckets }) => partialBuckets === undefined).slice(-1),
     ...snapshots.filter(({ atMs }) => nowMs - atMs < keep.allForMs),
     ...lastOfEach(keep.daily, (day) => day),
     ...lastOfEach(keep.weekly, (day) => Math.floor((day + daysSinceMonday) / 7)),

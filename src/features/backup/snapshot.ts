@@ -54,6 +54,8 @@ const fields = {
   baseSegments: optional(18, uintField),
   /** The catalog keys of the first unreadable versions, which the next increment tries again. */
   unreadableKeys: optional(19, listField(bytesField)),
+  /** The first replicated buckets of which the site's copy may have lacked versions. */
+  partialBuckets: optional(20, listField(textField)),
 };
 
 export type StoredSnapshot = RecordOf<typeof fields>;

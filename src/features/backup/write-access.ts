@@ -10,7 +10,7 @@ import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { shellWord } from '../../base/shell-word.ts';
-import { bucketRange } from '../../store/catalog/records/bucket.ts';
+import { storeRestoreCodec, storeRestoreKey } from '../../store/catalog/records/backup-run.ts';
 import { type RepositoryRecord, repositoryCodec, repositoryKey } from '../../store/catalog/records/repository.ts';
 import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import { untilAnswered } from '../../store/kv/retried-reads.ts';
@@ -58,19 +58,19 @@ export async function inspect(
     // Job files can be lost, and the copy in a volume has none, so the newest snapshot counts as well.
     const maker = snapshots.at(-1)?.storeId ?? source.storeId;
     const other = maker === source.storeId ? await findOtherStore(repository, source, { signal }) : maker;
-    if (
-      maker !== source.storeId &&
-      (await source.kv.range({ ...bucketRange, limit: 1 }, { signal })).entries.length === 0
-    )
-      throw notRestored(url, maker);
-    if (other !== undefined) throw belongsToOther(url, { other, own: source.storeId, snapshots });
+    if (other !== undefined) {
+      const restored = (await readRecord(source.kv, storeRestoreCodec, storeRestoreKey, { signal }))?.record.snapshot;
+      const isBehind = maker !== source.storeId && restored !== snapshots.at(-1)?.id;
+      if (isBehind && (restored ?? last.snapshot) === undefined) throw notRestored(repository, other);
+      throw belongsToOther(url, { other, own: source.storeId, snapshots, isBehind });
+    }
   }
   const isEmpty = snapshots.length + damaged.length === 0;
   if (isEmpty && last.snapshot !== undefined && !startsAnew && !repository.isInVolume)
     throw new CopysetError('precondition_failed', `All earlier backups have disappeared from ${url}`, {
       details: {
         hint:
-          'if its disk is not mounted, mount it and run `copyset backup create`; ' +
+          'check that its disk is mounted and that all nodes see the same files, and run `copyset backup create`; ' +
           'to begin again there, run `copyset backup create --adopt`',
         commands: ['copyset backup create', 'copyset backup create --adopt'],
       },
@@ -78,30 +78,40 @@ export async function inspect(
   return { snapshots, damaged, last };
 }
 
-/** An empty store often stands in for a lost one. If it adopted the backups, its empty snapshots would replace them. */
-function notRestored(url: string, maker: string): CopysetError {
-  const command = `copyset backup restore ${shellWord(url)}`;
-  const problem = `The backups in ${url} belong to another store, ${maker}, and this store is empty`;
+/** A new store often stands in for a lost one. If it adopted the backups, its own snapshots would replace them. */
+function notRestored({ files: { url, fullUrl = url } }: Repository, maker: string): CopysetError {
+  const command = `copyset backup restore ${shellWord(fullUrl)}`;
+  const problem = `The backups in ${url} belong to another store, ${maker}, and this store was not restored from them`;
   const hint =
     `if it replaces that store, bring the data back with \`${command}\`, or from the other sites if it had any. ` +
-    'Otherwise choose another backup-url. Do not use --adopt --force yet, because the newest snapshot would be empty';
+    'Otherwise choose another backup-url. Make a backup with --adopt --force only when all data is back, because ' +
+    'this store then prunes the earlier snapshots';
   return new CopysetError('precondition_failed', problem, { details: { hint, commands: [command] } });
 }
 
-type Dispute = { readonly other: string; readonly own: string; readonly snapshots: readonly Snapshot[] };
+type Dispute = {
+  readonly other: string;
+  readonly own: string;
+  readonly snapshots: readonly Snapshot[];
+  /** Another store has made the newest snapshot, and this one was not restored from it. */
+  readonly isBehind: boolean;
+};
 
-function belongsToOther(url: string, { other, own, snapshots }: Dispute): CopysetError {
+function belongsToOther(url: string, { other, own, snapshots, isBehind }: Dispute): CopysetError {
   const whom =
     other === own
       ? 'another copy of this store, such as a cloned machine or a newer state of its catalog'
       : `another store, ${other}`;
   const pruned =
     snapshots.length === 0 ? '' : `, and this store will prune its ${counted(snapshots.length, 'snapshot')}`;
-  const hint =
-    'choose another backup-url, or take them over with `copyset backup create --adopt --force`. ' +
-    `The other one can then make no more backups there${pruned}`;
+  const command = isBehind ? 'copyset backup ls' : 'copyset backup create --adopt --force';
+  const advice = isBehind
+    ? `that store has made newer snapshots, which \`${command}\` lists. If it is in use, choose another backup-url ` +
+      'here. Make a backup with --adopt --force only if this store has the data that you want to keep'
+    : `choose another backup-url, or take them over with \`${command}\``;
+  const hint = `${advice}. The other one can then make no more backups there${pruned}`;
   return new CopysetError('precondition_failed', `The backups in ${url} belong to ${whom}`, {
-    details: { hint, commands: ['copyset backup create --adopt --force'] },
+    details: { hint, commands: [command] },
   });
 }
 

@@ -85,7 +85,7 @@ test('a drill does not pass with the snapshot of another copy of the store', asy
   await goBack();
   await site.start(settings);
   expect(await run('verify')).toMatchObject(failure('has taken over the backups'));
-  expect(await commandsFor('backup.drill_failed', site.directory)).toEqual(['create --adopt --force', 'verify']);
+  expect(await commandsFor('backup.drill_failed', site.directory)).toEqual(['create', 'verify']);
   expect(await run('create')).toMatchObject(failure('another copy'));
   expect(await commandsFor('backup.failed', site.directory)).toEqual(['create --adopt --force']);
   await followAdvice('backup.failed', site.directory);

@@ -1,6 +1,7 @@
 /** The commands for an outage, when they are run too early, or while something else is wrong, too. */
 import { mkdir } from 'node:fs/promises';
 import { expect, test } from 'vitest';
+import { followAdvice } from '../../support/advice.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { keysIn } from '../../support/test-edge.ts';
@@ -56,6 +57,9 @@ test('a failback gives no all-clear for a bucket that a silent site may have tak
 test('one failback rejoins a restored home with a write of its own, and a restore warns of its backup', async () => {
   await using sites = await startJoinedSites(['east', 'west']);
   const { east, west } = sites;
+  const [url, keyFile] = [`${east.directory}-backups`, `${east.directory}.key`];
+  await mkdir(url);
+  await copyset(east, `backup create-key ${keyFile}`);
   await replicate(east, 'runs', west);
   await east.stop();
   const restore = await east.backUp();
@@ -64,15 +68,15 @@ test('one failback rejoins a restored home with a write of its own, and a restor
   await expect.poll(() => keysIn(west.client(), 'runs'), patiently).toEqual(['forgotten']);
   await Promise.all([east.stop(), west.stop()]);
   await restore();
-  await east.start();
+  const retention = { backupKeepAllMs: 0, backupKeepDaily: 0, backupKeepWeekly: 0 };
+  await east.start({ backupUrl: url, backupKeyFile: keyFile, backupSchedule: 'off', ...retention });
   await put(east, 'runs', 'alone');
+  await copyset(east, 'backup create');
   await west.start();
   await untilStatusSays(west, 'has lost data');
 
-  const [url, keyFile] = [`${east.directory}-backups`, `${east.directory}.key`];
-  await mkdir(url);
-  await copyset(east, `backup create-key ${keyFile}`);
-  await copyset(east, `backup create ${url} --backup-key-file ${keyFile}`);
+  expect.soft((await copyset(east, 'backup create')).text).toContain('may lack objects of runs');
+  expect.soft((await copyset(east, 'backup prune')).text).toContain('Removed 0 snapshots');
   const trial = await copyset(east, `backup restore ${url} s3://runs --into trial --backup-key-file ${keyFile}`);
   expect.soft(trial.text).toContain('Objects may be missing from bucket trial');
 
@@ -82,6 +86,7 @@ test('one failback rejoins a restored home with a write of its own, and a restor
   expect.soft(result.text).not.toContain('Known to be missing: nothing');
   expect(result).toMatchObject({ code: 0, text: expect.stringContaining('Set aside: 1 write') });
   expect(await keysIn(east.client(), 'runs')).toEqual(['forgotten']);
+  await followAdvice('backup.partial_replica', east.directory);
 });
 
 test('status allows for a bucket that its home has deleted, and a refused failover moves no other bucket', async () => {

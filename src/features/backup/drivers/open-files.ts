@@ -14,7 +14,7 @@ import { openS3Files } from './s3.ts';
  */
 export async function openRepositoryFiles(url: string): Promise<RepositoryFiles> {
   if (!/^[a-z][a-z0-9+]*:\/\//.test(url)) return directoryFiles(openOsDisk(resolve(url)));
-  if (url.startsWith('s3://')) return await openS3Files(url);
-  if (url.startsWith('hdfs://')) return await openHdfsFiles(url);
+  if (url.startsWith('s3://')) return { ...(await openS3Files(url)), fullUrl: url };
+  if (url.startsWith('hdfs://')) return { ...(await openHdfsFiles(url)), fullUrl: url };
   throw new CopysetError('request.invalid', 'A backup repository is a directory, or a URL with s3:// or hdfs://');
 }

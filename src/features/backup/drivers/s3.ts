@@ -20,6 +20,7 @@ export async function openS3Files(url: string): Promise<RepositoryFiles> {
   const pathOf = (name: string) => ({ bucket, key: [...names, name].join('/') });
   return namingErrors({
     url: `s3://${[bucket, ...names].join('/')}?endpoint=${endpoint}`,
+    objectOf: pathOf,
     put: async (name, pieces, options) => void (await client.put(pathOf(name), pieces, options)),
     async get(name, range, options) {
       try {

@@ -22,7 +22,7 @@ import { type BackupJob, messageOf, progressOf, reportDamage } from './backup-jo
 import type { BackupParts } from './parts.ts';
 import type { Location } from './repositories.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
-import { changeRun, type RunChange, readRun } from './runs.ts';
+import { changeRun, describePartial, type RunChange, readRun } from './runs.ts';
 import { type Checked, checkSnapshot, chooseSnapshot, examplesOf, failIfUnrestorable, statusOf } from './snapshots.ts';
 
 async function sourceOf(parts: BackupParts, job: BackupJob): Promise<Source> {
@@ -66,11 +66,13 @@ export async function backUp(parts: BackupParts, request: Creation, job: BackupJ
   const { snapshot, earlier, unreadable } = await create().catch((error) => run.fail(error));
   const examples = examplesOf(unreadable, snapshot.unreadable);
   const neededKeys = keysOf([...earlier, snapshot]);
-  await run.succeed({ unreadable: snapshot.unreadable, examples, neededKeys });
+  const { partialBuckets } = snapshot;
+  await run.succeed({ unreadable: snapshot.unreadable, examples, neededKeys, partialBuckets });
   reportDamage(job, unreadable);
   const needs = snapshot.neededKeys?.length ? ` Its encrypted objects need ${describeKeys(snapshot.neededKeys)}.` : '';
   const summary = `Created ${describeSnapshot(snapshot)} with ${counted(snapshot.versions, 'version')}.${needs}`;
-  job.report({ summary, snapshot: statusOf(snapshot), damaged: snapshot.unreadable });
+  const warnings = partialBuckets && [describePartial(partialBuckets)];
+  job.report({ summary, snapshot: statusOf(snapshot), damaged: snapshot.unreadable, ...(warnings && { warnings }) });
   if (snapshot.unreadable === 0) return;
   const problem = `the snapshot lacks ${counted(snapshot.unreadable, 'object')} that the store cannot read`;
   throw new CopysetError('block.unavailable', `${problem}: ${examples}`);
@@ -112,6 +114,7 @@ export async function removeBackups(parts: BackupParts, request: Removal, job: B
   const change = (run: BackupRun): BackupRun => ({
     ...run,
     neededKeys: keysOf(left),
+    partialBuckets: left.at(-1)?.partialBuckets,
     // If the last good backup is gone, the one before it takes its place, and the next one is due at once.
     ...((newestMs ?? 0) < (run.goodAtMs ?? 0) && {
       goodAtMs: newestMs,
@@ -166,10 +169,8 @@ async function requireOwnBackups({ context, storeId }: BackupParts, repository: 
   const other = await findOtherStore(repository, { kv: context.kv, storeId }, job);
   if (snapshots.at(-1)?.storeId !== storeId || other !== undefined) {
     const problem = `another store or a copy of this one has taken over the backups in ${url}`;
-    const command = 'copyset backup create --adopt --force';
-    const hint =
-      'to check them anyway, name their URL and --backup-key-file. ' +
-      `To take them back, so that the other one can make no more backups there, run \`${command}\``;
+    const command = 'copyset backup create';
+    const hint = `\`${command}\` says how to take them back. To check them, name their URL and --backup-key-file`;
     throw new CopysetError('precondition_failed', problem, { details: { hint, commands: [command] } });
   }
   if (![...snapshots.map(({ id }) => id), ...damaged.map(idOfSnapshotFile)].includes(last)) {
@@ -205,7 +206,7 @@ class Run {
     };
   }
 
-  succeed(outcome: Pick<BackupRun, 'unreadable' | 'examples' | 'neededKeys'>): Promise<void> {
+  succeed(outcome: Pick<BackupRun, 'unreadable' | 'examples' | 'neededKeys' | 'partialBuckets'>): Promise<void> {
     const good = { ...outcome, ...this.#started, error: undefined, commands: undefined };
     return this.#record(({ goodRuns = 0 }) => ({ ...good, goodRuns: goodRuns + 1 }));
   }

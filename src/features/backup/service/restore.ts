@@ -5,14 +5,17 @@ import { counted } from '../../../base/counted.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { RestoreRequest } from '../../../clients/admin/backup-service.ts';
 import { bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
+import { repositoryCodec, repositoryKey } from '../../../store/catalog/records/repository.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
+import type { Repository } from '../repository.ts';
 import { type RestoreReport, restoreObjects } from '../restore-objects.ts';
-import { describeSnapshot } from '../snapshot.ts';
+import { describeSnapshot, idOfSnapshotFile, type Snapshot, shortId } from '../snapshot.ts';
 import { type BackupJob, progressOf, reportDamage } from './backup-job.ts';
 import type { BackupParts } from './parts.ts';
 import type { Location } from './repositories.ts';
 import { beginRestore, checkDestination, finishRestore, readUnfinishedRestore } from './restore-store.ts';
+import { readRun } from './runs.ts';
 import { chooseSnapshot, examplesOf, statusOf } from './snapshots.ts';
 
 /** The job fails at its end if anything was left out. */
@@ -20,7 +23,8 @@ export function restore(parts: BackupParts, request: RestoreRequest & Location, 
   const { bucket, prefix, into, atMs, force = false } = request;
   return parts.repositories.read(request, async (repository) => {
     const id = request.snapshot ?? (atMs === undefined ? await findBegun(parts.context.kv, request, job) : undefined);
-    const { snapshot, damaged } = await chooseSnapshot(repository, { snapshot: id, atMs }, job);
+    const { snapshot, isNewest, damaged } = await chooseSnapshot(repository, { snapshot: id, atMs }, job);
+    if (id === undefined && isNewest) await requireLastSnapshot(parts, repository, snapshot, job);
     const isWholeStore = bucket === undefined;
     if (isWholeStore) {
       await checkDestination(parts, { snapshot, force }, job);
@@ -49,6 +53,21 @@ export function restore(parts: BackupParts, request: RestoreRequest & Location, 
       unreadableSnapshots: id === undefined ? damaged : [],
     });
   });
+}
+
+/** A directory that the nodes do not share has only some snapshots, and its newest one can be weeks old. */
+async function requireLastSnapshot(parts: BackupParts, repository: Repository, newest: Snapshot, options: CallOptions) {
+  const { url } = repository.files;
+  // The last snapshot that an old catalog knows may have been pruned in favor of newer ones.
+  if (newest.atMs >= ((await readRun(parts, 'backup', options))?.goodAtMs ?? 0)) return;
+  const last = (await readRecord(parts.context.kv, repositoryCodec, repositoryKey(url), options))?.record.snapshot;
+  const { snapshots, damaged } = await repository.snapshots(options);
+  if (last === undefined || [...snapshots.map(({ id }) => id), ...damaged.map(idOfSnapshotFile)].includes(last)) return;
+  const problem = `${url} lacks snapshot ${shortId(last)}, the last one of this store`;
+  const hint =
+    'check that the right disk is mounted and that all nodes see the same files. To restore the older ' +
+    `${describeSnapshot(newest)}, give --at ${shortId(newest.id)}`;
+  throw new CopysetError('precondition_failed', problem, { details: { hint } });
 }
 
 /** Returns the snapshot of an interrupted restore, so that a second call continues it even if there are newer ones. */

@@ -146,7 +146,7 @@ async function unfinishedBuckets({ context }: Parts, url: string | undefined, op
 }
 
 function problemsOf({ backup, drill }: BackupStatus, lastBackup: BackupRun, lastDrill: BackupRun): Issue[] {
-  const { examples = '' } = lastBackup;
+  const { examples = '', partialBuckets } = lastBackup;
   const lacking = issue(
     'backup.incomplete',
     {},
@@ -158,8 +158,22 @@ function problemsOf({ backup, drill }: BackupStatus, lastBackup: BackupRun, last
   return [
     ...troubleOf('backup', backup, lastBackup),
     ...(backup.unreadable > 0 ? [lacking] : []),
+    ...(partialBuckets === undefined ? [] : [partialIssue(partialBuckets)]),
     ...(backup.lastGoodMs === undefined ? [] : troubleOf('drill', drill, lastDrill)),
   ];
+}
+
+export function describePartial(buckets: readonly string[]): string {
+  const cause = "this site's copy was being scanned or was out of date";
+  return `The last backup may lack objects of ${buckets.join(', ')}, because ${cause}.`;
+}
+
+function partialIssue(buckets: readonly string[]): Issue {
+  return issue(
+    'backup.partial_replica',
+    { buckets },
+    (offer) => `${describePartial(buckets)} When it has caught up, run ${offer('copyset backup create')}.`,
+  );
 }
 
 function troubleOf(

@@ -26,6 +26,8 @@ const runFields = {
   commands: optional(11, listField(textField)),
   /** How long the last run took, even if it failed. */
   tookMs: optional(12, uintField),
+  /** Only in the record of backups: the field of the same name in the last snapshot. */
+  partialBuckets: optional(13, listField(textField)),
 };
 
 export type RunKind = 'backup' | 'drill' | 'prune';
