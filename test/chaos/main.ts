@@ -10,6 +10,7 @@ import { describeDeployment } from './deployment/plan.ts';
 import { withSeed } from './drills/drill.ts';
 import { allDrills } from './drills/drills.ts';
 import { launch, type Result, whyNoChaos } from './launch.ts';
+import { fullMinutes, planLongRun } from './long/plan.ts';
 import { describeStep, type Plan, planRun } from './plan.ts';
 import {
   addCounts,
@@ -28,6 +29,7 @@ type Options = Record<'minutes' | 'steps' | 'jobs', number> & {
   readonly seed?: number;
   readonly threads?: number;
   readonly aged?: number;
+  readonly long?: number;
   readonly drills?: RegExp | true;
   readonly list?: boolean;
   readonly shrink?: number;
@@ -73,6 +75,13 @@ const options = new Command('npm run test:chaos --')
     new Option('--threads <N>', 'give every node and edge this many data threads')
       .argParser(wholeNumber)
       .conflicts('simulated'),
+  )
+  .addOption(
+    new Option('--long [MINUTES]', 'make the long run; it has a million old objects unless --aged is given')
+      .preset(String(fullMinutes))
+      .argParser(wholeNumber)
+      .conflicts(['simulated', 'drills', 'minutes', 'jobs', 'steps'])
+      .implies({ keepLogs: true, shrink: 0 }),
   )
   .option('--only <N,...>', 'take only these steps', (text) => text.split(',').map(wholeNumber))
   .option('--list', 'print the steps instead of taking them')
@@ -145,6 +154,11 @@ function* drillPlans(wanted: RegExp | true): Generator<Plan> {
   }
 }
 
+function* chosenPlans(): Generator<Plan> {
+  if (options.long !== undefined) yield planLongRun(options.seed ?? randomInt(1e9), options.long, options.aged);
+  else yield* options.drills === undefined ? randomPlans() : drillPlans(options.drills);
+}
+
 function withAge(plan: Plan): Plan {
   return options.aged === undefined ? plan : { ...plan, deployment: { ...plan.deployment, agedObjects: options.aged } };
 }
@@ -201,10 +215,7 @@ async function runAll(project: string): Promise<Run[]> {
 if (options.plant !== undefined && mistake === undefined)
   refuse(`--plant takes a number from 1 to ${mistakes.length}.`);
 if (options.jobs === 0) refuse('--jobs must be at least 1.');
-const plans = (options.drills === undefined ? randomPlans() : drillPlans(options.drills))
-  .map(withChosenSteps)
-  .map(withAge)
-  .map(withThreads);
+const plans = chosenPlans().map(withChosenSteps).map(withAge).map(withThreads);
 if (options.list) {
   for (const plan of plans)
     console.log([titleOf(plan), ...plan.steps.map((step) => `  ${step.number}. ${describeStep(step)}`)].join('\n'));

@@ -50,6 +50,8 @@ export type Plan = {
   readonly drill?: string;
   /** The value of `--seed` from which the seeds of a drill are derived. */
   readonly drillSeed?: number;
+  /** For how long the steps repeat, if the plan is that of the long run. */
+  readonly longMinutes?: number;
 };
 
 /** How many of twenty steps have each kind. */

@@ -10,7 +10,7 @@
 import { once } from 'node:events';
 import { pick, type Random, seededRandom } from '../../src/base/random.ts';
 import { until } from '../support/until.ts';
-import { ageStore } from './aged/aged-store.ts';
+import { ageStore, auditOldObjects } from './aged/aged-store.ts';
 import type { Network } from './backends/backend.ts';
 import { audit, checkLogs } from './checks/audit.ts';
 import { watchCheckpoints } from './checks/checkpoints.ts';
@@ -37,25 +37,28 @@ import { skipPauseOfCollection } from './time/calendar.ts';
 import { now, type Outcome, Timeline } from './timeline.ts';
 import type { World } from './world.ts';
 
+type RunOptions = { readonly signal?: AbortSignal; readonly phases?: (world: World) => Promise<void> };
+
 /** Writes the logs to `folder`. The machines still run afterwards. A failure of the test itself is a finding, too. */
-export async function run(plan: Plan, network: Network, folder: string, signal?: AbortSignal): Promise<Outcome> {
-  const timeline = new Timeline(folder);
+export async function run(plan: Plan, network: Network, folder: string, options: RunOptions = {}): Promise<Outcome> {
+  const { signal, phases = runPhases } = options;
+  const timeline = new Timeline(folder, { keepsGoing: plan.longMinutes !== undefined });
   const startedMs = now();
   const stopping = signal === undefined ? [] : [once(signal, 'abort').then(() => signal.throwIfAborted())];
-  await Promise.race([runPhases(plan, network, timeline), ...stopping]).catch((error: Error) =>
+  await Promise.race([createWorld(plan, network, timeline).then(phases), ...stopping]).catch((error: Error) =>
     timeline.report('test', error.stack ?? String(error)),
   );
   return { findings: timeline.findings, counts: timeline.counts, seconds: (now() - startedMs) / 1000 };
 }
 
-async function runPhases(plan: Plan, network: Network, timeline: Timeline): Promise<void> {
-  const { buckets, agedObjects } = plan.deployment;
+async function createWorld(plan: Plan, network: Network, timeline: Timeline): Promise<World> {
+  const { buckets } = plan.deployment;
   const deployment = new Deployment(plan.deployment, network);
   await deployment.start();
   const history = new History();
   for (const { name, mode } of buckets) if (mode === 'multi-primary') history.multiPrimary.add(name);
   const accounts = await setUp(deployment);
-  const world: World = {
+  return {
     ...accounts,
     plan,
     deployment,
@@ -66,9 +69,16 @@ async function runPhases(plan: Plan, network: Network, timeline: Timeline): Prom
     whenHealthy: [],
     lastFaultMs: 0,
   };
+}
 
-  const auditOldObjects =
-    agedObjects === undefined ? undefined : await ageStore(world, agedObjects, seededRandom(plan.seed));
+async function runPhases(world: World): Promise<void> {
+  const { plan, timeline, history } = world;
+  const { agedObjects, sites } = plan.deployment;
+  const [code] = Object.values(sites[0]?.codes ?? {});
+  const past =
+    agedObjects === undefined
+      ? undefined
+      : await ageStore(world, { name: 'aged', count: agedObjects, code }, seededRandom(plan.seed));
 
   const stopClients = new AbortController();
   const clients = runClients(world, seededRandom(plan.seed), stopClients.signal);
@@ -91,7 +101,7 @@ async function runPhases(plan: Plan, network: Network, timeline: Timeline): Prom
     if (!plan.deployment.hasDefaultPeriods) await checkJobs(world);
     await checkRedundancy(world);
     await runDeferredChecks(world);
-    await auditOldObjects?.();
+    if (past !== undefined) await auditOldObjects(past);
     await audit(world, seededRandom(plan.seed + history.objects.length));
   }
   await checkLogs(world);

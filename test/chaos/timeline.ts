@@ -11,6 +11,7 @@ export const promises = {
   status: '`status` is true.',
   advice: 'Doing what `status` says makes the store healthy again.',
   commands: 'A command does what it says, and weakens no guarantee without --force.',
+  trend: 'Under a steady load, nothing keeps getting worse.',
   crash: 'No server or command ends with an internal error.',
   test: 'The test itself can run, and its clients and faults have an effect.',
 } as const;
@@ -46,13 +47,23 @@ export function timeOf(ms: number): string {
   return Number.isFinite(ms) ? new Date(ms).toISOString().slice(11, 23) : 'never';
 }
 
+/** Beyond this number for one promise, findings are only in the log. */
+const maxFindings = 200;
+
 export class Timeline {
   readonly findings: Finding[] = [];
   readonly counts: Counts = {};
   readonly folder: string;
+  readonly #keepsGoing: boolean;
 
-  constructor(folder: string) {
+  constructor(folder: string, { keepsGoing = false } = {}) {
     this.folder = folder;
+    this.#keepsGoing = keepsGoing;
+  }
+
+  /** Whether the remaining checks are skipped because of a finding. */
+  get hasGivenUp(): boolean {
+    return this.findings.length > 0 && !this.#keepsGoing;
   }
 
   say(sentence: string): void {
@@ -69,7 +80,8 @@ export class Timeline {
   }
 
   report(promise: Finding['promise'], text: string): void {
-    this.findings.push({ promise, text });
+    const earlier = this.findings.filter((each) => each.promise === promise);
+    if (earlier.length < maxFindings) this.findings.push({ promise, text });
     this.log('findings', text);
   }
 }

@@ -2,9 +2,10 @@
  * A program that adds the old objects to a catalog, because uploading them would take too long. It runs on a node's
  * machine. With SQLite, the server must be stopped.
  *
- * Usage: multiply.ts DIRECTORY COUNT TIME_MS [CATALOG_URL]
+ * Usage: multiply.ts DIRECTORY BUCKET COUNT TIME_MS [CATALOG_URL]
  */
 import { present } from '../../../src/base/assert.ts';
+import { throwIfBug } from '../../../src/base/errors.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { versionCodec, versionKey, versionsIn } from '../../../src/store/catalog/records/version.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';
@@ -12,13 +13,14 @@ import type { Kv } from '../../../src/store/kv/kv.ts';
 import { openDatabase } from '../../../src/store/startup/catalog/shared-catalog.ts';
 import { putRecords } from '../../support/many-records.ts';
 import { withCatalog } from '../../support/stopped-catalog.ts';
-import { agedBucket, oldObject, templatePrefix } from './old-objects.ts';
+import { until } from '../../support/until.ts';
+import { oldObject, templatePrefix } from './old-objects.ts';
 
-const [directory = '', count, agedAtMs, url] = process.argv.slice(2);
+const [directory = '', bucket = '', count, agedAtMs, url] = process.argv.slice(2);
 const batchSize = 10_000;
 
 async function multiply(kv: Kv): Promise<void> {
-  const { id } = (await findBucket(kv, agedBucket)).record;
+  const { id } = (await findBucket(kv, bucket)).record;
   const templates = await collectRecords(kv, versionCodec, versionsIn(id, templatePrefix));
   for (let first = 0; first < Number(count); first += batchSize) {
     const puts = Array.from({ length: Math.min(batchSize, Number(count) - first) }, (_, at) => {
@@ -31,7 +33,13 @@ async function multiply(kv: Kv): Promise<void> {
       };
       return { key: versionKey(id, version), value: versionCodec.encode(version) };
     });
-    await putRecords(kv, puts);
+    // On a busy machine, a commit can time out.
+    const isStored = () =>
+      putRecords(kv, puts).then(
+        () => true,
+        (error) => throwIfBug(error) ?? false,
+      );
+    await until('the catalog to accept the records', isStored);
   }
 }
 

@@ -1,7 +1,6 @@
 /** The objects of an aged store. They share the blocks of a few real ones, and each follows from its number. */
 import { dayMs } from '../../../src/base/units.ts';
 
-export const agedBucket = 'aged';
 export const templateCount = 200;
 export const templatePrefix = 'models/';
 

@@ -208,7 +208,7 @@ async function checkActions(world: World, copies: readonly Session[], random: Ra
   for (const [name, { act, fits, isCostly }] of Object.entries(actions)) {
     const sessions = copies.filter(({ bucket }) => fits(bucket));
     const isDue = vitalActions.includes(name) || !(isCostly || timeline.counts[`request: ${name}`]?.effective);
-    if (!isDue || sessions.length === 0 || timeline.findings.length > 0) continue;
+    if (!isDue || sessions.length === 0 || timeline.hasGivenUp) continue;
     let lastFailure = '';
     const isDone = await insist(patienceMs, async () => {
       const session = pick(random, sessions).as(tenants[0] as Tenant);
@@ -238,7 +238,7 @@ async function checkIsolation(world: World, copies: readonly Session[], views: r
 }
 
 async function checkFairness(world: World, node: Node, random: Random): Promise<void> {
-  if (world.timeline.findings.length > 0) return;
+  if (world.timeline.hasGivenUp) return;
   using _stalled = await stallUploads(sessionAt(world, node, localBucketOf(node.site), world.hostile));
   const isServed = async () => (await probe(world, node, 'writes', random)) === undefined || undefined;
   world.timeline.count('check: writes beside stalled uploads');

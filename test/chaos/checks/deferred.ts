@@ -29,7 +29,8 @@ export async function attempt<T>({ plan, timeline }: World, work: () => Promise<
 
 /** Returns the output of a command that must succeed. */
 export async function command(world: World, node: Node, line: string): Promise<string> {
-  const { code, out, err } = await runLine(world, node, `copyset ${line}`, 90_000);
+  const timeoutMs = world.plan.longMinutes === undefined ? 90_000 : 25 * 60_000;
+  const { code, out, err } = await runLine(world, node, `copyset ${line}`, timeoutMs);
   if (code !== 0) throw new Unavailable(`\`copyset ${line}\` failed on ${node.name}: ${err.slice(0, 400)}`);
   return out;
 }
@@ -57,7 +58,7 @@ export async function eventually(
   promise: Finding['promise'] = 'schedule',
 ): Promise<void> {
   const endMs = now() + patienceMs;
-  while (timeline.findings.length === 0) {
+  while (!timeline.hasGivenUp) {
     const complaint = await complain().catch((error: Error) => ignoreUnavailable(error) ?? error.message);
     if (complaint === undefined) return timeline.count(`check: ${name}`);
     if (now() > endMs) return timeline.report(promise, `The test timed out waiting for "${name}": ${complaint}`);
@@ -77,7 +78,7 @@ export function watchRollbacks({ history }: World, site: Site): () => boolean {
 /** The deployment must be healthy. */
 export async function runDeferredChecks({ whenHealthy, timeline }: World): Promise<void> {
   for (const check of whenHealthy.splice(0)) {
-    if (timeline.findings.length > 0) return;
+    if (timeline.hasGivenUp) return;
     await check().catch((error: Error) => {
       ignoreUnavailable(error);
       timeline.report('status', `The deployment is healthy, but ${error.message}`);

@@ -19,7 +19,7 @@ const recentObjects = 8;
 
 export async function checkEdge(world: World): Promise<void> {
   const { timeline, edge, deployment } = world;
-  if (timeline.findings.length > 0) return;
+  if (timeline.hasGivenUp) return;
   await Promise.all(edge.nodes.map((node) => checkReads(world, node)));
   // Every object begins with the first of these texts.
   const plaintext = publishedPlan(world).isEncrypted ? 'property of ' : secretLabel;

@@ -33,8 +33,20 @@ const temporaryWarnings = /^(job\.failing|clock\.|site\.failed_over|edge\.discon
 /** `id` stays the same while the numbers in `text` change. */
 type Obstacle = { readonly node: Node; readonly id: string; readonly text: string; readonly issue?: Issue };
 
+type RecoveryOptions = {
+  readonly maySkipTime?: boolean;
+  /** A fixed time in place of the usual patience. */
+  readonly withinMs?: number;
+  readonly pollMs?: number;
+  /** Under a steady load, a link nearly always has some new changes pending. */
+  readonly isBusy?: boolean;
+  /** The links of this bucket may be behind. */
+  readonly exceptBucket?: string | undefined;
+};
+
 /** Returns whether the deployment is healthy, and all links have delivered what was written before this call. */
-export async function recover(world: World, step?: Step, { maySkipTime = true } = {}): Promise<boolean> {
+export async function recover(world: World, step?: Step, options: RecoveryOptions = {}): Promise<boolean> {
+  const { maySkipTime = true, withinMs, pollMs = 1_500 } = options;
   const { deployment, plan } = world;
   for (const { node, line } of world.unfinished.splice(0)) {
     await insist(30_000, async () => (await node.isReady()) || undefined);
@@ -42,10 +54,10 @@ export async function recover(world: World, step?: Step, { maySkipTime = true } 
   }
   const startedMs = now();
   const attempts = new Map<string, { count: number; dueMs: number }>();
-  for (let changedMs = startedMs; ; await sleep(1_500)) {
+  for (let changedMs = startedMs; ; await sleep(pollMs)) {
     for (const host of deployment.hosts) host.boot();
     const statuses = await Promise.all(deployment.nodes.map((node) => node.status()));
-    const obstacles = deployment.nodes.flatMap((node, at) => obstaclesAt(node, statuses[at], startedMs));
+    const obstacles = deployment.nodes.flatMap((node, at) => obstaclesAt(node, statuses[at], startedMs, options));
     if (obstacles.length === 0) return true;
     for (const [at, node] of deployment.nodes.entries()) await deleteLeftovers(world, node, statuses[at]?.issues);
     if (
@@ -54,9 +66,10 @@ export async function recover(world: World, step?: Step, { maySkipTime = true } 
       obstacles.every(({ text }) => /job "[a-z ]*scrubber"/.test(text))
     ) {
       await skipPauseOfScrub(world, world.lastLeapMs);
-      return await recover(world, step, { maySkipTime: false });
+      return await recover(world, step, { ...options, maySkipTime: false });
     }
-    if (now() > Math.min(changedMs + patienceMs, startedMs + 3 * patienceMs)) return giveUp(world, statuses, obstacles);
+    const allowedMs = withinMs ?? Math.min(changedMs - startedMs + patienceMs, 3 * patienceMs);
+    if (now() > startedMs + allowedMs) return giveUp(world, statuses, obstacles);
     for (const { id, issue } of obstacles.filter(({ id }) => !attempts.has(id))) {
       attempts.set(id, { count: 0, dueMs: now() + (issue?.code === 'site.failed_over' ? 3_000 : hesitationMs) });
       changedMs = now();
@@ -127,7 +140,12 @@ export async function adviseDuringOutage(world: World, outside: readonly Node[])
   }
 }
 
-function obstaclesAt(node: Node, status: StoreStatus | undefined, sinceMs: number): Obstacle[] {
+function obstaclesAt(
+  node: Node,
+  status: StoreStatus | undefined,
+  sinceMs: number,
+  options: RecoveryOptions,
+): Obstacle[] {
   const obstacle = (subject: string, text: string) => ({ node, id: `${node.site} ${subject}`, text });
   if (status === undefined) return [obstacle(node.name, 'nothing, because it does not answer.')];
   const obstacleOf = (issue: Issue) => ({
@@ -144,7 +162,9 @@ function obstaclesAt(node: Node, status: StoreStatus | undefined, sinceMs: numbe
   // After a clock was corrected, the schedule must replace such a backup by itself.
   if ((status.backups?.backup.lastGoodMs ?? 0) > now())
     return [obstacle('backup', 'its last backup is in the future.')];
+  const goodStates = options.isBusy ? ['in-sync', 'catching-up'] : ['in-sync'];
   return linksOf(status.replication ?? [])
-    .filter(({ state, watermarkMs = 0 }) => state !== 'in-sync' || watermarkMs < sinceMs)
+    .filter(({ bucket }) => bucket !== options.exceptBucket)
+    .filter(({ state, watermarkMs = 0 }) => !goodStates.includes(state) || watermarkMs < sinceMs)
     .map((link) => obstacle(`${link.bucket} ${link.from} ${link.to}`, `a link is behind: ${JSON.stringify(link)}`));
 }

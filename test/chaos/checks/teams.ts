@@ -13,7 +13,7 @@ const leastMs = 1_000;
 
 export async function checkTeamLimits(world: World, random: Random, patienceMs: number): Promise<void> {
   const { plan, sites } = world.deployment;
-  if (!plan.hasLimits || world.timeline.findings.length > 0) return;
+  if (!plan.hasLimits || world.timeline.hasGivenUp) return;
   await Promise.all(sites.map(({ nodes }) => checkNode(world, pick(random, nodes), patienceMs)));
 }
 

@@ -10,10 +10,9 @@ import { checkWatermarks } from './assurances.ts';
 import { noticeMs } from './claims.ts';
 import { watchSplits } from './splits.ts';
 
-const meanPauseMs = 3_000;
-
 /** Resolves after `signal` has aborted and the last checks have ended. */
 export async function watchStatus(world: World, random: Random, signal: AbortSignal): Promise<void> {
+  const meanPauseMs = world.plan.longMinutes === undefined ? 3_000 : 6_000;
   const repeat = async (check: () => Promise<void>) => {
     while (!signal.aborted) {
       await check();

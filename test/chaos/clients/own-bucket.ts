@@ -89,11 +89,14 @@ export class OwnBucket {
   }
 
   async versions(): Promise<ListedVersion[]> {
-    const versions: ListedVersion[] = [];
+    return (await Array.fromAsync(this.pagesOfVersions())).flat();
+  }
+
+  async *pagesOfVersions(): AsyncGenerator<ListedVersion[]> {
     for (let query = '?versions='; ; ) {
       const page = (await this.must('GET', query)).body.toString();
-      versions.push(...(page.match(/<(Version|DeleteMarker)>.*?<\/\1>/gs) ?? []).map(parseVersion));
-      if (findText(page, 'IsTruncated') !== 'true') return versions;
+      yield (page.match(/<(Version|DeleteMarker)>.*?<\/\1>/gs) ?? []).map(parseVersion);
+      if (findText(page, 'IsTruncated') !== 'true') return;
       const [key = '', id] = [findText(page, 'NextKeyMarker'), findText(page, 'NextVersionIdMarker')];
       query = `?key-marker=${encodeURIComponent(key)}&version-id-marker=${id}&versions=`;
     }

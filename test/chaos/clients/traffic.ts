@@ -29,7 +29,8 @@ import { revoke } from './revocations.ts';
 import { Session } from './session.ts';
 import { copyPart, putInParts, putInTwoParts, uploadSlowly } from './uploads.ts';
 
-const meanPauseMs = { light: 1_000, heavy: 300 };
+/** These tenants only ever add data and history, so they are slow in the long run. */
+const meanPauseMs = { long: 2_000, light: 1_000, heavy: 300 };
 /** The limit keeps a machine that hangs from collecting ever more requests. */
 const maxActionsPerHost = 12;
 const costlyActions = { light: 1, heavy: 3 };
@@ -90,8 +91,9 @@ export const actions: Readonly<Record<string, Kind>> = {
 /** Resolves after `signal` has aborted and all requests have ended. */
 export async function runClients(world: World, random: Random, signal: AbortSignal): Promise<void> {
   const running = new Map<Promise<unknown>, Session>();
+  const pauseMs = meanPauseMs[world.plan.longMinutes === undefined ? world.plan.traffic : 'long'];
   while (!signal.aborted) {
-    await sleep(random.integer(2 * meanPauseMs[world.plan.traffic]));
+    await sleep(random.integer(2 * pauseMs));
     const { name, kind, session } = dealAction(world, random);
     const isEnough = (world.timeline.counts[`request: ${name}`]?.effective ?? 0) >= costlyActions[world.plan.traffic];
     if (kind.isCostly && isEnough) continue;

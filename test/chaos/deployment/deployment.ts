@@ -96,7 +96,7 @@ export class Deployment {
   /** The machine is not among `hosts`, so no fault or recovery starts or stops it. */
   async addUnlistedHost(name: string): Promise<Host> {
     const host = await this.network.add(name);
-    await host.installDisk(systemDisk, 1500);
+    await host.installDisk(systemDisk, this.plan.systemDiskMiB ?? 1500);
     return host;
   }
 
@@ -152,6 +152,7 @@ export class Deployment {
       ...(isManaged(plan) && { 'catalog-copy-period': '10s' }),
       ...(plan.hasTls && { 'tls-cert': this.shared('certificate.pem'), 'tls-key': this.shared('key.pem') }),
       ...(plan.hasS3Volumes && { volumes: ['v1', 'v2', 'v3'].map(s3Volume) }),
+      ...this.plan.options,
     };
     const nodes: Node[] = [];
     for (const [at, host] of hosts.entries()) {

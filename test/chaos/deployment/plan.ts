@@ -50,6 +50,11 @@ export type DeploymentPlan = {
   readonly hasLimits: boolean;
   /** The number of data threads in every node and edge. By default, it depends on the machine. */
   readonly threads?: number;
+  readonly systemDiskMiB?: number;
+  /** These options of all nodes replace those that the test usually gives them. */
+  readonly options?: Readonly<Record<string, string>>;
+  /** The node that the faults of managed etcd do not kill. */
+  readonly sparedNode?: string;
 };
 
 /** The number of nodes in each site. */

@@ -8,7 +8,7 @@ import {
   type SitePlan,
 } from '../deployment/plan.ts';
 
-function site(name: string, nodes: number, disks: number, changes: Partial<SitePlan> = {}): SitePlan {
+export function site(name: string, nodes: number, disks: number, changes: Partial<SitePlan> = {}): SitePlan {
   return {
     name,
     catalog: nodes === 1 ? 'SQLite' : 'etcd',
@@ -26,7 +26,7 @@ function codedWith(code: string): Partial<SitePlan> {
 }
 
 /** The first site is the home of all buckets. Their settings differ, so that every drill meets most of them. */
-function deploy(sites: readonly SitePlan[], changes: Record<string, Partial<BucketPlan>> = {}): DeploymentPlan {
+export function deploy(sites: readonly SitePlan[], changes: Record<string, Partial<BucketPlan>> = {}): DeploymentPlan {
   const names = sites.map(({ name }) => name);
   const bucket = (name: string, holders: readonly string[], settings: Partial<BucketPlan> = {}): BucketPlan => ({
     name,

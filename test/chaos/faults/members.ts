@@ -29,6 +29,10 @@ function managedSites({ deployment }: World): Site[] {
   return deployment.sites.filter(({ plan }) => isManaged(plan));
 }
 
+function withoutSpared<T extends { readonly name: string }>({ deployment }: World, all: readonly T[] = []): T[] {
+  return all.filter(({ name }) => name !== deployment.plan.sparedNode);
+}
+
 /** Returns the voters if the site can lose any one of them for good. */
 async function spareVoters(site: Site): Promise<Node[] | undefined> {
   const { members = [], managed } = (await askSite(site))?.status.database ?? {};
@@ -81,7 +85,7 @@ export const memberFaults: Record<string, Fault> = {
     needsRealProcesses,
     begin: async (world, random) => {
       const hosts = managedSites(world).flatMap(hostsOf).filter(isRunning);
-      const host = pickIfAny(random, hosts);
+      const host = pickIfAny(random, withoutSpared(world, hosts));
       if (host === undefined || !(await host.killProgram('etcd'))) return undefined;
       return { text: `The etcd of ${host.name} is killed, and Copyset must start it again.` };
     },
@@ -92,7 +96,7 @@ export const memberFaults: Record<string, Fault> = {
     begin: async (world, random) => {
       await untilNoticed(world);
       const site = pick(random, managedSites(world));
-      const node = pickIfAny(random, (await insist(stepPatienceMs / 2, () => spareVoters(site))) ?? []);
+      const node = pickIfAny(random, withoutSpared(world, await insist(stepPatienceMs / 2, () => spareVoters(site))));
       if (node === undefined) return undefined;
       const untilStep = watchSteps(site);
       await node.host.kill();
@@ -111,7 +115,7 @@ export const memberFaults: Record<string, Fault> = {
     begin: async (world, random) => {
       await untilNoticed(world);
       const site = pick(random, managedSites(world));
-      const node = pickIfAny(random, (await insist(stepPatienceMs / 2, () => spareVoters(site))) ?? []);
+      const node = pickIfAny(random, withoutSpared(world, await insist(stepPatienceMs / 2, () => spareVoters(site))));
       if (node === undefined) return undefined;
       const untilStep = watchSteps(site);
       await node.host.kill();
@@ -123,7 +127,12 @@ export const memberFaults: Record<string, Fault> = {
         const seen = await untilStep(step);
         world.timeline.count(`fault: kill at the step "${step}"`, seen !== undefined);
         if (seen === undefined) break;
-        await interrupt(world, step, pick(random, [seen.coordinator, seen.subject, site.nodes]), random);
+        const choices = [seen.coordinator, seen.subject, site.nodes].map((nodes) => withoutSpared(world, nodes));
+        const victims = pick(
+          random,
+          choices.filter(({ length }) => length > 0),
+        );
+        await interrupt(world, step, victims, random);
       }
       return { text: `Site ${site.name} is left to finish its change of members.` };
     },

@@ -32,10 +32,12 @@ export async function pasteAdvice(world: World, random: Random): Promise<void> {
  * Leaves out the remedies that give up a site, the edge or data for good, and those with placeholders that the test
  * cannot fill in.
  */
-export function permittedRemedies({ deployment }: World, { code, commands }: Issue): Remedy[] {
+export function permittedRemedies({ deployment, plan }: World, { code, commands }: Issue): Remedy[] {
   return commands.filter(({ line }) => {
     if (!line.startsWith('copyset ') || /edge rm paris|target rm nas|[ /](?!PATH|NEW_PATH|DATE)[A-Z_]{3,}\b/.test(line))
       return false;
+    // More disks would hide a leak of space, and a forced command would excuse losses.
+    if (plan.longMinutes !== undefined && (newDisk.test(line) || line.includes('--force'))) return false;
     if (query.test(line) && code !== 'replication.unverified') return false;
     const isForceKnown = /^copyset (fail|site take-over|backup create|bucket replicate \S+ --standby)/.test(line);
     return !line.includes('--force') || (deployment.plan.mayForce && isForceKnown);

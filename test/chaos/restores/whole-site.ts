@@ -11,11 +11,24 @@ import { checkRestored, type Snapshot } from './snapshots.ts';
 
 const inheritedOptions = ['master-key-file', 'backup-key-file', 'backup-url', 'tls-cert', 'tls-key'];
 
+type NewMachine = {
+  /** The size of each disk in MiB. */
+  readonly disks?: readonly number[];
+  readonly checkMore?: (node: Node) => Promise<void>;
+};
+
 /** The tenants read their objects in these buckets with their old keys. Then the machine is switched off for good. */
-export async function restoreElsewhere(world: World, site: Site, snapshot: Snapshot, buckets: readonly string[]) {
+export async function restoreElsewhere(
+  world: World,
+  site: Site,
+  snapshot: Snapshot,
+  buckets: readonly string[],
+  { disks = [600, 600, 600], checkMore }: NewMachine = {},
+) {
   const { deployment } = world;
   const host = await deployment.addUnlistedHost(timestampedName('new'));
-  const volumes = [await addDisk(host), await addDisk(host), await addDisk(host)];
+  const volumes: string[] = [];
+  for (const sizeMiB of disks) volumes.push(await addDisk(host, sizeMiB));
   const options = Object.fromEntries(Object.entries(site.options).filter(([name]) => inheritedOptions.includes(name)));
   // The machine runs, but its server starts only with the next boot.
   host.boot();
@@ -39,6 +52,7 @@ export async function restoreElsewhere(world: World, site: Site, snapshot: Snaps
         await checkRestored(sessionAt(world, node, bucket, tenant), objects, snapshot);
       }
     }
+    await checkMore?.(node);
     await checkIsIndependent(world, node);
   } finally {
     await host.kill();

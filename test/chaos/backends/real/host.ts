@@ -25,6 +25,13 @@ const timeoutCodes = [124, 137];
 const shutdown = { request: 0x8004_587d, withoutFlush: 2 };
 const loopMajor = 7;
 
+export type Hardware = {
+  /** Memory is faster than files, but too small for large disks. */
+  readonly hasDisksInMemory: boolean;
+  /** `setClock` needs this. It slows down every reading of the time. */
+  readonly hasOwnClock: boolean;
+};
+
 export class RealHost implements Host {
   readonly machine: Machine;
   readonly name: string;
@@ -36,9 +43,11 @@ export class RealHost implements Host {
   clockAheadMs = 0;
   readonly clockSettings: { atMs: number; aheadMs: number }[] = [];
   readonly #logFolder: string;
+  readonly #hardware: Hardware;
   readonly #running = new Set<string>();
 
-  constructor(machine: Machine, logFolder: string) {
+  constructor(machine: Machine, logFolder: string, hardware: Hardware) {
+    this.#hardware = hardware;
     this.machine = machine;
     this.name = machine.name;
     this.address = machine.address;
@@ -140,6 +149,7 @@ export class RealHost implements Host {
 
   /** The beginning of a command that runs a program with this machine's clock. */
   get #withClock(): string[] {
+    if (!this.#hardware.hasOwnClock) return [];
     return [
       'env',
       ...fakeTimeVariables(),
@@ -160,10 +170,10 @@ export class RealHost implements Host {
   async installDisk(disk: string, sizeMiB: number): Promise<void> {
     if (this.disks.has(disk)) {
       this.#failDisk(disk);
-      await this.#shell(`umount --lazy ${disk}; rm /dev/shm/${disk}`);
+      await this.#shell(`umount --lazy ${disk}; rm ${this.#imageOf(disk)}`);
     }
     this.disks.set(disk, sizeMiB);
-    await this.#shell(`mkdir -p ${disk}; mkfs.ext4 -q -m 0 -b 4096 -J size=4 /dev/shm/${disk} ${sizeMiB}M`);
+    await this.#shell(`mkdir -p ${disk}; mkfs.ext4 -q -m 0 -b 4096 -J size=4 ${this.#imageOf(disk)} ${sizeMiB}M`);
     await this.#mount(disk);
   }
 
@@ -228,8 +238,12 @@ export class RealHost implements Host {
       sync -f ${directory}`);
   }
 
+  #imageOf(disk: string): string {
+    return this.#hardware.hasDisksInMemory ? `/dev/shm/${disk}` : this.path(`${disk}.image`);
+  }
+
   async #mount(disk: string): Promise<void> {
-    await this.#shell(`mount -o loop,noatime,noauto_da_alloc,noinit_itable,commit=300 /dev/shm/${disk} ${disk}`);
+    await this.#shell(`mount -o loop,noatime,noauto_da_alloc,noinit_itable,commit=300 ${this.#imageOf(disk)} ${disk}`);
   }
 
   #failDisk(disk: string): void {

@@ -5,6 +5,7 @@
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Network as Bridge } from '../../../store/cluster/machines/network.ts';
+import { runLongPhases } from '../../long/phases.ts';
 import type { Plan } from '../../plan.ts';
 import { run } from '../../run.ts';
 import { realNetwork } from './network.ts';
@@ -38,7 +39,9 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
   process.on(signal, () => stop.abort(new Error(`the run got ${signal}`)));
 {
   await using bridge = await Bridge.create();
-  const outcome = await run(plan, realNetwork(bridge, folder), folder, stop.signal);
+  const isLong = plan.longMinutes !== undefined;
+  const network = realNetwork(bridge, folder, { hasDisksInMemory: !isLong, hasOwnClock: !isLong });
+  const outcome = await run(plan, network, folder, { signal: stop.signal, ...(isLong && { phases: runLongPhases }) });
   await writeFile(join(folder, 'outcome.json'), JSON.stringify({ ...outcome, cpuSeconds: await cpuSecondsOfRun() }));
 }
 // Connections to machines that no longer exist would keep the process alive.

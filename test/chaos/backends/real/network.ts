@@ -2,7 +2,7 @@
 import type { Machine } from '../../../store/cluster/machines/machine.ts';
 import type { Network as Bridge } from '../../../store/cluster/machines/network.ts';
 import type { Host, Network } from '../backend.ts';
-import { RealHost } from './host.ts';
+import { type Hardware, RealHost } from './host.ts';
 
 const fullSpeedMegabits = 10_000;
 
@@ -10,11 +10,11 @@ function machineOf(host: Host): Machine {
   return (host as RealHost).machine;
 }
 
-export function realNetwork(bridge: Bridge, logFolder: string): Network {
+export function realNetwork(bridge: Bridge, logFolder: string, hardware: Hardware): Network {
   return {
     folder: bridge.folder,
     ownAddress: bridge.ownAddress,
-    add: async (name) => new RealHost(await bridge.add(name), logFolder),
+    add: async (name) => new RealHost(await bridge.add(name), logFolder, hardware),
     dropPackets: (from, to) => bridge.dropPackets(from.map(machineOf), to.map(machineOf)),
     blockConnections: (from, to) => bridge.blockConnections(from.map(machineOf), to.map(machineOf)),
     heal: () => bridge.heal(),

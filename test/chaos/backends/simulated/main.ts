@@ -45,7 +45,7 @@ watchForStalls({
   patienceMs: 30 * 60_000,
   report: (problem) => stop.abort(problem),
 });
-const outcome = await run(plan, simulatedNetwork(folder), folder, stop.signal);
+const outcome = await run(plan, simulatedNetwork(folder), folder, { signal: stop.signal });
 const { user, system } = process.cpuUsage();
 const cpuSeconds = (user + system) / 1e6;
 writeFileSync(join(folder, 'outcome.json'), JSON.stringify({ ...outcome, digest: digestOfRun(), cpuSeconds }));

@@ -1,0 +1,51 @@
+/** The deployment and the steps of the long run. */
+import { seededRandom } from '../../../src/base/random.ts';
+import { localBucketOf, publishedBucket } from '../deployment/plan.ts';
+import { deploy, site } from '../drills/deployments.ts';
+import type { Plan } from '../plan.ts';
+import { mishaps } from './mishaps.ts';
+import { code, maxDiskMiB, sparedNode } from './stock.ts';
+
+export const fullMinutes = 120;
+
+/** Whatever a store keeps for hours or days must come and go many times within the run. */
+const options = {
+  'collect-period': '1min',
+  'keep-deleted': '1min',
+  'undo-window': '2min',
+  'keep-tombstones': '5min',
+  'catalog-copy-period': '1min',
+  'scrub-period': '1h',
+  'backup-schedule': '*/5 * * * *',
+  'backup-keep-all': '30min',
+  'drill-schedule': '2-59/20 * * * *',
+};
+
+export function planLongRun(seed: number, longMinutes: number, agedObjects = 1_000_000): Plan {
+  const random = seededRandom(seed);
+  // The disks of a single server also hold the journals of its catalog.
+  const [eastMiB, westMiB] = agedObjects < 100_000 ? [400, 500] : [1024, maxDiskMiB];
+  const east = site('east', 3, 2, {
+    catalog: 'managed etcd',
+    nodes: Array.from({ length: 3 }, () => [eastMiB, eastMiB]),
+    hasTls: true,
+    codes: { [publishedBucket]: code, [localBucketOf('east')]: code },
+  });
+  const west = site('west', 1, 3, { nodes: [[westMiB, westMiB, westMiB]], hasTls: true });
+  const deployment = {
+    ...deploy([east, west], { [publishedBucket]: { isEncrypted: false }, runs: { isEncrypted: true } }),
+    fleet: { members: 2, budgetMiB: 32, encryptsBlocks: true },
+    threads: 2,
+    systemDiskMiB: maxDiskMiB,
+    agedObjects,
+    sparedNode,
+    options,
+  };
+  const steps = Object.keys(mishaps).map((name, at) => ({
+    kind: 'fault' as const,
+    name,
+    seed: random.integer(2 ** 31),
+    number: at + 1,
+  }));
+  return { seed, backend: 'real', deployment, traffic: 'light', steps, longMinutes };
+}

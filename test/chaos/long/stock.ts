@@ -1,0 +1,82 @@
+/** The data with which the long run begins. */
+import { statfs } from 'node:fs/promises';
+import type { Random } from '../../../src/base/random.ts';
+import { ageStore, auditOldObjects, type Past } from '../aged/aged-store.ts';
+import { command, ignoreUnavailable } from '../checks/deferred.ts';
+import { insist } from '../checks/reader.ts';
+import { OwnBucket } from '../clients/own-bucket.ts';
+import type { Site } from '../deployment/deployment.ts';
+import type { Node } from '../deployment/node.ts';
+import { dataDisksOf } from '../faults/disks.ts';
+import type { World } from '../world.ts';
+import { WorkingSet } from './working-set.ts';
+
+export const code = '3+3';
+export const sparedNode = 'east3';
+export const maxDiskMiB = 4096;
+/** This bucket has 95 % of the old objects. Its first copy to the second site runs during the load. */
+export const largeBucket = 'aged-coded';
+
+const fullPercent = 70;
+const smallSizes = [...Array<number>(10).fill(200), 5_000, 30_000];
+const largeSizes = [300_000, 1_000_000, 2_300_000];
+
+/** Clients overwrite a key of the set about every `pauseMs`, through any of the `nodes`. */
+export type Workload = { readonly set: WorkingSet; readonly nodes: readonly Node[]; readonly pauseMs: number };
+
+export type Stock = { readonly pasts: readonly Past[]; readonly workloads: readonly Workload[] };
+
+export async function createStock(world: World, random: Random): Promise<Stock> {
+  const { deployment, timeline } = world;
+  const [east, west] = [deployment.site('east'), deployment.site('west')];
+  const operate = async ({ nodes }: Site, line: string) => {
+    const run = () => command(world, nodes[0] as Node, line);
+    return (await insist(60_000, () => run().catch(ignoreUnavailable))) ?? (await run());
+  };
+  const replicate = (name: string, flags = '') =>
+    operate(east, `bucket replicate ${name} --sites east,west --no-wait ${flags}`);
+  const createSet = async (site: Site, name: string, sizes: readonly number[], flags = '') => {
+    await operate(site, `bucket create ${name} ${flags}`);
+    return new WorkingSet(new OwnBucket(world, name, site.nodes[0] as Node), sizes);
+  };
+  const small = await createSet(east, 'small', smallSizes);
+  const shared = await createSet(east, 'with-standby', smallSizes);
+  const eastBulk = await createSet(east, 'bulk-east', largeSizes, `--erasure ${code}`);
+  const westBulk = await createSet(west, 'bulk-west', largeSizes);
+  await Promise.all([small.grow(300), shared.grow(300)]);
+  await replicate(shared.bucket.name, '--standby west --reads latest');
+
+  const { agedObjects = 0 } = deployment.plan;
+  const copied = await ageStore(world, { name: 'aged-copies', count: Math.ceil(agedObjects / 20) }, random);
+  const coded = await ageStore(world, { name: largeBucket, count: agedObjects - copied.count, code }, random);
+  await replicate(copied.bucket.name);
+  const fill = async (site: Site, set: WorkingSet) => {
+    do await set.grow(12);
+    while ((await usedPercentOf(site)) < fullPercent);
+    timeline.say(`The disks of ${site.name} are ${fullPercent} % full, with ${set.size} large objects.`);
+  };
+  await Promise.all([fill(east, eastBulk), fill(west, westBulk)]);
+  await replicate(largeBucket);
+  // The catalog keeps its last 100,000 commits. It must have that many after about an hour, or it would still grow.
+  const workloads = [
+    { set: small, nodes: east.nodes, pauseMs: 110 },
+    { set: shared, nodes: deployment.nodes, pauseMs: 1_000 },
+    { set: eastBulk, nodes: east.nodes, pauseMs: 6_000 },
+    { set: westBulk, nodes: west.nodes, pauseMs: 12_000 },
+  ];
+  return { pasts: [copied, coded], workloads };
+}
+
+/** How full the site's data disks are according to their file systems. */
+export async function usedPercentOf({ nodes }: Pick<Site, 'nodes'>): Promise<number> {
+  const disks = await Promise.all(
+    nodes.flatMap(({ host }) => dataDisksOf(host).map((disk) => statfs(host.outerPath(disk)))),
+  );
+  return disks.reduce((sum, { bavail, blocks }) => sum + 100 * (1 - bavail / blocks), 0) / disks.length;
+}
+
+/** Checks everything that the node's site must have. */
+export async function auditStock({ pasts, workloads }: Stock, node: Node): Promise<void> {
+  for (const { set, nodes } of workloads) if (nodes.some(({ site }) => site === node.site)) await set.audit(node);
+  for (const past of pasts) await auditOldObjects(past, node);
+}
