@@ -9,6 +9,14 @@ export const obstacles = {
       'adding disks does not help; move the catalog to PostgreSQL with `copyset catalog migrate`, or delete objects. ' +
       'For an external etcd, you can raise --quota-backend-bytes, and then run `etcdctl alarm disarm`',
   },
+  'etcd.share': {
+    text: "The store's space for metadata is nearly full, and this bucket uses too much of it; delete objects",
+    hint: 'delete versions, abort uploads, or move the catalog to PostgreSQL with `copyset catalog migrate`',
+  },
+  'etcd.pace': {
+    text: "The store's space for metadata is nearly full, so writes to this bucket are slowed down; try again",
+    hint: 'delete objects, or move the catalog to PostgreSQL with `copyset catalog migrate`',
+  },
   'postgres.disk': {
     text: "The disk of PostgreSQL, which holds the store's metadata, is full",
     hint: "free space on PostgreSQL's disk, or enlarge it; adding volumes does not help",

@@ -423,6 +423,7 @@ async function startStorage(
   const date = await startDate(stack, { ...monitoring, kv: catalog.kv, clock: systemClock, cluster }, options);
   const storage = assembleStorage({
     kv: catalog.kv,
+    lastRoom: catalog.lastRoom,
     meter: (kv) => meteredKv(kv, metrics, systemClock),
     cluster,
     history: opened.history,

@@ -4,7 +4,7 @@ import { successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BucketId, UploadId } from '../../base/ids.ts';
 import type { Kv, Put } from '../kv/kv.ts';
-import type { BucketRecord } from './records/bucket.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from './records/bucket.ts';
 import {
   allFinishedUploads,
   type FinishedUploadRecord,
@@ -53,7 +53,11 @@ export async function reloadUpload(
   return stored;
 }
 
-type ReserveId = (upload: UploadRecord) => UploadRecord['reservedId'];
+type MarkOptions = CallOptions & {
+  readonly reserveId?: ((upload: UploadRecord) => UploadRecord['reservedId']) | undefined;
+  /** A failing completion can be repeated forever, so its mark counts as a write to this bucket (catalog-shares.ts). */
+  readonly bucket?: BucketRecord;
+};
 
 /**
  * Marks the upload as being completed or aborted. Call this before reading its parts. A part that is recorded
@@ -62,7 +66,7 @@ type ReserveId = (upload: UploadRecord) => UploadRecord['reservedId'];
 export function markCompleting(
   kv: Kv,
   upload: Stored<UploadRecord>,
-  { reserveId, ...options }: CallOptions & { readonly reserveId?: ReserveId | undefined } = {},
+  { reserveId, bucket, ...options }: MarkOptions = {},
 ): Promise<Stored<UploadRecord>> {
   return transact(
     kv,
@@ -70,7 +74,12 @@ export function markCompleting(
       const now = await reloadUpload(kv, upload, options);
       const record = { ...now.record, isCompleting: true, ...(reserveId && { reservedId: reserveId(now.record) }) };
       const value = uploadCodec.encode(record);
-      return { commit: { expect: [unchanged(now)], put: [{ key: now.key, value }] }, value: { ...now, value, record } };
+      const charged =
+        bucket?.quotaBytes === undefined
+          ? undefined
+          : await readRecord(kv, bucketCodec, bucketKey(bucket.name), options);
+      const expect = (charged === undefined ? [now] : [now, charged]).map(unchanged);
+      return { commit: { expect, put: [{ key: now.key, value }] }, value: { ...now, value, record } };
     },
     options,
   );

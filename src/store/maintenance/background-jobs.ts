@@ -269,6 +269,11 @@ function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): vo
     { ...expiring, pauseMs: PendingQuotas.pauseMs, advancedAtMs: () => jobs.advancedAtMs('quota-count') },
     (call) => quotas.round(call),
   );
+  const { catalogShares } = storage;
+  if (catalogShares !== undefined)
+    runner.every('count of catalog shares', { ...listing, pauseMs: diskSpacePauseMs }, ({ signal }) =>
+      catalogShares.round(storage.context.kv, { signal }),
+    );
   // The other nodes only note the revisions, in case they become the coordinator.
   const trimmer = new LogTrimmer({ catalog, clock: storage.repair.clock, duties });
   runner.every('log trimmer', { ...everywhere, pauseMs: LogTrimmer.pauseMs, stalledAfterMs: hourMs }, ({ signal }) =>

@@ -104,6 +104,8 @@ test('the log has a limit in bytes, which overrides the hour and every cursor', 
   const bytes = totalBytes(kept.flatMap(({ puts }) => puts.map(({ value }) => value)));
   expect(bytes).toBeLessThanOrEqual(quotaBytes / 8);
   expect(bytes).toBeGreaterThan(quotaBytes / 16);
+  state.usedBytes = 0.8 * quotaBytes;
+  expect(await run(start('a'), 2)).toBeLessThan(kept.length / 2);
 });
 
 test('etcd keeps a long log only for a running reader', async () => {

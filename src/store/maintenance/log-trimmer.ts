@@ -32,7 +32,9 @@ const retainedRevisions = {
 const maxShareOfQuota = 0.25;
 /** From this share on, the log is no longer kept for the next backup. */
 const tightShareOfQuota = 0.7;
-const maxLog = { bytes: 4 * GiB, shareOfQuota: 1 / 8 };
+const nearlyFullShare = 0.8;
+/** In a nearly full etcd, the log must be much smaller than the remaining space, or overwrites would fill that. */
+const maxLog = { bytes: 4 * GiB, shareOfQuota: 1 / 8, shareWhenNearlyFull: 1 / 32 };
 /**
  * For each page of the log, etcd reads all the rest and applies no commits meanwhile. Beyond this size, a scan does
  * less harm, so more is kept only for readers that are running.
@@ -63,7 +65,8 @@ export class LogTrimmer {
     const isFull = catalog.isFull();
     // On one machine, nothing is committed while the process is down, so a restart needs no long log.
     const keepsHour = duties.node !== undefined && !isFull && !isSpaceUnknown && usedShare < maxShareOfQuota;
-    const maxBytes = Math.min(maxLog.bytes, maxLog.shareOfQuota * (space?.quotaBytes ?? Number.POSITIVE_INFINITY));
+    const maxShare = usedShare < nearlyFullShare ? maxLog.shareOfQuota : maxLog.shareWhenNearlyFull;
+    const maxBytes = Math.min(maxLog.bytes, maxShare * (space?.quotaBytes ?? Number.POSITIVE_INFINITY));
     await trimChanges(catalog.kv, isFull ? retained.whenFull : retained.atLeast, {
       signal,
       keepAfter: keepsHour ? hourAgo : undefined,

@@ -100,7 +100,7 @@ async function tryCompletion(
   const write = { key: path.key, condition, bytes: 0 };
   if (condition !== undefined) await checkPreconditions(context, bucket.record, write, options);
   const reserveId = options.announce && (await planId(context, bucket.record, path.key, { signal }));
-  const upload = await markCompleting(context.kv, open, { signal, reserveId });
+  const upload = await markCompleting(context.kv, open, { signal, reserveId, bucket: bucket.record });
   const isRepeated = open.record.isCompleting;
   return commitCompletion(context, { bucket, upload, completion, request, isRepeated }, options);
 }

@@ -20,6 +20,7 @@ import { Collector, type HistoryGuard } from '../object/collect/collector.ts';
 import { CachedBlocks, type CountRead } from '../object/content/cached-blocks.ts';
 import { ManifestNodes } from '../object/content/manifest.ts';
 import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../object/context.ts';
+import { CatalogShares } from '../object/limits/catalog-shares.ts';
 import { TeamLimiter } from '../object/limits/team-limiter.ts';
 import { ReadAhead, type ReadAheadOptions } from '../object/read-ahead/read-ahead.ts';
 import { type RaiseBarrier, RunningWrites } from '../object/running-writes.ts';
@@ -41,6 +42,8 @@ const unknownCommitMs = 60_000;
 export type StorageOptions = {
   /** The catalog as it was opened. A shared one already checks the lease of this process. */
   readonly kv: Kv;
+  /** Only with etcd: returns the bytes that are left if the catalog is nearly full. */
+  readonly lastRoom?: (() => number | undefined) | undefined;
   /** Wraps the catalog so that its commits are measured. */
   readonly meter?: (kv: Kv) => Kv;
   /** Only in a site of nodes: says whether the clock of this node is wrong. */
@@ -88,6 +91,7 @@ export type Storage = {
   readonly context: ObjectContext;
   /** The view of the catalog that replaces `context.kv` in the requests of clients. */
   readonly clientKv: Kv;
+  readonly catalogShares?: CatalogShares | undefined;
   readonly repair: ScrubContext;
   readonly collector: Collector;
   readonly history?: Pick<HistoryGuard, 'isOld'> | undefined;
@@ -123,6 +127,7 @@ export function assembleStorage(options: StorageOptions): Storage {
   const unknownMs = hasNodes ? 0 : Math.min(unknownCommitMs, 2 * limits.requestDeadlineMs);
   const writes = new RunningWrites({ clock, unknownMs });
   const { kv, objectKv, clientKv } = wrapCatalog(options, writes);
+  const catalogShares = options.lastRoom && new CatalogShares(options.lastRoom, clock);
   const registry = new VolumeRegistry({ hasNodes });
   const layouts = new Layouts(kv);
   const room = new Room({ registry, layouts, clock });
@@ -178,7 +183,8 @@ export function assembleStorage(options: StorageOptions): Storage {
     registry,
     layouts,
     context,
-    clientKv,
+    clientKv: catalogShares?.guard(clientKv) ?? clientKv,
+    catalogShares,
     repair,
     collector: new Collector({ ...repair, blocks, writes, raiseBarrier, history }),
     history,

@@ -30,6 +30,16 @@ export function roomIn({ usedBytes, fileBytes, quotaBytes }: SpaceUsage): number
   return Math.min(fullAt.used * quotaBytes - usedBytes, fullAt.file * quotaBytes - fileBytes);
 }
 
+/** From this fraction of the quota on, `status` warns. */
+export const warnAt = 0.8;
+
+/** Returns the bytes that are left for records if the catalog is nearly full, but not yet full. */
+export function lastRoomIn(usage: SpaceUsage | undefined): number | undefined {
+  if (usage === undefined || usage.usedBytes < warnAt * usage.quotaBytes) return undefined;
+  const room = fullAt.used * usage.quotaBytes - usage.usedBytes;
+  return room > 0 ? room : undefined;
+}
+
 /** etcd compacts 1,000 records at a time, with pauses of 10 ms. */
 const compactedBytesPerMs = 25_000;
 const quicklyCompactedBytes = 256 * MiB;

@@ -63,6 +63,8 @@ export type OpenCatalog = Pick<CatalogService, 'rebuildCatalog'> & {
   readonly hasJournals: boolean;
   /** True if the database limits its size, even if `status` cannot tell how full it is. */
   readonly hasQuota?: boolean;
+  /** Only with a quota: returns the bytes that are left if the database is nearly full. */
+  readonly lastRoom?: (() => number | undefined) | undefined;
   status(): Promise<CatalogStatus>;
   /** Why writes are rejected; undefined if they are not. */
   readOnlyReason(): string | undefined;

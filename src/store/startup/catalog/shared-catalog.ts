@@ -15,7 +15,7 @@ import { type LockOptions, lockCatalog } from '../../catalog/catalog-lock.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';
 import { LeasedKv } from '../../catalog/leased-kv.ts';
 import { findRunningNodes } from '../../catalog/nodes.ts';
-import { roomIn, type SpaceUsage } from '../../kv/etcd/space.ts';
+import { roomIn, type SpaceUsage, warnAt } from '../../kv/etcd/space.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { openCatalogAt, type SharedKv } from './catalog-url.ts';
 import { startLocalPostgres } from './local-postgres.ts';
@@ -26,7 +26,6 @@ const checkSpaceEveryMs = 60_000;
 const recheckSpaceMs = 5_000;
 /** With the default quota, this is just below the ten million objects that etcd is tested with. */
 const adviseMoveAt = 1 / 3;
-const warnAt = 0.8;
 /**
  * PostgreSQL does not report its free space, and small commits can succeed on a full disk. So it counts as full for
  * this long after it has refused one.
@@ -112,6 +111,7 @@ export function withoutJournals({ kv, failed, database, log }: NodeCatalog): Ope
     ...watchingForDamage(kv, space),
     hasJournals: false,
     hasQuota: database.space !== undefined,
+    lastRoom: database.lastRoom?.bind(database),
     status: async () => {
       const { revision, incarnation } = await kv.status();
       return { revision, incarnation, journals: [], ...(space.usage === undefined ? {} : { space: space.usage }) };
