@@ -28,7 +28,7 @@ import type { Repository, WorkOptions } from './repository.ts';
 import { chooseKept, type Retention } from './retention.ts';
 import { idOfSnapshotFile, printTime, type Snapshot, shortId } from './snapshot.ts';
 import { noteDamage } from './verify.ts';
-import { inspect, type Source, takeWriteAccess, type WriteAccess } from './write-access.ts';
+import { inspect, missingSnapshots, type Source, takeWriteAccess, type WriteAccess } from './write-access.ts';
 
 export type PruneOptions = WorkOptions & {
   readonly keep: Retention;
@@ -64,6 +64,8 @@ export async function prune(repository: Repository, source: Source, options: Pru
   if (access === undefined) await packs.refresh({ signal });
   const hadSamePacks = packs.stillHas(last.packs);
   const kept = chooseKept(snapshots, keep, nowMs);
+  // After a crash, the last snapshot that the catalog knows need not be the newest. The next pruning would miss it.
+  for (const snapshot of snapshots) if (snapshot.id === last.snapshot && !repository.isInVolume) kept.add(snapshot);
   const removed = snapshots.filter((snapshot) => !kept.has(snapshot));
   using needed = new NeededBlocks(repository);
   const broken = await needed.mark(
@@ -71,8 +73,9 @@ export async function prune(repository: Repository, source: Source, options: Pru
     { signal },
   );
   await index.verify(() => repository.pause({ signal }));
+  const unreadable = [...damaged.map(idOfSnapshotFile), ...missingSnapshots({ snapshots, damaged, last })];
   // No command reaches the copies of a catalog, and a new one has just been made, so damaged ones are simply deleted.
-  const ids = [...broken.map(({ id }) => id), ...(repository.isInVolume ? [] : damaged.map(idOfSnapshotFile))];
+  const ids = [...broken.map(({ id }) => id), ...(repository.isInVolume ? [] : unreadable)];
   if (access !== undefined && needed.damagedFiles.size > 0)
     await noteDamage(repository, source, [...needed.damagedFiles], { signal });
   if (ids.length > 0) throw blockedBy(ids, broken);

@@ -3,7 +3,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Repository } from './repository.ts';
 import { describeSnapshot, idOfSnapshotFile, type Snapshot, shortId } from './snapshot.ts';
-import { inspect, type Source, takeWriteAccess } from './write-access.ts';
+import { inspect, missingSnapshots, type Source, takeWriteAccess } from './write-access.ts';
 
 type RemoveOptions = CallOptions & {
   /** The beginnings of the snapshots' ids. */
@@ -26,10 +26,12 @@ export async function removeSnapshots(
   if (!ids.every((id) => /^[0-9a-f]{8,32}$/.test(id)))
     throw new CopysetError('request.invalid', 'Name each snapshot by at least the first 8 digits of its id');
   const access = force ? await takeWriteAccess(repository, source, { signal }) : undefined;
-  const { snapshots, damaged } = access ?? (await inspect(repository, source, { signal }));
+  const { snapshots, damaged, last } = access ?? (await inspect(repository, source, { signal }));
   const isNamed = (id: string) => ids.some((given) => id.startsWith(given));
   const [removed, left] = [snapshots.filter(({ id }) => isNamed(id)), snapshots.filter(({ id }) => !isNamed(id))];
-  const unreadable = damaged.map(idOfSnapshotFile).filter(isNamed);
+  const unreadable = [...damaged.map(idOfSnapshotFile), ...missingSnapshots({ snapshots, damaged, last })].filter(
+    isNamed,
+  );
   const doomed = [...removed.map(({ id }) => id), ...unreadable];
   if (doomed.length === 0)
     throw new CopysetError('not_found', `${repository.files.url} has no snapshot ${ids.join(', ')}`, {

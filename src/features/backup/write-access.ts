@@ -17,7 +17,7 @@ import { untilAnswered } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { findOtherStore, hasJobFile, writeJobFile } from './job-files.ts';
 import type { Repository } from './repository.ts';
-import type { Account, Snapshot } from './snapshot.ts';
+import { type Account, idOfSnapshotFile, type Snapshot } from './snapshot.ts';
 
 /** The store that is backed up. */
 export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes' | 'stamps'> & {
@@ -76,6 +76,12 @@ export async function inspect(
       },
     });
   return { snapshots, damaged, last };
+}
+
+/** Returns the id of the store's last snapshot if the repository has no file of it. The files may only be away. */
+export function missingSnapshots({ snapshots, damaged, last }: Omit<WriteAccess, 'commit'>): string[] {
+  const listed = [...snapshots.map(({ id }) => id), ...damaged.map(idOfSnapshotFile)];
+  return last.snapshot === undefined || listed.includes(last.snapshot) ? [] : [last.snapshot];
 }
 
 /** A new store often stands in for a lost one. If it adopted the backups, its own snapshots would replace them. */

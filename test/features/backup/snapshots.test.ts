@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from 'vitest';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
+import { removeSnapshots } from '../../../src/features/backup/remove-snapshots.ts';
 import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { chooseKept } from '../../../src/features/backup/retention.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
@@ -190,4 +191,18 @@ describe('pruning', () => {
     expect(kept(0, 0, 0)).toEqual(['10T02:00', '11T02:00']);
     expect(kept(3 * 3_600_000, 3, 2)).toEqual(['08T23:00', '09T01:00', '10T02:00', '11T01:00', '11T02:00']);
   });
+});
+
+test('nothing is pruned while the last snapshot is away, until it is given up', async () => {
+  const backups = await Backups.start();
+  await backups.backUp();
+  await backups.put('new');
+  const { id } = await backups.backUp();
+  await backups.repository.documents.delete(`snapshots/${id}`, {});
+  const before = await backups.fileSizes();
+  await expect(backups.prune()).rejects.toThrow('Nothing was pruned');
+  expect(await backups.fileSizes()).toEqual(before);
+
+  await removeSnapshots(backups.repository, backups.source, { ids: [id], force: true });
+  expect((await backups.prune()).freedBytes).toBeGreaterThan(0);
 });
