@@ -326,7 +326,7 @@ export class Restore {
     const wasCut = !haveSameBlocks(own.record, content);
     const bucket = wasCut ? await reloadBucket(kv, opened, this.#call) : opened;
     if (wasCut && (await hasFollowers(kv, bucket.record, this.#call))) return false;
-    const session = this.#newSession(bucket.record, content.classId);
+    const session = new WriteSession(this.#context, { classId: content.classId, quorum: bucket.record.writeQuorum });
     using _ = { [Symbol.dispose]: session.end };
     // A block that the backup lacks has been reported, and leaves nothing else to try.
     if (!(await this.#copyBlocks(session, saved))) return true;
@@ -340,13 +340,8 @@ export class Restore {
     return isHealed;
   }
 
-  /** A store that needs a restore may have damage of which it does not know yet. */
-  #newSession({ writeQuorum }: BucketRecord, classId: number): WriteSession {
-    return new WriteSession(this.#context, { classId, quorum: writeQuorum, checksPresent: true });
-  }
-
   async #inSession<T>({ record }: Stored<BucketRecord>, work: (session: WriteSession) => Promise<T>): Promise<T> {
-    const session = this.#newSession(record, classOf(record));
+    const session = new WriteSession(this.#context, { classId: classOf(record), quorum: record.writeQuorum });
     return await work(session).finally(session.end);
   }
 

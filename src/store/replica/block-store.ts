@@ -41,8 +41,6 @@ export type WrittenBlock = {
   readonly copyset: Copyset;
   /** For a coded block: the volume of each fragment, or undefined for a hole. */
   readonly slots?: readonly (VolumeId | undefined)[] | undefined;
-  /** Whether a volume already had the block. */
-  readonly wasPresent: boolean;
 };
 
 /** Where a block was written. */

@@ -231,14 +231,7 @@ export class ReplicatedBlocks implements BlockStore {
     throwIfAborted(signal);
     if (copies.some((copy) => !copy || copy.isDamaged)) return undefined;
     const slots = layout.coded && places.map(({ volume }) => volume);
-    return {
-      ref,
-      classId,
-      copyset,
-      slots,
-      wasPresent: true,
-      missing: () => [],
-    };
+    return { ref, classId, copyset, slots, missing: () => [] };
   }
 
   guard(classId: number, options: GuardOptions = {}): ReturnType<Layouts['guard']> {

@@ -47,11 +47,7 @@ export type WriteRequest = PutOptions & {
 const decideAgainMs = 100;
 
 /** The result of a write. The list that `missing()` returns shrinks as slow copies finish. */
-export type WriteOutcome = {
-  readonly missing: () => VolumeId[];
-  /** Whether a volume already had the block, and therefore wrote nothing. */
-  readonly wasPresent: boolean;
-};
+export type WriteOutcome = { readonly missing: () => VolumeId[] };
 
 /**
  * Writes all copies, and rejects if W copies cannot be written. Once W copies are durable, it waits a limited time for
@@ -68,7 +64,6 @@ export function writeCopies(context: WriteContext, block: SealedBlock, request: 
   const answered = Promise.withResolvers<void>();
   const skipped = SkippedVolumes.find(context, set);
   const startedMs = clock.monotonicMs();
-  let wasPresent = false;
   const progress = { missing: missingTargets(set) };
   const decide = () => {
     if (decision === 'pending') decision = decideWrite(set);
@@ -76,7 +71,6 @@ export function writeCopies(context: WriteContext, block: SealedBlock, request: 
     skipped?.reconsider(set, decision);
   };
   const report = (event: WriteEvent) => {
-    wasPresent ||= event.kind === 'present';
     set = onWriteEvent(set, event);
     progress.missing = missingTargets(set);
     decide();
@@ -93,7 +87,7 @@ export function writeCopies(context: WriteContext, block: SealedBlock, request: 
     const took = { bytes: block.payloadBytes, quorumMs: clock.monotonicMs() - startedMs };
     if (awaited.length > 0 && !(await settlesWithin(answered.promise, patienceMs(context, awaited, took), { clock })))
       for (const straggler of stragglers()) straggler.isUnreliable = true;
-    return outcomeOf(progress, wasPresent);
+    return outcomeOf(progress);
   };
   const { promise: movedOn, resolve: moveOn } = Promise.withResolvers<void>();
   for (const id of targets) {
@@ -104,8 +98,8 @@ export function writeCopies(context: WriteContext, block: SealedBlock, request: 
 }
 
 /** A request keeps its outcomes until it commits. A closure of `writeCopies` would keep the block's bytes as long. */
-function outcomeOf(progress: { readonly missing: readonly VolumeId[] }, wasPresent: boolean): WriteOutcome {
-  return { missing: () => [...progress.missing], wasPresent };
+function outcomeOf(progress: { readonly missing: readonly VolumeId[] }): WriteOutcome {
+  return { missing: () => [...progress.missing] };
 }
 
 function patienceMs(

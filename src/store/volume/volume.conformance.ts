@@ -9,6 +9,7 @@ import { copyInto, equalBytes } from '../../base/bytes.ts';
 import { afterTurn, systemClock } from '../../base/clock.ts';
 import { hashAlgorithms } from '../../base/hash.ts';
 import { pick, seededRandom } from '../../base/random.ts';
+import { comparingDuplicates } from './compare-duplicates.ts';
 import { DeleteGate, type DeleteToken } from './delete-gate.ts';
 import { readBlockRange, readSealed, readWholeBlock } from './read-block.ts';
 import { chunkBytes, findDamage, type SealedBlock, sealAt, sealBlock, storedBytesOf } from './stored-form.ts';
@@ -230,6 +231,22 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
     describe.each([100, 1_100_000])('with a block of %d bytes', (bytes) => {
       const block = blockOf(1, bytes);
       const { address } = block;
+
+      test('a compared put replaces a damaged copy', async () => {
+        const compared = comparingDuplicates(volume);
+        await volume.put(sealAt(address, [new Uint8Array(bytes)]));
+        expect([await compared.put(block), await compared.put(block)]).toEqual(['stored', 'present']);
+        await expectWhole(block);
+      });
+
+      test('a compared put neither replaces nor accepts an intact fragment with other bytes', async () => {
+        const compared = comparingDuplicates(volume);
+        const right = sealAt({ ...address, fragment: 1 }, block.payload);
+        await volume.put(right);
+        const wrong = sealAt(right.address, [new Uint8Array(bytes)]);
+        await expect(compared.put(wrong)).rejects.toMatchObject({ code: 'request.digest_mismatch' });
+        expect(await compared.put(right)).toBe('present');
+      });
 
       test('stat fences deletes only with `keep`', async () => {
         expect(await volume.stat(address, { keep: true })).toBeUndefined();

@@ -6,7 +6,8 @@
  * Guarantees
  * - Durability: `put` resolves with `stored` once the block would survive a power failure and be found afterwards.
  *   `present` means that the volume already had the block and that it is durable. If a put of the same address is
- *   already running, the call waits for that put.
+ *   already running, the call waits for that put. A server wraps every driver in compare-duplicates.ts, so that
+ *   `present` also means that the copy is intact.
  * - Atomicity: after a crash a block is complete or missing. Later damage is found by verifying the block.
  * - `put` with `replace` writes the block even if the address exists, to repair a damaged copy.
  * - `delete` is idempotent. After a crash a deleted block may exist again, as garbage.
@@ -15,8 +16,8 @@
  *   refused because of a running put or a put of another block. The next garbage collection then deletes the block.
  * - Keeping: `stat` with `keep` is a put without data. It fences deletes in the same way and waits for earlier deletes
  *   of the block. It reports a copy only if a put would have answered `present`: the copy is durable, and no delete
- *   with an older token can remove it. It rejects when a put would, except with `disk.full`. The exception is a copy
- *   with `isDamaged`, which a put would write again.
+ *   with an older token can remove it. It rejects when a put would, except with `disk.full`. The exception is a
+ *   damaged copy, which a put would write again. It is not read, so it has `isDamaged` only if the damage is known.
  * - Order: `list` returns blocks in ascending address order, including all that were durable when it was called. Blocks
  *   that are put or deleted meanwhile may or may not be included.
  * - Ownership: `put` borrows the block until it settles, and the caller may then give its memory back

@@ -8,6 +8,7 @@ import { edgeCodec, edgeKey } from '../../../src/store/catalog/records/edge.ts';
 import { allVersions, versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';
 import { cutVersion } from '../../../src/store/object/tensors/cut-later.ts';
+import { comparingDuplicates } from '../../../src/store/volume/compare-duplicates.ts';
 import type { MemoryVolume } from '../../../src/store/volume/memory/memory-volume.ts';
 import { readAll } from '../../support/bodies.ts';
 import { deleteBlock } from '../../support/delete-block.ts';
@@ -41,6 +42,7 @@ test.each(['runs', 'other'])('blocks have damage that no reader has met yet (int
   await backups.put('model', content);
   const snapshot = await backups.backUp();
   const volume = backups.volume as MemoryVolume;
+  present(backups.storage.registry.get(volume.id), 'the volume').volume = comparingDuplicates(volume);
   for (const { address } of await volume.list({ limit: 100 })) volume.corrupt(address, (stored) => stored.fill(0, -50));
 
   await restoreObjects(backups.open(), snapshot, context, { bucket: 'runs', into });

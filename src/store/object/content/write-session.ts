@@ -9,12 +9,11 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { give } from '../../../base/block-memory.ts';
 import { type BlockName, partitionOf } from '../../../base/block-name.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { CopysetError } from '../../../base/errors.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { Content } from '../../catalog/records/version.ts';
-import { enqueueRepairs, findRepair, type RepairEntry } from '../../catalog/repair-queue.ts';
+import { enqueueRepairs, type RepairEntry } from '../../catalog/repair-queue.ts';
 import { protectBlock } from '../../catalog/trash.ts';
 import type { PlacementGuard } from '../../catalog/versions.ts';
 import type { BlockLocation, BlockToWrite, WrittenBlock } from '../../replica/block-store.ts';
@@ -25,12 +24,7 @@ import { SettledBlocks } from './settled-blocks.ts';
 /** Background work fails with `disk.full` rather than take the space that is kept for clients. */
 type Urgency = { readonly isBackground?: boolean };
 
-type WritePolicy = Urgency & {
-  readonly classId: number;
-  readonly quorum: number;
-  /** Reads each block that the volumes have already, and replaces it if that fails. */
-  readonly checksPresent?: boolean;
-};
+type WritePolicy = Urgency & { readonly classId: number; readonly quorum: number };
 
 type CommitOptions = CallOptions & {
   /** What the commit refers to. Without it, a long write fails with `busy` if settled blocks have to move. */
@@ -79,26 +73,10 @@ export class WriteSession {
     const { quorum } = this.#placing;
     using _ = isBackground ? await room?.claimBlock(block, quorum, options) : undefined;
     await this.#protect(name, options);
-    const found = await blocks.write(block, { ...options, quorum });
-    const isDoubtful = found.wasPresent && (await this.#mayBeDamaged(block, options));
-    const written = isDoubtful ? await blocks.write(block, { ...options, quorum, replace: true }) : found;
+    const written = await blocks.write(block, { ...options, quorum });
     this.#written.set(name, written);
     if (this.#isFull()) await this.#settle(options);
     return written;
-  }
-
-  async #mayBeDamaged({ address }: BlockToWrite, options: CallOptions): Promise<boolean> {
-    const { kv, blocks } = this.#context;
-    // The copies of a block that is queued for repair may be damaged, and this upload may have the only good data.
-    if ((await findRepair(kv, address, options)) !== undefined) return true;
-    if (this.#placing.checksPresent !== true) return false;
-    try {
-      give(await blocks.read({ name: address.name, classId: this.classId }, { ...options, skipsTiers: true }));
-      return false;
-    } catch (error) {
-      if (isCopysetError(error, 'block.unavailable')) return true;
-      throw error;
-    }
   }
 
   /**

@@ -14,6 +14,7 @@ import { newId, type RunId, type StoreId, type VolumeId } from '../../../base/id
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
+import { comparingDuplicates } from '../../volume/compare-duplicates.ts';
 import { lockPath } from '../../volume/file/paths.ts';
 import { KnownDamage } from '../../volume/known-damage.ts';
 import type { Volume } from '../../volume/volume.ts';
@@ -154,7 +155,7 @@ export async function openVolume(
     });
     if (loggedAtMs !== undefined) log.info('Volume is open.', { volume, path: known.path, blocks: opened.blocks });
     metered = meter(damage.watch(opened));
-    return metered;
+    return comparingDuplicates(metered);
   } catch (error) {
     if (isCopysetError(error, 'format.unknown_version', 'bug')) throw error;
     if (isCopysetError(error, 'volume.locked') && !isShared) throw error;
