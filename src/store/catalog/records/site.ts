@@ -43,6 +43,8 @@ export type SiteRecord = {
   readonly replacedClusters: readonly string[];
   /** The id of the node whose member or copy the latest recovery has used. */
   readonly recoveredOn?: string | undefined;
+  /** The ids of the nodes that took part in the latest recovery. */
+  readonly participants?: readonly string[] | undefined;
   /** Where nodes were before they moved or were forgotten, newest first. A second site may be running there. */
   readonly formerNodes?: readonly Pick<SiteNode, 'id' | 'address'>[] | undefined;
 };

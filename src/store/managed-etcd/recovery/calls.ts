@@ -18,8 +18,13 @@ export type NodeSurvey = Survey & {
 /** `cluster` is the one that the node had in its survey. */
 export type StopRequest = Pick<RecoveryPlan, 'attempt' | 'clusters'> & { readonly cluster: string };
 
-/** `nodes` are those of the new site record. */
-export type FoundRequest = { readonly attempt: number; readonly source: Source; readonly nodes: readonly SiteNode[] };
+/** `nodes` and `participants` are those of the new site record. */
+export type FoundRequest = {
+  readonly attempt: number;
+  readonly source: Source;
+  readonly nodes: readonly SiteNode[];
+  readonly participants: readonly string[];
+};
 
 /** Both fields are absent if the node has no member with data. */
 export type MemberReading = { readonly source?: Source; readonly failure?: string };

@@ -4,7 +4,7 @@
  * 1. Before a node starts its member, it exchanges its standing with all other nodes, also where they once were.
  * 2. It repeats that every few seconds with the nodes that seem down. Either side of an exchange can learn from it.
  * 3. A node that hears that its cluster was replaced records that, and stops its store and its member.
- * 4. A node that has stopped for a recovery follows into the new cluster when it hears of it.
+ * 4. A node that has stopped for a recovery follows into the cluster of that recovery when it hears of it.
  * 5. A sole voter that lacks changes of members which another node has seen runs from an old copy, and stops too.
  * 6. So does a node that hears that it has moved to another machine.
  * 7. Any other voter that runs from an old copy loses its vote; see member-ages.ts.
@@ -121,14 +121,14 @@ async function exchange(node: ManagedNode, others: readonly Place[], call: CallO
 
 /** Each change of the file repeats the decision, because other news may have arrived while it waited for its turn. */
 async function hear(node: ManagedNode, news: News): Promise<void> {
-  const reaction = reactTo(standingOf(node.file), news);
+  const reaction = reactTo(standingOf(node.file), news, node.self.id);
   if (reaction !== 'follow' && isFromForgotten(node.file, news)) return;
   if (news.cluster === node.file.cluster) {
     await haltIfLeftBehind(node, news.moved ?? []);
     await compareAges(node, news.member);
   }
   if (reaction === 'continue') return await haltIfOldCopy(node, news);
-  const isStillDue = (file: SiteFile) => reactTo(standingOf(file), news) === reaction;
+  const isStillDue = (file: SiteFile) => reactTo(standingOf(file), news, file.self.id) === reaction;
   const keptFolder = node.file.member?.folder;
   if (reaction === 'follow') {
     await node.member.stop();
@@ -161,8 +161,8 @@ async function haltIfOldCopy(node: ManagedNode, { cluster, changeCount = 0 }: Ne
 }
 
 /** Returns the file of a node that has no member in the new cluster, and may serve again. */
-export function inNewCluster(file: SiteFile, { cluster, voters, replaced: replacedClusters }: News): SiteFile {
-  const record = { ...file.record, replacedClusters };
+export function inNewCluster(file: SiteFile, { cluster, voters, replaced, participants }: News): SiteFile {
+  const record = { ...file.record, replacedClusters: replaced, participants };
   return {
     ...file,
     cluster,

@@ -278,7 +278,7 @@ async function found(step: Step, request: FoundRequest, call: CallOptions): Prom
 }
 
 /** The new member is stopped afterwards. */
-async function fillNewCluster(step: Step, { source, nodes }: FoundRequest, call: CallOptions) {
+async function fillNewCluster(step: Step, { source, nodes, participants }: FoundRequest, call: CallOptions) {
   const { program, directory, self, bindHost, tls, log, file, quotaBytes } = step.node;
   const { cluster, member, stop } = await foundCluster(
     { program, directory, self, bindHost, tls, log, quotaBytes },
@@ -292,7 +292,7 @@ async function fillNewCluster(step: Step, { source, nodes }: FoundRequest, call:
     stack.defer(() => kv.close());
     await withContent(step, source, (content) => loadCatalog(kv, { ...content, ...call }), call);
     const replacedClusters = standingOf(file).replaced;
-    const changes = { nodes, replacedClusters, recoveredOn: self.id, invitation: undefined };
+    const changes = { nodes, participants, replacedClusters, recoveredOn: self.id, invitation: undefined };
     const record = { ...(await findSiteRecord(kv, call)), ...changes };
     await writeSiteRecord(kv, record, call);
     return { cluster, member, record };

@@ -139,7 +139,8 @@ export async function recoverSite(
   const nodes = [...answering.map(({ self }) => self), ...silent];
   const founder = nodes.find(({ name }) => name === source.node);
   const { address } = present(founder, 'the node with the source');
-  const { cluster } = await callNode({ ...entrance, address }, foundCall, { attempt, source, nodes }, options);
+  const request = { attempt, source, nodes, participants: answering.map(({ self }) => self.id) };
+  const { cluster } = await callNode({ ...entrance, address }, foundCall, request, options);
   return { cluster, source };
 }
 

@@ -8,10 +8,13 @@ export type Standing = {
   readonly replaced: readonly string[];
   /** The number of the last recovery for which the node has stopped. It is absent once the node has a new cluster. */
   readonly attempt?: number | undefined;
+  /** The ids of the nodes that took part in the recovery from which `cluster` comes. */
+  readonly participants?: readonly string[] | undefined;
 };
 
 export function standingOf({ cluster, record, replaced }: SiteFile): Standing {
-  return { cluster, replaced: replaced?.clusters ?? record.replacedClusters, attempt: replaced?.attempt };
+  const { replacedClusters, participants } = record;
+  return { cluster, replaced: replaced?.clusters ?? replacedClusters, attempt: replaced?.attempt, participants };
 }
 
 export function isReplaced({ cluster, replaced }: Standing): boolean {
@@ -19,14 +22,15 @@ export function isReplaced({ cluster, replaced }: Standing): boolean {
 }
 
 /**
- * Decides what a node does when it hears the standing of another one. Only a node that has stopped for a recovery
- * follows into the new cluster. Any other may have served since, so an operator has to bring it back.
+ * Decides what a node does when it hears the standing of another one. Only a node that has taken part in a recovery
+ * follows into its cluster. Any other may have later writes, so an operator has to bring it back.
  */
-export function reactTo(own: Standing, other: Standing): 'continue' | 'fence' | 'follow' {
+export function reactTo(own: Standing, other: Standing, ownId: string): 'continue' | 'fence' | 'follow' {
   if (!other.replaced.includes(own.cluster)) return 'continue';
   if (!isReplaced(own)) return 'fence';
   const isSuccessor = !isReplaced(other) && !own.replaced.includes(other.cluster);
-  return own.attempt !== undefined && isSuccessor ? 'follow' : 'continue';
+  if (own.attempt === undefined || !isSuccessor) return 'continue';
+  return other.participants?.includes(ownId) === true ? 'follow' : 'fence';
 }
 
 /** The clusters that the node's catalog has been in, oldest first. */
