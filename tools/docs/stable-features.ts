@@ -28,8 +28,8 @@ const features: Readonly<Record<string, Partial<Record<Kind, string>>>> = {
       state, safety, summary, issues, problems, warnings, version, storeId, endpoint, startedAtMs,
       copies, writeQuorum, volumes, catalog, jobs, lost, underReplicatedBlocks`,
     errors: `
-      access.*, block.*, catalog.*, disk.*, format.*, journal.*, request.*, volume.*, write.*, already_exists, bug, busy,
-      closed, conflict, not_empty, not_found, not_serving, precondition_failed, read_only, timeout, unsupported`,
+      access.*, block.*, catalog.*, disk.*, format.*, journal.*, request.*, volume.*, write.*, already_exists, bug,
+      busy, closed, conflict, not_empty, not_found, not_serving, precondition_failed, read_only, timeout, unsupported`,
     statusCodes: `
       volume.full, volume.lost, volume.offline, volume.too_few, volume.unbalanced, data.lost, data.searching,
       catalog.disk_full, catalog.few_journals, catalog.journal_failed, catalog.one_journal, catalog.read_only`,

@@ -152,7 +152,7 @@ async function fill(sites: Sites, client: S3Client): Promise<void> {
     const headers = object.key === 'encrypted' ? [['x-amz-server-side-encryption', 'AES256'] as const] : [];
     const target = `/${object.bucket}/${object.key}`;
     const { status, body } = await client.ask({ method: 'PUT', target, body: patternOf(object), headers });
-    if (status !== 200) throw new Error(`${target} was not written: ${body}`);
+    if (status !== 200) throw new Error(`${target} was not written: ${body.toString()}`);
     await sites.run('a', 'wait', `s3:/${target}`, '--sites', '2');
   }
 }
