@@ -334,3 +334,18 @@ test('versions do not replace each other if the failover has undone the versioni
     await handle(sites, 'restore');
     expect(await history(sites)).toEqual(['key=2', 'key=1', 'key=0']);
   }));
+
+test('a skipped write neither outlives its delete nor replaces its successor', () =>
+  tellRoles(two, async (sites) => {
+    await failOver(sites, async () => {
+      await sites.client('a').changeBucket(bucket, { versioning: 'enabled' });
+      for (const key of ['deleted', 'key']) await sites.write('a', key, 'old');
+      await sites.client('a').delete(bucket, 'deleted');
+      await sites.client('a').changeBucket(bucket, { versioning: 'suspended' });
+      await sites.write('a', 'key', 'new');
+    });
+    await handle(sites, 'restore');
+    await handle(sites, 'restore', { force: true });
+    expect(await history(sites)).toEqual(['key=new']);
+    expect(await handle(sites, 'restore', { bucket, prefix: 'key', force: true })).toEqual(['restored key']);
+  }));

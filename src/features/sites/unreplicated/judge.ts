@@ -9,8 +9,15 @@ import { findReplaceable, keepsVersions } from '../../../store/catalog/find-vers
 import { isLastFile, possibleLastFiles, roleOf } from '../../../store/catalog/last-files.ts';
 import { protectionOf } from '../../../store/catalog/object-lock.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
-import { siteNumberOf, type VersionRecord, versionKey } from '../../../store/catalog/records/version.ts';
-import { realIdOf } from '../../../store/catalog/stamps.ts';
+import {
+  siteNumberOf,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+  versionsOf,
+} from '../../../store/catalog/records/version.ts';
+import { parseVersionId, realIdOf } from '../../../store/catalog/stamps.ts';
+import { scanRecords } from '../../../store/catalog/stored.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import { originalOf, type Restoration } from '../undo/plan-undo.ts';
 import { chooseOrder, compare, isLostRemoval, type Sorted, scanWrites } from './in-order.ts';
@@ -62,6 +69,8 @@ export class Judge {
     const restored = this.#restored.get(write.key);
     const removes = write.isDeleteMarker ? await this.#findRemoved(write, current) : undefined;
     if (removes === 'nothing') {
+      if (restored === undefined && (await this.#deletesHeldWrite(write)))
+        return skip('it deletes an earlier write that was not restored');
       if (current?.isDeleteMarker === false) this.#noteStaying(write.key);
       return { kind: 'done' };
     }
@@ -73,6 +82,8 @@ export class Judge {
     if (isLocked && original.objectLock === undefined) return skip('it is locked, and the bucket has no object lock');
     const followsRestored = restored !== undefined && (isDryRun || current?.undoOf === restored);
     const replacesNewer = current !== undefined && !followsRestored && !precedes(current, write, original);
+    if (removes === undefined && isRestoredSuccessor(current, write) && !(force && prefix === write.key))
+      return skip('a later write of its key has already been restored');
     if (!force && removes === undefined && replacesNewer)
       return skip('the key was written or deleted since; --force replaces that');
     if (!force && write.mayBeDeleted === true)
@@ -142,6 +153,16 @@ export class Judge {
     return false;
   }
 
+  /** Whether the marker hides an object that is still set aside. Without the marker, a restore would bring it back. */
+  async #deletesHeldWrite(marker: VersionRecord): Promise<boolean> {
+    if (isLostRemoval(marker)) return false;
+    const { context, holder } = this.#scope;
+    const older = { ...versionsOf(holder.id, marker.key), from: versionKey(holder.id, marker) };
+    for await (const { record } of scanRecords(context.kv, versionCodec, older, this.#scope))
+      if (!record.isDeleteMarker) return true;
+    return false;
+  }
+
   /** Returns the version that a delete removes for good. Undefined means that the delete adds a marker. */
   async #findRemoved(marker: VersionRecord, current: VersionRecord | undefined) {
     const { context, original } = this.#scope;
@@ -182,6 +203,12 @@ export class Judge {
 export function isCopyOf(version: VersionRecord, write: VersionRecord): boolean {
   const isSame = version.etag === write.etag && version.isDeleteMarker === write.isDeleteMarker;
   return isSame && version.undoOf === originalOf(write);
+}
+
+/** Whether a restore has made `current` from a later write of the same site. */
+function isRestoredSuccessor(current: VersionRecord | undefined, write: VersionRecord): boolean {
+  const original = parseVersionId(current?.undoOf ?? 'null');
+  return original !== 'null' && siteNumberOf(original) === siteNumberOf(write) && original.stamp > write.stamp;
 }
 
 /**
