@@ -34,6 +34,7 @@ async function scanAndFollow(run: LinkRun, onScan: (event: 'began' | 'ended') =>
     }
     await continueScan(run);
     needsScan = (await followLog(run)) === 'needs-scan';
+    run.followedAtMs = run.parts.context.clock.monotonicMs();
     if (needsScan || run.link.scan?.phase !== 'replay') continue;
     await endScan(run);
     onScan('ended');

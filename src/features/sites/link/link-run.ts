@@ -62,6 +62,8 @@ export type LinkCommit = Commit & {
 export class LinkRun {
   readonly parts: LinkParts;
   readonly call: CallOptions;
+  /** The monotonic time at which the run began, or last stopped following the log. */
+  followedAtMs: number;
   /** The bucket's record as it was last read. Invariant: `hasSameSiteRole` holds for it and `parts.bucket`. */
   #bucket: Stored<ReplicatedBucket>;
   /** The link's record as this run last read or wrote it. Only a commit that has succeeded changes it. */
@@ -74,6 +76,7 @@ export class LinkRun {
   private constructor(parts: LinkParts, call: CallOptions, bucket: Stored<ReplicatedBucket>) {
     this.parts = parts;
     this.call = call;
+    this.followedAtMs = parts.context.clock.monotonicMs();
     this.#bucket = bucket;
   }
 

@@ -58,6 +58,8 @@ const readsAtOnce = 16;
 const deletesPerCommit = 64;
 /** A first copy follows the log when it is this far behind, or by a quarter of a limit if that is less. */
 const maxUnreadBytes = MiB / 4;
+/** It also reads removals this often, because a home that needs space keeps deleted data only for a few minutes. */
+const maxUnreadMs = 60_000;
 /** A first copy learns how far it is behind with each page, so a page must not take long to fetch. */
 const maxContentBytesPerPage = 256 * MiB;
 
@@ -89,10 +91,14 @@ async function isCopyEmpty({ parts, bucket, merges, link, call }: LinkRun): Prom
   return (await kv.range({ ...tombstonesIn(bucket.id), limit: 1 }, call)).entries.length === 0;
 }
 
-function shouldFollowLog({ link, parts: { limits } }: LinkRun, { isFirst, seen }: ScanState): boolean {
-  const { changes, recordBytes } = present(link.applied, 'the position of the link');
+function shouldFollowLog(
+  { link, followedAtMs, parts: { limits, context } }: LinkRun,
+  { isFirst, seen }: ScanState,
+): boolean {
+  const { changes, removals, recordBytes } = present(link.applied, 'the position of the link');
   const hasManyBytes = seen.recordBytes - recordBytes > Math.min(maxUnreadBytes, limits.maxLogBytes / 4);
-  return isFirst === true && (hasManyBytes || seen.changes - changes > limits.maxLogChanges / 4);
+  const isOverdue = seen.removals > removals && context.clock.monotonicMs() - followedAtMs > maxUnreadMs;
+  return isFirst === true && (isOverdue || hasManyBytes || seen.changes - changes > limits.maxLogChanges / 4);
 }
 
 /** Yields pages of steps, and returns whether it has reached the end of the bucket. */

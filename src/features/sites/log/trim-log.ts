@@ -2,7 +2,8 @@
  * Deletes what the replicas no longer need from a bucket's log. A log keeps the blocks of deleted versions from being
  * collected, so it must not be kept forever for a replica that is down. If the replica is too far behind, or if those
  * blocks occupy space that is needed, the log is trimmed past the replica's position. The replica then scans when it
- * returns.
+ * returns. For a replica that is already scanning, the log keeps its batches and only *releases* their blocks. The scan
+ * would otherwise begin again and again, and it needs no version whose tombstone it has copied.
  */
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
@@ -17,7 +18,7 @@ import { asRead, deleteRange, readRecord, type Stored, unchanged } from '../../.
 import type { Expectation, Kv } from '../../../store/kv/kv.ts';
 import { isAwaitedStandby } from '../core/roles.ts';
 import { encodeHead } from './invariants.ts';
-import { type BucketLog, readBatchHeader } from './read-log.ts';
+import { readBatchHeader } from './read-log.ts';
 
 export type TrimRules = {
   readonly kv: Kv;
@@ -67,24 +68,24 @@ export async function trimLog(
   const isInTheWay = (report: LinkReport) => rules.isTooLarge && unreadBytes(report, head.record) === maxBytes;
   const isGone = ({ site, contactMs = rules.passedMs }: LinkReport) =>
     !isAwaitedStandby(bucket.sites, site) && rules.passedMs - contactMs > maxSilenceMs;
-  const abandoned: LinkReport[] = [];
-  for (const report of readers)
-    if (
-      isInTheWay(report) ||
-      isGone(report) ||
-      (await shouldTrimPast(rules, report, { kv, bucket: bucket.id, head: head.record }, options))
-    )
-      abandoned.push(report);
-  const needed = readers.filter((report) => !abandoned.includes(report)).flatMap(({ applied }) => applied ?? []);
-  const start = needed.reduce((left, right) => (right.sequence < left.sequence ? right : left), head.record.end);
-  if (start.sequence > head.record.start.sequence) {
+  const claims = new Map<LinkReport, Claim>();
+  for (const report of readers) {
+    const isAbandoned = isInTheWay(report) || isGone(report);
+    claims.set(report, isAbandoned ? 'nothing' : await findClaim(rules, report, { bucket, head }, options));
+  }
+  const claiming = (claim: Claim) => readers.filter((report) => claims.get(report) === claim);
+  const start = earliestOf([...claiming('batches'), ...claiming('everything')], head.record);
+  const { releasedTo: before = 0 } = head.record;
+  const releasedTo = claiming('batches').length > 0 ? earliestOf(claiming('everything'), head.record).sequence : 0;
+  const release = releasedTo > before ? { releasedTo } : undefined;
+  if (start.sequence > head.record.start.sequence || release !== undefined) {
     // A reader without a position in the log may be beginning a scan right now, and then needs the log from there on.
     // It stores that position in its report, so the commit expects those reports to be unchanged.
     const expect = readersOf(bucket.sites)
       .filter((site) => !readers.some((report) => report.site === site))
       .map((to) => asRead(linkReportKey(bucket.id, { from: bucket.sites.self, to }), reports.get(to)));
-    if (!(await moveStart(kv, head, { start, expect }, options))) return;
-    for (const { site, applied } of abandoned)
+    if (!(await moveStart(kv, head, { start, ...release, expect }, options))) return;
+    for (const { site, applied } of claiming('nothing'))
       if ((applied?.sequence ?? 0) < start.sequence)
         log.warn('The log of a bucket was trimmed before a replica had read it. The replica will scan.', {
           bucket: bucket.name,
@@ -100,6 +101,11 @@ export async function trimLog(
   await deleteRange(kv, beyond, [unchanged(head)], options);
 }
 
+function earliestOf(readers: readonly LinkReport[], { end }: LogHead): LogPosition {
+  const positions = readers.flatMap(({ applied }) => applied ?? []);
+  return positions.reduce((left, right) => (right.sequence < left.sequence ? right : left), end);
+}
+
 /**
  * Moves the start of the log forward. Resolves with false if another process has moved it, or if an expectation fails.
  * The head is read again, because the log writer may have appended batches since the caller read it.
@@ -107,14 +113,14 @@ export async function trimLog(
 async function moveStart(
   kv: Kv,
   head: Stored<LogHead>,
-  { start, expect }: { readonly start: LogPosition; readonly expect: readonly Expectation[] },
+  { expect, ...change }: Pick<LogHead, 'start' | 'releasedTo'> & { readonly expect: readonly Expectation[] },
   options: CallOptions,
 ): Promise<boolean> {
   const now = await kv.get(head.key, options);
   if (now === undefined) return false;
   const record = logHeadCodec.decode(now.value);
   if (record.start.nonce !== head.record.start.nonce) return false;
-  const put = [{ key: head.key, value: encodeHead({ ...record, start }) }];
+  const put = [{ key: head.key, value: encodeHead({ ...record, ...change }) }];
   return (await kv.commit({ expect: [unchanged({ ...now, record }), ...expect], put, isEssential: true }, options))
     .committed;
 }
@@ -124,22 +130,29 @@ export function isInLog({ applied }: LinkReport, { start }: LogHead): boolean {
   return applied !== undefined && applied.sequence >= start.sequence;
 }
 
-/** Whether the log should be trimmed past this reader's position, which forces the reader to scan. */
-async function shouldTrimPast(
+/**
+ * What the log keeps for a reader: `batches` leaves out the blocks of deleted versions, and `nothing` forces a scan.
+ */
+type Claim = 'everything' | 'batches' | 'nothing';
+
+async function findClaim(
   rules: TrimRules,
   report: LinkReport,
-  log: BucketLog,
+  { bucket, head: { record: head } }: Omit<SourceState, 'reports'>,
   options: CallOptions,
-): Promise<boolean> {
+): Promise<Claim> {
   const { changes, removals, sequence } = present(report.applied, 'the position of a reader');
-  const { end } = log.head;
-  if (end.changes - changes > rules.maxLogChanges) return true;
+  const { end, releasedTo = 0 } = head;
+  if (end.changes - changes > rules.maxLogChanges) return 'nothing';
   // Trimming frees blocks only if the reader has yet to apply a removal.
-  if (!rules.isSpaceNeeded || end.removals <= removals) return false;
+  if (!rules.isSpaceNeeded || end.removals <= removals) return 'everything';
+  // All writes fail while a standby scans. It lacks little data, because large writes reach it before they commit.
+  if (isAwaitedStandby(bucket.sites, report.site)) return 'everything';
   const silenceMs = Math.max(rules.nowMs - (report.contactMs ?? 0), rules.countedSilenceMs(report.site));
-  if (silenceMs > whenSpaceIsNeeded.maxSilenceMs) return true;
-  // The lag is the age of the next batch. A replica that scans has no watermark, so judging by the watermark would make
-  // it begin its scan again and again.
-  const next = await readBatchHeader(log, sequence + 1, options);
-  return next !== undefined && rules.nowMs - next.sinceMs > whenSpaceIsNeeded.maxLagMs;
+  if (silenceMs > whenSpaceIsNeeded.maxSilenceMs) return 'nothing';
+  // The lag is the age of the next batch that keeps blocks, because a replica that scans has no watermark.
+  const log = { kv: rules.kv, bucket: bucket.id, head };
+  const next = await readBatchHeader(log, Math.max(sequence, releasedTo) + 1, options);
+  if (next === undefined || rules.nowMs - next.sinceMs <= whenSpaceIsNeeded.maxLagMs) return 'everything';
+  return report.isScanning ? 'batches' : 'nothing';
 }

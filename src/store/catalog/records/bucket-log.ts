@@ -65,6 +65,8 @@ const headFields = {
    * their removals may have no tombstones.
    */
   afterRevision: required(4, uintField),
+  /** The batches up to this sequence number no longer keep the blocks of deleted versions from being collected. */
+  releasedTo: optional(5, uintField),
 };
 
 export type LogHead = RecordOf<typeof headFields>;

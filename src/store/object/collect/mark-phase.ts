@@ -11,7 +11,8 @@
  * A manifest that cannot be read is never skipped, because its volume may return. It fails the pass.
  *
  * A replica may still need the blocks of a version that was deleted. They stay referenced while the version is in a
- * bucket log, or in the changes that have not been logged yet. A replica keeps deleted versions for an undo.
+ * bucket log that has not released it, or in the changes that have not been logged yet. A replica keeps deleted
+ * versions for an undo.
  */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
@@ -24,7 +25,14 @@ import type { BucketId } from '../../../base/ids.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import { keyPrefixes } from '../../catalog/codec/keys.ts';
 import { openCursor, removeCursor } from '../../catalog/cursors.ts';
-import { allLogBatches, logBatchCodec, logCursorCodec, logCursorKey } from '../../catalog/records/bucket-log.ts';
+import {
+  allLogBatches,
+  allLogHeads,
+  logBatchCodec,
+  logCursorCodec,
+  logCursorKey,
+  logHeadCodec,
+} from '../../catalog/records/bucket-log.ts';
 import { allKept, isKeptKey } from '../../catalog/records/kept.ts';
 import { allStagedBlocks, stagedBlockCodec } from '../../catalog/records/link.ts';
 import { allParts, partCodec } from '../../catalog/records/part.ts';
@@ -127,7 +135,11 @@ export class Marking {
   async #scan(): Promise<ReadonlyMap<BucketId, BucketUsage>> {
     const [{ kv }, call] = [this.#parts, this.#call];
     for await (const { record } of scanRecords(kv, stagedBlockCodec, allStagedBlocks, call)) this.#liveSet.add(record);
+    const releasedTo = new Map<BucketId, number | undefined>();
+    for await (const { key, record } of scanRecords(kv, logHeadCodec, allLogHeads, call))
+      releasedTo.set(bucketOfVersion(key), record.releasedTo);
     for await (const batch of scanRecords(kv, logBatchCodec, allLogBatches, call)) {
+      if (batch.record.end.sequence <= (releasedTo.get(bucketOfVersion(batch.key)) ?? 0)) continue;
       for (const { version } of batch.record.changes)
         if (version !== undefined) await this.#visit({ ...batch, record: version });
     }
