@@ -1,8 +1,9 @@
 /** Replication with many buckets, busy buckets, and records that outgrow their space in the catalog. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { Sample } from '../../../src/base/observe/metrics/metrics.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import { defineBacklogs } from '../../../src/features/sites/metrics/link-metrics.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
 import { allLogBatches } from '../../../src/store/catalog/records/bucket-log.ts';
 import { allKept } from '../../../src/store/catalog/records/kept.ts';
@@ -304,4 +305,21 @@ test('a planned move also catches up with what was written while it caught up', 
     await sites.put('meanwhile');
     expect(await moving).toMatchObject({ kind: 'planned' });
     expect(sites.keys('b')).toEqual(['backlog', 'meanwhile']);
+  }));
+
+test('a rejoin does not wait for one read of the catalog after the other', () =>
+  tell(two, async (sites) => {
+    await addVersions(sites, 100, String);
+    await sites.replicate('b');
+    await allInSync(sites);
+    const { kv } = running(sites, 'b').context;
+    const get = kv.get.bind(kv);
+    const reads = { running: 0, most: 0 };
+    vi.spyOn(kv, 'get').mockImplementation((...args) => {
+      reads.most = Math.max(reads.most, ++reads.running);
+      return get(...args).finally(() => reads.running--);
+    });
+    await sites.replication('b').rejoin(bucket);
+    await sites.until('the rejoin has ended', async () => !(await findBucket(kv, bucket)).record.sites?.isIncomplete);
+    expect(reads.most).toBeGreaterThanOrEqual(16);
   }));

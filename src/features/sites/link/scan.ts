@@ -44,7 +44,7 @@ import { scanPages } from '../../../store/catalog/stored.ts';
 import { isNewer, isSameWrite } from '../core/merge.ts';
 import { isOnlyBehindUnder } from '../core/roles.ts';
 import { checkFloor } from '../roles/detect-restore.ts';
-import { readLocal, withSettings } from './apply-changes.ts';
+import { type LocalVersion, readLocal, withSettings } from './apply-changes.ts';
 import { unreadableVersion, unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
 import { countVersions, lookUpVersions, readHead, readTombstones, readVersions } from './messages.ts';
@@ -267,15 +267,18 @@ async function addVersions(run: LinkRun): Promise<boolean> {
 
 async function* pagesOfSource(run: LinkRun, call: CallOptions): ReturnType<Pages> {
   let scan = present(run.link.scan, 'the state of the scan');
-  // A rejoin counts what it changes, and so compares one version at a time.
-  const atOnce = run.link.rejoin?.isRunning === true ? 1 : readsAtOnce;
   const maxContentBytes = scan.isFirst ? Math.min(maxContentBytesPerPage, run.parts.limits.maxLogBytes) : undefined;
   for (;;) {
     const request = { after: scan.after, seen: scan.seen, maxContentBytes };
     const { versions, seen, isLast } = await run.ask(readVersions, request, call);
     // An empty page says that the source has no further versions, so the replay must reach this position, too.
     if (versions.length === 0) yield [{ change: {}, link: { scan: { ...scan, seen } } }];
-    const isWanted = await mapBounded(versions, atOnce, (version) => isLacking(run, version));
+    const pairs = await mapBounded(versions, readsAtOnce, async (version) => ({
+      version,
+      local: await readLocal(run, version),
+    }));
+    // A rejoin counts what it changes, and so changes one version at a time.
+    const isWanted = await mapBounded(pairs, 1, ({ version, local }) => isLacking(run, version, local));
     yield versions.flatMap((version, at): Step[] => {
       const leftVersions = Math.max(0, scan.leftVersions - 1);
       const leftBytes = Math.max(0, scan.leftBytes - version.bytes);
@@ -293,8 +296,7 @@ async function* pagesOfSource(run: LinkRun, call: CallOptions): ReturnType<Pages
  * equal to the home, so it has diverged if it has something that the home's record does not replace. The function then
  * throws, unless a rejoin is running, which sets that state aside.
  */
-async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean> {
-  const local = await readLocal(run, version);
+async function isLacking(run: LinkRun, version: VersionRecord, local: LocalVersion): Promise<boolean> {
   // After a restore, two different writes can have the same id.
   if (!onlyMerges(run) && local.record !== undefined && !isSameWrite(local.record, version)) {
     if (run.link.rejoin?.isRunning !== true)
