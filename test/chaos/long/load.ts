@@ -1,6 +1,6 @@
 /** The steady load of the long run. It starts about 25 requests per second, however slow the answers are. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pick, type Random } from '../../../src/base/random.ts';
+import { pick, seededRandom } from '../../../src/base/random.ts';
 import type { Past } from '../aged/aged-store.ts';
 import { oldObject } from '../aged/old-objects.ts';
 import type { Node } from '../deployment/node.ts';
@@ -14,7 +14,8 @@ const maxKeysAtOnce = 40;
 const oldReadPauseMs = 1_000;
 
 /** Adds each request to `timings`. Resolves after `signal` has aborted and all requests have ended. */
-export async function runLoad(world: World, stock: Stock, timings: Timing[], random: Random, signal: AbortSignal) {
+export async function runLoad(world: World, stock: Stock, timings: Timing[], signal: AbortSignal) {
+  const random = seededRandom(world.plan.seed);
   const timed = async (name: string, nodes: readonly Node[], request: (node: Node) => Promise<boolean>) => {
     const [node, startedMs] = [pick(random, nodes), now()];
     const isDone = await request(node);

@@ -114,7 +114,7 @@ async function runUnderLoad(world: World, stock: Stock, recorder: Recorder, rand
     }
   };
   const loops = [
-    () => runLoad(world, stock, recorder.timings, random, signal),
+    () => runLoad(world, stock, recorder.timings, signal),
     () => runClients(world, random, signal),
     () => watchStatus(world, random, signal),
     () => sleep(5_000).then(() => recorder.takeSample()),
