@@ -6,16 +6,7 @@ import { equalBytes, fromUtf8, hex } from '../../../base/bytes.ts';
 import { checksumKinds, checksumTypes, type ObjectChecksum } from '../../../base/checksum.ts';
 import { CopysetError } from '../../../base/errors.ts';
 
-export type FieldCodec<T> = {
-  write(writer: ByteWriter, value: T): void;
-  decode(bytes: Uint8Array): T;
-  /** Describes a composed type, so that the examples of a release can cover every field. */
-  readonly madeOf?: {
-    readonly words?: readonly string[];
-    readonly item?: FieldCodec<unknown>;
-    readonly record?: object;
-  };
-};
+export type FieldCodec<T> = { write(writer: ByteWriter, value: T): void; decode(bytes: Uint8Array): T };
 
 export const bytesField: FieldCodec<Uint8Array> = {
   write: (writer, value) => writer.bytes(value),
@@ -54,7 +45,6 @@ export function idField<Id extends string>(): FieldCodec<Id> {
 /** One of a fixed list of words, stored as its index. The order is frozen; append new words. */
 export function enumField<const Words extends readonly string[]>(words: Words): FieldCodec<Words[number]> {
   return {
-    madeOf: { words },
     write: (writer, value) => {
       const index = words.indexOf(value);
       if (index < 0) throw new CopysetError('bug', `${value} is none of the values ${words.join(', ')}`);
@@ -77,7 +67,6 @@ export const checksumTypeField = enumField(checksumTypes);
 
 export function listField<T>(item: FieldCodec<T>): FieldCodec<readonly T[]> {
   return {
-    madeOf: { item },
     write: (writer, values) => {
       for (const value of values) writer.within(item, value);
     },
@@ -125,7 +114,6 @@ export function runsField(step: number): FieldCodec<readonly number[]> {
 export function cachedField<T>(field: FieldCodec<T>, capacity: number): FieldCodec<T> {
   const recent: { readonly bytes: Uint8Array; readonly value: T }[] = [];
   return {
-    ...field,
     write: (writer, value) => {
       const known = recent.find((each) => each.value === value);
       if (known === undefined) field.write(writer, value);
@@ -143,11 +131,7 @@ export function cachedField<T>(field: FieldCodec<T>, capacity: number): FieldCod
 
 /** A record inside another record. */
 export function recordField<R>(codec: { encode(record: R): Uint8Array; decode(bytes: Uint8Array): R }): FieldCodec<R> {
-  return {
-    madeOf: { record: codec },
-    write: (writer, record) => writer.bytes(codec.encode(record)),
-    decode: (bytes) => codec.decode(bytes),
-  };
+  return { write: (writer, record) => writer.bytes(codec.encode(record)), decode: (bytes) => codec.decode(bytes) };
 }
 
 const textsField = listField(textField);

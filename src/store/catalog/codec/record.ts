@@ -45,16 +45,11 @@ export type RecordDecoder<R> = { decode(bytes: Uint8Array): R };
 export type RecordCodec<R> = RecordDecoder<R> & { encode(record: R): Uint8Array };
 
 export type RecordDefinition<R> = RecordCodec<R> & {
-  readonly name: string;
-  readonly fields: readonly KnownField[];
   /** Decodes only these fields, for long scans. The result must not be written back. */
   only<const K extends keyof R & string>(...names: readonly K[]): RecordDecoder<Pick<R, K>>;
   /** Works like `only` for all other fields. */
   without<const K extends keyof R & string>(...names: readonly K[]): RecordDecoder<Omit<R, K>>;
 };
-
-/** Modules define their records once, when they load. A test requires a stored example of each. */
-export const recordDefinitions: object[] = [];
 
 /** A codec for records with these fields; `name` appears in error messages. */
 export function defineRecord<F extends Readonly<Record<string, Field<unknown>>>>(
@@ -70,16 +65,12 @@ export function defineRecord<F extends Readonly<Record<string, Field<unknown>>>>
     const selection = definitionOf(name, version, selected, { keepsUnknown: false });
     return { decode: (bytes: Uint8Array) => decodeRecord(selection, bytes) as never };
   };
-  const definition: RecordDefinition<RecordOf<F>> = {
-    name,
-    fields: known,
+  return {
     encode: (record) => encodeRecord(version, known, record as Readonly<Record<string, unknown>>),
     decode: (bytes) => decodeRecord(all, bytes) as RecordOf<F>,
     only: (...names) => decoderOf((key) => names.some((each) => each === key)),
     without: (...names) => decoderOf((key) => names.every((each) => each !== key)),
   };
-  recordDefinitions.push(definition);
-  return definition;
 }
 
 function definitionOf(
@@ -157,5 +148,5 @@ export function decodeOnce<R extends object>(codec: RecordCodec<R>, isSmall?: (r
     if (isSmall?.(record) !== false) decoded.set(bytes, record);
     return record;
   };
-  return { ...codec, decode: (bytes) => decoded.get(bytes) ?? decode(bytes) };
+  return { encode: (record) => codec.encode(record), decode: (bytes) => decoded.get(bytes) ?? decode(bytes) };
 }

@@ -13,7 +13,7 @@ import { makeStore } from '../make-store.ts';
 import { makeEngines } from './engines.ts';
 import { decompress, exampleOf, pack, scratchFolder } from './examples.ts';
 import { fixedBytes } from './fixed-bytes.ts';
-import { makeRecords } from './records.ts';
+import { examineRecords } from './records.ts';
 import { makeSites } from './sites.ts';
 
 /** The servers run on this date, so whatever expires has expired before the first test. */
@@ -29,7 +29,8 @@ const parts: Readonly<Record<string, (scratch: string) => Promise<void>>> = {
     await writeFile(exampleOf(version, 'commit'), git('log', '-1', '--format=%H', ...program));
   },
   records: async () => {
-    await writeFile(exampleOf(version, 'records.jsonl'), await makeRecords());
+    const lines = examineRecords([]).missing.map((record) => `${JSON.stringify(record)}\n`);
+    await writeFile(exampleOf(version, 'records.jsonl'), lines.sort().join(''));
     await writeFile(exampleOf(version, 'bytes.txt'), `${fixedBytes.join('\n')}\n`);
   },
   store: async (scratch) => {

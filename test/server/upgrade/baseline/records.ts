@@ -2,16 +2,14 @@
  * Encodes examples of every record that the program defines, including the messages between sites. A running store
  * writes many records and fields only in rare states, so the values are made up from the definitions.
  */
-import { globSync, readFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { json } from 'node:stream/consumers';
 import { isDeepStrictEqual } from 'node:util';
 import { ByteWriter } from '../../../../src/base/byte-stream.ts';
 import { hex } from '../../../../src/base/bytes.ts';
 import { checksumKinds, checksumTypes } from '../../../../src/base/checksum.ts';
 import type { FieldCodec } from '../../../../src/store/catalog/codec/fields.ts';
-import { type RecordDefinition, recordDefinitions } from '../../../../src/store/catalog/codec/record.ts';
-import { root } from '../../../../tools/process.ts';
-
-export type Definition = RecordDefinition<Record<string, unknown>>;
+import { type Definition, loadDefinitions, partsOf } from './definitions.ts';
 
 /** A line of records.jsonl. Names are not unique, so the tags are part of a record's identity. */
 export type StoredRecord = {
@@ -20,15 +18,7 @@ export type StoredRecord = {
   readonly examples: readonly { readonly bytes: string; readonly value: unknown }[];
 };
 
-export async function loadDefinitions(): Promise<Definition[]> {
-  for (const path of globSync(`${root}src/**/*.ts`).sort()) {
-    if (/\.(test|conformance)\.ts$/.test(path)) continue;
-    if (/from '.*\/record\.ts'/.test(readFileSync(path, 'utf8'))) await import(path);
-  }
-  return recordDefinitions as Definition[];
-}
-
-export function toJson(value: unknown): unknown {
+function toJson(value: unknown): unknown {
   if (value instanceof Uint8Array) return { hex: hex(value) };
   if (value instanceof Map || Array.isArray(value)) return [...value].map(toJson);
   if (typeof value !== 'object' || value === null) return value;
@@ -68,10 +58,10 @@ function canStore(codec: FieldCodec<unknown>, value: unknown): boolean {
 
 /** An enumeration has one value for each word, and any other type has one value. */
 function valuesOf(codec: FieldCodec<unknown>, key: string): readonly unknown[] {
-  const { words, item, record } = codec.madeOf ?? {};
+  const { words, item, record } = partsOf.get(codec) ?? {};
   if (words !== undefined) return words;
   if (item !== undefined) return [valuesOf(item, key)];
-  if (record !== undefined) return recordsOf(record as Definition).slice(0, 1);
+  if (record !== undefined) return recordsOf(record).slice(0, 1);
   const value = plainValues.find((each) => canStore(codec, each));
   if (value === undefined) throw new Error(`The field ${key} has a new type. Add a value of it to plainValues.`);
   return [value];
@@ -86,17 +76,38 @@ function recordsOf({ fields }: Definition): Record<string, unknown>[] {
   return [least, ...(all.some(({ optional }) => optional) ? [recordWith(all)] : []), ...further];
 }
 
-/** Returns the content of records.jsonl. */
-export async function makeRecords(): Promise<string> {
-  const records = (await loadDefinitions()).map(
-    (definition): StoredRecord => ({
-      name: definition.name,
-      tags: Object.fromEntries(definition.fields.map(({ key, tag }) => [key, tag])),
-      examples: recordsOf(definition).map((value) => ({ bytes: hex(definition.encode(value)), value: toJson(value) })),
-    }),
-  );
-  return records
-    .map((record) => `${JSON.stringify(record)}\n`)
-    .sort()
-    .join('');
+function encode(definition: Definition): StoredRecord {
+  return {
+    name: definition.name,
+    tags: Object.fromEntries(definition.fields.map(({ key, tag }) => [key, tag])),
+    examples: recordsOf(definition).map((value) => ({ bytes: hex(definition.encode(value)), value: toJson(value) })),
+  };
+}
+
+function describes({ name, fields }: Definition, record: StoredRecord): boolean {
+  const isKept = ([key, tag]: [string, number]) => fields.some((field) => field.key === key && field.tag === tag);
+  return name === record.name && Object.entries(record.tags).every(isKept);
+}
+
+function decode(record: StoredRecord, definitions: readonly Definition[]): StoredRecord | string {
+  const definition = definitions.find((each) => describes(each, record));
+  if (definition === undefined) return 'No record has this name and these tags.';
+  const examples = record.examples.map(({ bytes }) => ({
+    bytes,
+    value: toJson(definition.decode(Buffer.from(bytes, 'hex'))),
+  }));
+  return { ...record, examples };
+}
+
+/** Decodes the stored examples again, and makes examples of the records that have none. It uses a new process. */
+export function examineRecords(stored: readonly StoredRecord[]): { decoded: unknown[]; missing: StoredRecord[] } {
+  const options = { input: JSON.stringify(stored), encoding: 'utf8', maxBuffer: 2 ** 28 } as const;
+  return JSON.parse(execFileSync(process.execPath, [import.meta.filename], options));
+}
+
+if (import.meta.main) {
+  const stored = (await json(process.stdin)) as StoredRecord[];
+  const definitions = await loadDefinitions();
+  const missing = definitions.filter((each) => !stored.some((record) => describes(each, record))).map(encode);
+  process.stdout.write(JSON.stringify({ decoded: stored.map((record) => decode(record, definitions)), missing }));
 }

@@ -1,0 +1,65 @@
+/** Collects the definitions of all records, many of which are private. The real functions still do all the work. */
+import { globSync, readFileSync } from 'node:fs';
+import { registerHooks } from 'node:module';
+import { checksumKinds, checksumTypes } from '../../../../src/base/checksum.ts';
+import type { FieldCodec } from '../../../../src/store/catalog/codec/fields.ts';
+import * as fields from '../../../../src/store/catalog/codec/fields.ts';
+import * as records from '../../../../src/store/catalog/codec/record.ts';
+import { root } from '../../../../tools/process.ts';
+
+type Field = {
+  readonly key: string;
+  readonly tag: number;
+  readonly optional: boolean;
+  readonly codec: FieldCodec<unknown>;
+};
+export type Definition = records.RecordCodec<Record<string, unknown>> & {
+  readonly name: string;
+  readonly fields: readonly Field[];
+};
+type Parts = { readonly words?: readonly string[]; readonly item?: FieldCodec<unknown>; readonly record?: Definition };
+
+/** What each composed codec is made of. */
+export const partsOf = new WeakMap<object, Parts | undefined>();
+const definitions: Definition[] = [];
+
+function noted<Codec extends object>(codec: Codec, parts: Parts | undefined): Codec {
+  partsOf.set(codec, parts);
+  return codec;
+}
+
+/** @public The module that `loadDefinitions` generates imports this. */
+export const observed = {
+  enumField: (words: readonly string[]) => noted(fields.enumField(words), { words }),
+  listField: (item: FieldCodec<unknown>) => noted(fields.listField(item), { item }),
+  cachedField: (field: FieldCodec<unknown>, size: number) => noted(fields.cachedField(field, size), partsOf.get(field)),
+  recordField: (codec: Definition) => noted(fields.recordField(codec), partsOf.get(codec)),
+  decodeOnce: (codec: Definition) => noted(records.decodeOnce(codec), partsOf.get(codec)),
+  defineRecord: (name: string, version: number, table: Record<string, Omit<Field, 'key'>>) => {
+    const codec = records.defineRecord(name, version, table);
+    const record = { ...codec, name, fields: Object.entries(table).map(([key, field]) => ({ key, ...field })) };
+    definitions.push(record);
+    return noted(codec, { record });
+  },
+};
+
+/** The process must not have loaded any record before. */
+export async function loadDefinitions(): Promise<Definition[]> {
+  noted(fields.checksumKindField, { words: checksumKinds });
+  noted(fields.checksumTypeField, { words: checksumTypes });
+  registerHooks({
+    resolve: (specifier, context, next) => {
+      const found = next(specifier, context);
+      if (!specifier.startsWith('.') || !/\/catalog\/codec\/(record|fields)\.ts$/.test(found.url)) return found;
+      const source = `export * from "${found.url}";
+        import { observed } from "${import.meta.url}";
+        export const { ${Object.keys(observed).join()} } = observed;`;
+      return { url: `data:text/javascript,${encodeURIComponent(source)}` };
+    },
+  });
+  for (const path of globSync(`${root}src/**/*.ts`).sort()) {
+    if (/\.(test|conformance)\.ts$/.test(path)) continue;
+    if (/from '.*\/record\.ts'/.test(readFileSync(path, 'utf8'))) await import(path);
+  }
+  return definitions;
+}
