@@ -78,6 +78,6 @@ test.for([true, false])(
     const log = createLog({ level: 'warn', clock, write: (line) => void lines.push(line) });
     await using runner = new JobRunner({ clock, log });
     watchCertificate('S3', { files, current, onChange: () => expect.unreachable(), runner, log });
-    await expect.poll(() => lines[0]).toContain(isInUse ? 'clients refuse it' : 'stays in use');
+    await expect.poll(() => lines[0]).toContain(isInUse ? 'clients may fail' : 'stays in use');
   },
 );

@@ -1,11 +1,10 @@
 /** Reads the certificate files of the S3 API, and reads them again when they change. */
-import { X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { readAuthorities } from '../../../base/authorities-file.ts';
-import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
+import { findFlaw } from './certificate-flaws.ts';
 import { type Certificate, checkCertificate } from './http-server.ts';
 
 export type CertificateFiles = {
@@ -50,7 +49,7 @@ type WatchOptions = {
 
 /**
  * Polls the files and calls `onChange` for each new certificate. If the files are invalid, perhaps because only one of
- * them has been replaced so far, the previous certificate stays in use. An expired certificate does not replace a
+ * them has been replaced so far, the previous certificate stays in use. A certificate with a flaw does not replace a
  * valid one either, and makes the job fail, so that `status` reports it.
  */
 export function watchCertificate(api: 'S3' | 'admin', options: WatchOptions): BackgroundJob {
@@ -62,22 +61,17 @@ export function watchCertificate(api: 'S3' | 'admin', options: WatchOptions): Ba
       const { code, message } = toCopysetError(cause);
       throw new CopysetError(code, `${message}. The previous certificate stays in use`, { cause });
     });
-    const isExpired = hasExpired(certificate);
-    if (JSON.stringify(certificate) !== JSON.stringify(current) && (!isExpired || hasExpired(current))) {
+    const flaw = findFlaw(certificate, current);
+    const isNew = JSON.stringify(certificate) !== JSON.stringify(current);
+    // A flaw of the clients' authorities may affect nobody, so it is no reason to give up a valid certificate.
+    const mayReplace = flaw === undefined || [flaw.file, 'cert'].some((file) => file === findFlaw(current)?.file);
+    if (isNew && mayReplace) {
       onChange(certificate);
       current = certificate;
       log.info('The TLS certificate changed. New connections use the new one.', { path: files.cert });
     }
-    if (!isExpired) return;
-    const effect = hasExpired(current) ? 'clients refuse it' : 'the previous certificate stays in use';
-    throw new CopysetError(
-      'request.invalid',
-      `${files.cert} has expired, so ${effect}. Renew it, or correct the clock`,
-    );
+    if (flaw === undefined) return;
+    const effect = mayReplace ? 'clients may fail to connect' : 'the previous certificate stays in use';
+    throw new CopysetError('request.invalid', `${files[flaw.file]} ${flaw.problem}, so ${effect}. ${flaw.advice}`);
   });
-}
-
-/** Only the server's own certificate counts, because clients can often do without an expired one in its chain. */
-function hasExpired({ cert }: Certificate): boolean {
-  return new X509Certificate(cert).validToDate.getTime() < systemClock.wallMs();
 }
