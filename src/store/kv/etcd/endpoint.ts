@@ -2,6 +2,7 @@
  * Calls one address of etcd over gRPC, with a login if there is a user. Each call has a timeout and is cancelled on the
  * server when it is aborted.
  */
+import { isDeepStrictEqual } from 'node:util';
 import {
   create,
   type DescMessage,
@@ -42,6 +43,8 @@ export type EtcdTls = {
   readonly key?: Uint8Array;
   /** The name that every member's certificate has. With it, the members are called directly, never through a proxy. */
   readonly serverName?: string;
+  /** Reads the files again, which may have been renewed. */
+  readonly reread?: () => Promise<EtcdTls>;
 };
 
 export type EtcdUser = { readonly name: string; readonly password: string };
@@ -97,21 +100,23 @@ const channelOptions = {
 
 /** This limit ends a watch that is stuck although its member answers. */
 const maxHistoryMs = 120_000;
+const rereadPauseMs = 1_000;
 
 export class Endpoint {
   /** `host:port` */
   readonly address: string;
   readonly #options: EndpointOptions;
-  readonly #channel: GrpcClient;
+  #channel: GrpcClient;
+  #tls: EtcdTls | undefined;
+  #rereadAtMs = 0;
   #connections = 0;
   #token: Promise<string> | undefined;
 
   constructor(address: string, options: EndpointOptions) {
     this.address = address;
     this.#options = options;
-    const name = options.tls?.serverName;
-    const named = name === undefined ? {} : { 'grpc.ssl_target_name_override': name, 'grpc.enable_http_proxy': 0 };
-    this.#channel = new GrpcClient(address, credentialsOf(options.tls), { ...channelOptions, ...named });
+    this.#tls = options.tls;
+    this.#channel = openChannel(address, options.tls);
     this.#countConnections();
   }
 
@@ -180,12 +185,35 @@ export class Endpoint {
     }
   }
 
-  #countConnections(): void {
-    const channel = this.#channel.getChannel();
+  get #isClosed(): boolean {
+    return this.#channel.getChannel().getConnectivityState(false) === connectivityState.SHUTDOWN;
+  }
+
+  /** A connection outlives its certificates, so renewed ones are needed only when there is no connection. */
+  async #renewCredentials(): Promise<void> {
+    const { clock, tls: first } = this.#options;
+    if (first?.reread === undefined || this.isConnected || clock.monotonicMs() < this.#rereadAtMs) return;
+    this.#rereadAtMs = Number.POSITIVE_INFINITY;
+    try {
+      const tls = await first.reread();
+      if (this.isConnected || this.#isClosed || isDeepStrictEqual(tls, this.#tls)) return;
+      const previous = this.#channel;
+      this.#channel = openChannel(this.address, tls);
+      this.#tls = tls;
+      previous.close();
+      this.#countConnections();
+    } catch {
+      // The files may be only half replaced. The previous ones stay in use until the next failed call.
+    } finally {
+      this.#rereadAtMs = clock.monotonicMs() + rereadPauseMs;
+    }
+  }
+
+  #countConnections(channel = this.#channel.getChannel()): void {
     const state = channel.getConnectivityState(false);
     if (state === connectivityState.SHUTDOWN) return;
     if (state === connectivityState.READY) this.#connections++;
-    channel.watchConnectivityState(state, Number.POSITIVE_INFINITY, () => this.#countConnections());
+    channel.watchConnectivityState(state, Number.POSITIVE_INFINITY, () => this.#countConnections(channel));
   }
 
   async #metadata({ signal, needsLeader = false }: Sending): Promise<Metadata> {
@@ -214,8 +242,7 @@ export class Endpoint {
     options: Sending,
   ): Promise<Answer> {
     throwIfAborted(options.signal);
-    if (this.#channel.getChannel().getConnectivityState(false) === connectivityState.SHUTDOWN)
-      throw new CopysetError('closed', 'the store was closed');
+    if (this.#isClosed) throw new CopysetError('closed', 'the store was closed');
     const { clock, callTimeoutMs } = this.#options;
     using expiry = deadline(clock, options.timeoutMs ?? callTimeoutMs, `etcd's ${call.method.name}`, options);
     const { signal } = expiry;
@@ -224,6 +251,7 @@ export class Endpoint {
       const message = asBuffer(toBinary(method.input, create(method.input, request)));
       return decode(plainBytes(await unary(this.#channel, pathOf(method), { message, metadata, signal })));
     } catch (error) {
+      void this.#renewCredentials();
       throw this.#failure(error, signal);
     }
   }
@@ -256,6 +284,12 @@ function unary(channel: GrpcClient, path: string, { message, metadata, signal }:
   const cancel = () => call.cancel();
   signal.addEventListener('abort', cancel, { once: true });
   return promise.finally(() => signal.removeEventListener('abort', cancel));
+}
+
+function openChannel(address: string, tls: EtcdTls | undefined): GrpcClient {
+  const name = tls?.serverName;
+  const named = name === undefined ? {} : { 'grpc.ssl_target_name_override': name, 'grpc.enable_http_proxy': 0 };
+  return new GrpcClient(address, credentialsOf(tls), { ...channelOptions, ...named });
 }
 
 function credentialsOf(tls: EtcdTls | undefined) {

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { sized } from '../../../../test/support/size.ts';
-import { testCertificate } from '../../../../test/support/test-certificate.ts';
+import { renewedCertificate, testCertificate } from '../../../../test/support/test-certificate.ts';
 import { type RunningEtcd, requireLogin, startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
@@ -204,6 +204,17 @@ describe.skipIf(missing !== undefined)('etcd with TLS and logins', () => {
     const { cert, key } = testCertificate;
     const kv = await open({ user: undefined, tls: { ...tls, certificate: utf8(cert), key: utf8(key) } });
     expect(await kv.commit({ put: [put('a', '1')] })).toMatchObject({ committed: true });
+    await kv.close();
+  });
+
+  test('the client certificate is read again once etcd refuses it', async () => {
+    const trusted = join(directory, 'both.pem');
+    await writeFile(trusted, testCertificate.cert + renewedCertificate.cert);
+    await etcd.restart(...secure, '--client-cert-auth', `--trusted-ca-file=${trusted}`);
+    const withPair = ({ cert, key }: typeof testCertificate) => ({ ...tls, certificate: utf8(cert), key: utf8(key) });
+    const kv = await open({ tls: { ...withPair(renewedCertificate), reread: async () => withPair(testCertificate) } });
+    await etcd.restart(...secure, ...checked);
+    expect(await eventually(() => kv.get(utf8('a')))).toBeUndefined();
     await kv.close();
   });
 });

@@ -5,6 +5,7 @@ import { readAuthorities } from '../../../base/authorities-file.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { socketAddress } from '../../../clients/admin/socket-address.ts';
+import type { EtcdTls } from '../../kv/etcd/endpoint.ts';
 import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
 import type { SpaceUsage } from '../../kv/etcd/space.ts';
 import type { Kv } from '../../kv/kv.ts';
@@ -60,6 +61,19 @@ export function withoutSecrets(url: string): string {
   return url.replace(/^([a-z]+:\/\/)[^/]*@/, '$1').replace(/\?.*$/, '');
 }
 
+type TlsFiles = { readonly ca: string; readonly certificate: string | null; readonly key: string | null };
+
+function readTls(files: TlsFiles): Promise<EtcdTls> {
+  const pem = async (file: string) => new Uint8Array(await readFile(file));
+  const read = async (): Promise<EtcdTls> => ({
+    ca: utf8(await readAuthorities(files.ca)),
+    ...(files.certificate === null ? {} : { certificate: await pem(files.certificate) }),
+    ...(files.key === null ? {} : { key: await pem(files.key) }),
+    reread: read,
+  });
+  return read();
+}
+
 /** Parses `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT/PREFIX?ca=FILE&certificate=FILE&key=FILE`. */
 export async function etcdOptions(url: string, suffix: string): Promise<EtcdKvOptions> {
   const parts = /^etcd:\/\/(?:([^:@/]*):([^@/]*)@)?([^/?]*)\/?([^?]*)\??(.*)$/.exec(url) ?? [];
@@ -69,15 +83,7 @@ export async function etcdOptions(url: string, suffix: string): Promise<EtcdKvOp
   if (files.ca === null && (files.certificate ?? files.key) !== null) {
     throw new CopysetError('request.invalid', 'the URL of etcd has a client certificate but no ca=FILE');
   }
-  const pem = async (file: string) => new Uint8Array(await readFile(file));
-  const tls =
-    files.ca === null
-      ? undefined
-      : {
-          ca: utf8(await readAuthorities(files.ca)),
-          ...(files.certificate === null ? {} : { certificate: await pem(files.certificate) }),
-          ...(files.key === null ? {} : { key: await pem(files.key) }),
-        };
+  const tls = files.ca === null ? undefined : await readTls({ ...files, ca: files.ca });
   const user =
     name === undefined ? undefined : { name: decodeURIComponent(name), password: decodeURIComponent(password) };
   return {

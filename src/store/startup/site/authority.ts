@@ -9,7 +9,7 @@ import { hex, utf8 } from '../../../base/bytes.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import type { EtcdTls } from '../../kv/etcd/endpoint.ts';
 
-export type NodeCredentials = Required<EtcdTls>;
+export type NodeCredentials = Required<Omit<EtcdTls, 'reread'>>;
 export type Validity = { readonly notBefore: Date; readonly notAfter: Date };
 /** A certificate and its private key, both in PEM. */
 export type SignedKey = { readonly certificate: string; readonly key: string };
