@@ -4,7 +4,7 @@ import { abortedError } from '../../base/async/abort.ts';
 import { holdDuring } from '../../base/block-memory.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { type ErasureCode, fragmentCount } from '../../base/erasure-code.ts';
-import { CopysetError, type ErrorCode, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, type ErrorCode, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Copyset } from '../layout/layout.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
@@ -40,6 +40,8 @@ export type WriteRequest = PutOptions & {
     readonly fragmentFor: (id: VolumeId) => SealedBlock;
     /** The size of all fragments. One unfinished put keeps them all in memory. */
     readonly heldBytes: number;
+    /** Hashes the whole block again. */
+    readonly matchesName: () => boolean;
   };
 };
 
@@ -185,7 +187,11 @@ async function writeCopy(context: WriteContext, block: SealedBlock, copy: CopyRe
     const startedMs = context.clock.monotonicMs();
     // An abort would not stop a local write, but only hide it from the backlog.
     const signal = registered.isOnOtherNode ? request.signal : undefined;
-    const kind = await volume.put(block, { signal, replace: request.replace === true });
+    const kind = await volume.put(block, { signal, replace: request.replace === true }).catch((error: unknown) => {
+      // A volume cannot tell which of two fragments with valid checksums is right, so it keeps its own.
+      if (!isCopysetError(error, 'request.digest_mismatch') || request.coded?.matchesName() !== true) throw error;
+      return volume.put(block, { signal, replace: true });
+    });
     if (kind === 'stored') registered.speed.recordWrite(block.payloadBytes, context.clock.monotonicMs() - startedMs);
     registered.isUnreliable = false;
     return { kind, volume: id };

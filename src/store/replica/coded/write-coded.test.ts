@@ -12,6 +12,8 @@ import { parseCode } from '../../../base/erasure-code.ts';
 import { CopysetError, type ErrorCode } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { MiB } from '../../../base/units.ts';
+import { comparingDuplicates } from '../../volume/compare-duplicates.ts';
+import { sealAt } from '../../volume/stored-form.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
 import { decideWrite, onWriteEvent, startWriteSet } from '../core/write-set.ts';
 import { backlogOf } from '../write-backlog.ts';
@@ -157,4 +159,19 @@ describe('a coded write', () => {
     await deleteBlock(volume, address);
     expect(await blocks.keep(ref, block)).toBeUndefined();
   });
+});
+
+test('of two encodings with valid checksums, the one that matches the name stays', async () => {
+  const storage = await startCodedStorage('2+2');
+  const { blocks } = storage.context;
+  const right = blocks.seal([Uint8Array.of(1)], storage.classId);
+  const wrong = sealAt(right.address, [Uint8Array.of(2)]);
+  for (const index of [0, 1, 2, 3]) {
+    const { registered, volume } = fragmentOf(storage, right.address, index);
+    registered.volume = comparingDuplicates(volume);
+  }
+  await blocks.write(wrong, { quorum: 4 });
+  await blocks.write(right, { quorum: 4 });
+  await expect(blocks.write(wrong, { quorum: 4 })).rejects.toMatchObject({ code: 'write.not_durable' });
+  expect(await checkCodedBlock(storage.repair, right.address)).toMatchObject({ written: [] });
 });

@@ -2,6 +2,7 @@
 import { blockPageOffset } from '../../../base/aligned-memory.ts';
 import { assert } from '../../../base/assert.ts';
 import { giveAtEnd } from '../../../base/block-memory.ts';
+import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
 import type { SealedBlock } from '../../volume/stored-form.ts';
 import type { PutOptions } from '../../volume/volume.ts';
@@ -33,6 +34,7 @@ export async function writeCoded(
   const slots = wanted(layout, name).map(({ volume }) => volume);
   const copyset = slots.filter((id) => id !== undefined);
   assert(new Set(copyset).size === copyset.length, 'no volume has two slots of one copyset');
+  let matchesName: boolean | undefined;
   const outcome = await writeCopies(write, block, {
     ...options,
     targets: copyset,
@@ -40,6 +42,7 @@ export async function writeCoded(
       code,
       fragmentFor: (id) => fragments[slots.indexOf(id)] as SealedBlock,
       heldBytes: block.payloadBytes + allParityBytes,
+      matchesName: () => (matchesName ??= nameBlock(block.payload, knownNameHash(name)) === name),
     },
   });
   return { ...outcome, ref: { name, bytes: block.payloadBytes }, classId, copyset, slots };
