@@ -16,6 +16,7 @@ import { eachBounded } from '../../base/async/promises.ts';
 import { type BlockName, decodeBlockName, encodeBlockName } from '../../base/block-name.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
 import { allVersions, contentDecoder } from '../../store/catalog/records/version.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { NeededKeys } from './needed-keys.ts';
@@ -64,8 +65,13 @@ export async function prune(repository: Repository, source: Source, options: Pru
   if (access === undefined) await packs.refresh({ signal });
   const hadSamePacks = packs.stillHas(last.packs);
   const kept = chooseKept(snapshots, keep, nowMs);
-  // After a crash, the last snapshot that the catalog knows need not be the newest. The next pruning would miss it.
-  for (const snapshot of snapshots) if (snapshot.id === last.snapshot && !repository.isInVolume) kept.add(snapshot);
+  if (!repository.isInVolume) {
+    // An interrupted restore can continue only with the snapshot with which it began.
+    const inUse = new Set((await listBuckets(source.kv, { signal })).map(({ restore }) => restore?.snapshot));
+    // After a crash, the last snapshot that the catalog knows need not be the newest. The next pruning would miss it.
+    inUse.add(last.snapshot);
+    for (const snapshot of snapshots) if (inUse.has(snapshot.id)) kept.add(snapshot);
+  }
   const removed = snapshots.filter((snapshot) => !kept.has(snapshot));
   using needed = new NeededBlocks(repository);
   const broken = await needed.mark(

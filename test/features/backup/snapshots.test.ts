@@ -206,3 +206,17 @@ test('nothing is pruned while the last snapshot is away, until it is given up', 
   await removeSnapshots(backups.repository, backups.source, { ids: [id], force: true });
   expect((await backups.prune()).freedBytes).toBeGreaterThan(0);
 });
+
+test('pruning keeps the snapshot of an interrupted restore until that has ended', async () => {
+  const backups = await Backups.start();
+  await backups.put('key');
+  const snapshot = await backups.backUp();
+  const restore = (onProgress?: () => void) =>
+    restoreObjects(backups.open(), snapshot, backups.storage.context, { bucket: 'runs', into: 'copy', onProgress });
+  await expect(restore(() => expect.unreachable('interrupted'))).rejects.toThrow('interrupted');
+  await backups.backUp();
+  expect((await backups.prune()).removed).toEqual([]);
+
+  await restore();
+  expect((await backups.prune()).removed).toMatchObject([{ id: snapshot.id }]);
+});
