@@ -47,6 +47,12 @@ export async function findOtherStore(repository: Repository, { kv, storeId }: St
   return undefined;
 }
 
+/** Whether this store has begun the last job, even if that job has failed. */
+export async function hasBegunLastJob(repository: Repository, { storeId }: Store, options: CallOptions) {
+  const files = await listJobFiles(repository, options);
+  return files.length > 0 && files.every((file) => file.storeId === storeId);
+}
+
 /** Steps 2 to 4. Resolves with the job's file, or with undefined if the job has withdrawn. */
 export async function writeJobFile(
   repository: Repository,

@@ -15,7 +15,7 @@ import { type RepositoryRecord, repositoryCodec, repositoryKey } from '../../sto
 import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import { untilAnswered } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import { findOtherStore, hasJobFile, writeJobFile } from './job-files.ts';
+import { findOtherStore, hasBegunLastJob, hasJobFile, writeJobFile } from './job-files.ts';
 import type { Repository } from './repository.ts';
 import { type Account, idOfSnapshotFile, type Snapshot } from './snapshot.ts';
 
@@ -56,12 +56,15 @@ export async function inspect(
   const { snapshots, damaged } = await repository.snapshots({ signal });
   if (!adopts) {
     // Job files can be lost, and the copy in a volume has none, so the newest snapshot counts as well.
-    const maker = snapshots.at(-1)?.storeId ?? source.storeId;
-    const other = maker === source.storeId ? await findOtherStore(repository, source, { signal }) : maker;
+    const newest = snapshots.at(-1);
+    const maker = newest?.storeId ?? source.storeId;
+    // A store that has adopted a full repository must prune it before it can make its first snapshot.
+    const isOwn = maker === source.storeId || (await hasBegunLastJob(repository, source, { signal }));
+    const other = isOwn ? await findOtherStore(repository, source, { signal }) : maker;
     if (other !== undefined) {
       const restored = (await readRecord(source.kv, storeRestoreCodec, storeRestoreKey, { signal }))?.record.snapshot;
-      const isBehind = maker !== source.storeId && restored !== snapshots.at(-1)?.id;
-      if (isBehind && (restored ?? last.snapshot) === undefined) throw notRestored(repository, other);
+      const isBehind = newest !== undefined && newest.id !== restored && newest.id !== last.snapshot;
+      if (!isOwn && (restored ?? last.snapshot) === undefined) throw notRestored(repository, other);
       throw belongsToOther(url, { other, own: source.storeId, snapshots, isBehind });
     }
   }
@@ -99,7 +102,7 @@ type Dispute = {
   readonly other: string;
   readonly own: string;
   readonly snapshots: readonly Snapshot[];
-  /** Another store has made the newest snapshot, and this one was not restored from it. */
+  /** This store does not remember making the newest snapshot, and was not restored from it. */
   readonly isBehind: boolean;
 };
 
@@ -112,8 +115,8 @@ function belongsToOther(url: string, { other, own, snapshots, isBehind }: Disput
     snapshots.length === 0 ? '' : `, and this store will prune its ${counted(snapshots.length, 'snapshot')}`;
   const command = isBehind ? 'copyset backup ls' : 'copyset backup create --adopt --force';
   const advice = isBehind
-    ? `that store has made newer snapshots, which \`${command}\` lists. If it is in use, choose another backup-url ` +
-      'here. Make a backup with --adopt --force only if this store has the data that you want to keep'
+    ? `its snapshots, which \`${command}\` lists, may have data that this store lacks. If it is in use, choose ` +
+      'another backup-url here. Otherwise restore what is missing, and only then make a backup with --adopt --force'
     : `choose another backup-url, or take them over with \`${command}\``;
   const hint = `${advice}. The other one can then make no more backups there${pruned}`;
   return new CopysetError('precondition_failed', `The backups in ${url} belong to ${whom}`, {

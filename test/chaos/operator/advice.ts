@@ -32,8 +32,10 @@ export async function pasteAdvice(world: World, random: Random): Promise<void> {
  * Leaves out the remedies that give up a site, the edge or data for good, and those with placeholders that the test
  * cannot fill in.
  */
-export function permittedRemedies({ deployment, plan }: World, { code, commands }: Issue): Remedy[] {
-  return commands.filter(({ line }) => {
+export function permittedRemedies({ deployment, plan }: World, { code, commands, message }: Issue): Remedy[] {
+  // After a restore of the catalog, `status` leaves it to the operator to judge that no data is missing.
+  const adopts = code === 'backup.failed' && message.includes('another copy of this store');
+  return (adopts ? [{ line: 'copyset backup create --adopt --force' }] : commands).filter(({ line }) => {
     if (!line.startsWith('copyset ') || /edge rm paris|target rm nas|[ /](?!PATH|NEW_PATH|DATE)[A-Z_]{3,}\b/.test(line))
       return false;
     // More disks would hide a leak of space, and a forced command would excuse losses.

@@ -87,8 +87,8 @@ test('a drill does not pass with the snapshot of another copy of the store', asy
   expect(await run('verify')).toMatchObject(failure('has taken over the backups'));
   expect(await commandsFor('backup.drill_failed', site.directory)).toEqual(['create', 'verify']);
   expect(await run('create')).toMatchObject(failure('another copy'));
-  expect(await commandsFor('backup.failed', site.directory)).toEqual(['create --adopt --force']);
-  await followAdvice('backup.failed', site.directory);
+  expect(await commandsFor('backup.failed', site.directory)).toEqual(['create', 'ls']);
+  await run('create', '--adopt', '--force');
   expect((await run('verify')).code).toBe(0);
 });
 

@@ -95,3 +95,16 @@ test('a store owns its backups under each of their URLs', async () => {
   for (const url of ['/a', '/b', '/b', '/a']) await backups.backUp(backups.open({ files: { ...backups.files, url } }));
   expect((await backups.repository.snapshots()).snapshots).toHaveLength(4);
 });
+
+test('a store that adopts a full repository can prune it', async () => {
+  const { backups, other, pruneOther } = await twoStores();
+  await backups.backUp();
+  await backups.backUp();
+  const files = withHook(backups.files, (_, name) => {
+    if (name.startsWith('snapshots')) throw new Error('no space');
+  });
+  const adoption = createSnapshot(backups.open({ files }), other, { scope: 'store', adopts: true });
+  await expect(adoption).rejects.toThrow('no space');
+  await expect(pruneOther()).resolves.toBeDefined();
+  await expect(backups.prune()).rejects.toThrow('belong to another store');
+});
