@@ -11,7 +11,7 @@ import type { ErrorCode } from '../../../base/errors.ts';
 import { kvConformance } from '../kv.conformance.ts';
 import type { CommitResult, Kv, Revision } from '../kv.ts';
 import { Endpoint, generated } from './endpoint.ts';
-import { type EtcdKvOptions, openEtcdKv } from './etcd-kv.ts';
+import { type EtcdKv, type EtcdKvOptions, openEtcdKv } from './etcd-kv.ts';
 import { KV } from './generated/rpc_pb.js';
 
 const missing = whyNoEtcd();
@@ -167,7 +167,7 @@ describe.skipIf(missing !== undefined)('etcd with TLS and logins', () => {
     await rm(directory, { recursive: true });
   });
 
-  async function open(options: Partial<EtcdKvOptions> = {}): Promise<Kv> {
+  async function open(options: Partial<EtcdKvOptions> = {}): Promise<EtcdKv> {
     const prefix = options.prefix ?? utf8(`store ${++stores}/`);
     const kv = await openEtcdKv({ endpoints: [etcd.endpoint], prefix, tls, user, ...options });
     prefixes.set(kv, prefix);
@@ -215,6 +215,7 @@ describe.skipIf(missing !== undefined)('etcd with TLS and logins', () => {
     const kv = await open({ tls: { ...withPair(renewedCertificate), reread: async () => withPair(testCertificate) } });
     await etcd.restart(...secure, ...checked);
     expect(await eventually(() => kv.get(utf8('a')))).toBeUndefined();
+    expect(await kv.space()).toBeDefined();
     await kv.close();
   });
 });

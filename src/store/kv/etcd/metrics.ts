@@ -2,7 +2,7 @@
 import { get as getHttp } from 'node:http';
 import { get as getHttps } from 'node:https';
 import { text } from 'node:stream/consumers';
-import type { CallOptions } from '../../../base/async/abort.ts';
+import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import type { EndpointOptions } from './endpoint.ts';
 import type { Member } from './member.ts';
@@ -13,16 +13,27 @@ const versionTimeoutMs = 5_000;
 export async function readMetrics(address: string, options: EndpointOptions, call: CallOptions): Promise<string> {
   const { tls, clock, callTimeoutMs } = options;
   using limit = deadline(clock, callTimeoutMs, 'the metrics of etcd', call);
+  const { signal } = limit;
+  const withRenewedFiles = async () =>
+    tls?.reread === undefined || signal.aborted
+      ? ''
+      : requestMetrics(address, await raceAbort(tls.reread(), signal), signal);
+  return await requestMetrics(address, tls, signal)
+    .catch(withRenewedFiles)
+    .catch(() => '');
+}
+
+function requestMetrics(address: string, tls: EndpointOptions['tls'], signal: AbortSignal): Promise<string> {
   const { promise, resolve, reject } = Promise.withResolvers<string>();
   const pem = (bytes: Uint8Array | undefined) => (bytes === undefined ? undefined : Buffer.from(bytes));
   const secure = { ca: pem(tls?.ca), cert: pem(tls?.certificate), key: pem(tls?.key), servername: tls?.serverName };
   const request =
     tls === undefined
-      ? getHttp(`http://${address}/metrics`, { signal: limit.signal })
-      : getHttps(`https://${address}/metrics`, { signal: limit.signal, ...secure });
+      ? getHttp(`http://${address}/metrics`, { signal })
+      : getHttps(`https://${address}/metrics`, { signal, ...secure });
   request.on('response', (response) => resolve(text(response)));
   request.on('error', reject);
-  return await promise.catch(() => '');
+  return promise;
 }
 
 export function metricIn(metrics: string, name: string): string | undefined {
