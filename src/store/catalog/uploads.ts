@@ -1,6 +1,6 @@
 /** The records of multipart uploads. A part references its blocks as soon as its record is committed. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { successor } from '../../base/bytes.ts';
+import { equalBytes, successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BucketId, UploadId } from '../../base/ids.ts';
 import type { Kv, Put } from '../kv/kv.ts';
@@ -74,6 +74,8 @@ export function markCompleting(
       const now = await reloadUpload(kv, upload, options);
       const record = { ...now.record, isCompleting: true, ...(reserveId && { reservedId: reserveId(now.record) }) };
       const value = uploadCodec.encode(record);
+      // Aborts are never refused, so repeating one must not fill the catalog's log with copies of the record.
+      if (equalBytes(value, now.value)) return { commit: { expect: [unchanged(now)] }, value: now };
       const charged =
         bucket?.quotaBytes === undefined
           ? undefined

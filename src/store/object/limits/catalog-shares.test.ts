@@ -2,8 +2,9 @@ import { expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { noHeaders } from '../../../../test/support/replicated-blocks.ts';
+import { findBucket } from '../../catalog/buckets.ts';
 import { setQuota } from '../../catalog/quotas.ts';
-import { expireFinishedUploads } from '../../catalog/uploads.ts';
+import { expireFinishedUploads, findUpload, markCompleting } from '../../catalog/uploads.ts';
 import { createObjectStore } from '../object-store.ts';
 import { CatalogShares } from './catalog-shares.ts';
 
@@ -49,4 +50,30 @@ test('a bucket with a quota cannot take the last space of the catalog', async ()
   nowMs += 60_000;
   await shares.round(kv, {});
   await put('large');
+});
+
+test('a bucket whose uploads are slowed down keeps its locks', async () => {
+  const { kv, context } = await startMemoryStorage({ volumes: 3 });
+  const shares = new CatalogShares(() => 100_000, { monotonicMs: () => 0 });
+  const store = createObjectStore({ ...context, kv: shares.guard(context.kv) });
+  await store.createBucket('busy');
+  await setQuota(kv, 'busy', 100, context);
+  const lock = { bucket: 'busy', name: 'leader', ttlMs: 15_000 };
+  const { token } = await store.acquireLock(lock, { accessKey: 'key' });
+  const fill = async () => {
+    for (let at = 0; at < 10; at++) await store.createUpload('busy', 'a', { headers });
+  };
+  await expect(fill()).rejects.toMatchObject({ code: 'busy' });
+  expect(await store.renewLock({ ...lock, token }, {})).toMatchObject({ token });
+});
+
+test('racing aborts write the record of their upload only once', async () => {
+  const { kv, context } = await startMemoryStorage({ volumes: 3 });
+  const store = createObjectStore(context);
+  await store.createBucket('large');
+  const id = await store.createUpload('large', 'a', { headers });
+  const upload = await findUpload(kv, (await findBucket(kv, 'large')).record, 'a', { id });
+  const { revision } = await kv.status();
+  await Promise.all([1, 2, 3].map(() => markCompleting(kv, upload)));
+  expect((await kv.changes(revision, 10)).flatMap(({ puts }) => puts)).toHaveLength(1);
 });

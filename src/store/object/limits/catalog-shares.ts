@@ -93,7 +93,8 @@ export class CatalogShares {
       return new CopysetError('disk.full', 'the bucket has too large a share of the nearly full catalog', {
         details: becauseOf('etcd.share'),
       });
-    if (account.writtenBytes > allowance * room)
+    // Uploads must not use up what the bucket needs to renew its locks or to change its policy.
+    if (account.writtenBytes > (isAdding ? 1 : 2) * allowance * room)
       return new CopysetError('busy', 'the bucket writes too fast to the nearly full catalog', {
         details: becauseOf('etcd.pace'),
       });
