@@ -40,8 +40,6 @@ type RecoveryOptions = {
   readonly pollMs?: number;
   /** Under a steady load, a link nearly always has some new changes pending. */
   readonly isBusy?: boolean;
-  /** The links of this bucket may be behind. */
-  readonly exceptBucket?: string | undefined;
 };
 
 /** Returns whether the deployment is healthy, and all links have delivered what was written before this call. */
@@ -164,7 +162,6 @@ function obstaclesAt(
     return [obstacle('backup', 'its last backup is in the future.')];
   const goodStates = options.isBusy ? ['in-sync', 'catching-up'] : ['in-sync'];
   return linksOf(status.replication ?? [])
-    .filter(({ bucket }) => bucket !== options.exceptBucket)
     .filter(({ state, watermarkMs = 0 }) => !goodStates.includes(state) || watermarkMs < sinceMs)
     .map((link) => obstacle(`${link.bucket} ${link.from} ${link.to}`, `a link is behind: ${JSON.stringify(link)}`));
 }

@@ -6,12 +6,12 @@ import { oldObject } from '../aged/old-objects.ts';
 import type { Node } from '../deployment/node.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
-import type { Stock, Workload } from './stock.ts';
+import type { Archive, Stock, Workload } from './stock.ts';
 
 export type Timing = { readonly node: string; readonly ms: number; readonly isDone: boolean };
 
 const maxKeysAtOnce = 40;
-const oldReadPauseMs = 1_000;
+const oldReadPauseMs = 1_500;
 
 /** Adds each request to `timings`. Resolves after `signal` has aborted and all requests have ended. */
 export async function runLoad(world: World, stock: Stock, timings: Timing[], signal: AbortSignal) {
@@ -43,11 +43,11 @@ export async function runLoad(world: World, stock: Stock, timings: Timing[], sig
       await timed(`overwrite in ${set.bucket.name}`, nodes, (node) => set.write(node, key));
       if (random.integer(5) === 0) await verify();
     });
-  const read = (past: Past) =>
+  const read = ({ past, nodes }: Archive) =>
     repeat(oldReadPauseMs, past.count, (number) =>
-      timed(`read in ${past.bucket.name}`, world.deployment.nodes, (node) => verifyOldObject(past, node, number)),
+      timed(`read in ${past.bucket.name}`, nodes, (node) => verifyOldObject(past, node, number)),
     );
-  await Promise.all([...stock.workloads.map(overwrite), ...stock.pasts.map(read)]);
+  await Promise.all([...stock.workloads.map(overwrite), ...stock.archives.map(read)]);
 }
 
 async function verifyOldObject({ bucket, agedAtMs, contents }: Past, node: Node, number: number): Promise<boolean> {

@@ -13,7 +13,7 @@ import { places } from '../faults/places.ts';
 import { runLine } from '../operator/run-line.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
-import { largeBucket, sparedNode } from './stock.ts';
+import { sparedNode } from './stock.ts';
 
 /** Begins a fault, calls `meanwhile`, and ends the fault. Returns whether it has happened. */
 type Mishap = (world: World, random: Random, meanwhile: () => Promise<void>) => Promise<boolean>;
@@ -72,22 +72,16 @@ function isComplete({ links, standby }: BucketReplicationStatus): boolean {
   );
 }
 
-/** The whole site moves, unless the first copy is still running. */
 const plannedFailover: Mishap = async (world, _, meanwhile) => {
-  const all = await replicatedBuckets(world);
-  const moves = all.every(isComplete) ? ['--from east'] : all.filter(isComplete).map(({ bucket }) => bucket);
-  for (const move of moves) await operate(world, 'west', `failover ${move}`);
+  await operate(world, 'west', 'failover --from east');
   await meanwhile();
-  for (const move of moves) await operate(world, 'east', all.every(isComplete) ? 'failback' : `failover ${move}`);
-  return moves.length > 0;
+  await operate(world, 'east', 'failback');
+  return true;
 };
 
-/**
- * The old home is only cut off, so it keeps acknowledging writes. It must compare each bucket afterwards, which takes
- * too long for the large one.
- */
+/** The old home is only cut off, so it keeps acknowledging writes. */
 const forcedFailover: Mishap = async (world, random, meanwhile) => {
-  const moved = (await replicatedBuckets(world)).filter((each) => isComplete(each) && each.bucket !== largeBucket);
+  const moved = (await replicatedBuckets(world)).filter(isComplete);
   await fault('partition', west, 'from all')(world, random, async () => {
     await untilNoticed(world);
     for (const { bucket } of moved) await operate(world, 'west', `failover ${bucket} --force`);

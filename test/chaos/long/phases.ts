@@ -5,10 +5,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { raceAbort } from '../../../src/base/async/abort.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
-import { until } from '../../support/until.ts';
 import { audit, checkLogs } from '../checks/audit.ts';
 import { ignoreUnavailable } from '../checks/deferred.ts';
-import { viewOf } from '../checks/excuses.ts';
 import { History } from '../checks/history.ts';
 import { judge } from '../checks/judge.ts';
 import { insist } from '../checks/reader.ts';
@@ -27,7 +25,7 @@ import { runLoad } from './load.ts';
 import { mishaps } from './mishaps.ts';
 import { fullMinutes } from './plan.ts';
 import { Recorder } from './samples.ts';
-import { auditStock, createStock, largeBucket, maxDiskMiB, type Stock, sparedNode } from './stock.ts';
+import { auditStock, createStock, maxDiskMiB, type Stock, sparedNode } from './stock.ts';
 import { describeTrend, measureNames, measures, trendOf } from './trends.ts';
 
 const minuteMs = 60_000;
@@ -41,7 +39,9 @@ export async function runLongPhases(world: World): Promise<void> {
   process.on('uncaughtException', (error) => timeline.report('test', `The test has thrown ${error.stack}`));
   timeline.say('The deployment is healthy.');
   const stock = await createStock(world, random);
-  await recoverExceptFirstCopy(world);
+  // Faults would make the first backup read all records again and again.
+  await survive(world, 'The first backup', 10, () => backUp(world, deployment.nodes[0] as Node));
+  await recoverUnderLoad(world);
 
   timeline.say('The load begins.');
   const recorder = new Recorder(world, plan.longMinutes ?? fullMinutes);
@@ -52,8 +52,7 @@ export async function runLongPhases(world: World): Promise<void> {
 
   await survive(world, 'The last recovery', 15, async () => {
     await watchSplits(world);
-    if (await recover(world, undefined, { withinMs: recoveryMs, pollMs, exceptBucket: largeBucket }))
-      endExcuses(history.excuses);
+    if (await recover(world, undefined, { withinMs: recoveryMs, pollMs })) endExcuses(history.excuses);
   });
   const check = async (name: string, work: () => Promise<void>) => {
     await survive(world, name, 25, work);
@@ -67,10 +66,7 @@ export async function runLongPhases(world: World): Promise<void> {
       audit(world, random).finally(() => reportNew(world, judge(history).findings)),
     ),
     ...deployment.sites.map(({ name, nodes }) =>
-      check(`The audit of ${name}`, async () => {
-        if (name === 'west') await untilCopied(nodes[0] as Node);
-        await auditStock(stock, nodes[0] as Node);
-      }),
+      check(`The audit of ${name}`, () => auditStock(stock, nodes[0] as Node)),
     ),
   ]);
   await check('The search of the logs', () => checkLogs(world));
@@ -78,12 +74,6 @@ export async function runLongPhases(world: World): Promise<void> {
   reportNew(world, findings);
   for (const limit of excused) timeline.count(`excuse: ${limit}`);
   timeline.log('excuses', JSON.stringify(history.excuses));
-}
-
-/** An incomplete replica forwards its reads, so its audit would prove nothing. */
-function untilCopied(node: Node): Promise<void> {
-  const isCopied = async () => viewOf(await node.status(), largeBucket)?.links[0]?.state === 'in-sync';
-  return until(`the copy of ${largeBucket}`, isCopied, { withinMs: 20 * minuteMs, pollMs });
 }
 
 /** Work that fails or takes too long becomes a finding. */
@@ -98,9 +88,9 @@ function reportNew({ timeline }: World, findings: readonly Finding[]): void {
   for (const { promise, text } of findings) if (!known.has(text)) timeline.report(promise, text);
 }
 
-function recoverExceptFirstCopy(world: World): Promise<void> {
+function recoverUnderLoad(world: World): Promise<void> {
   return survive(world, 'A recovery', 10, () =>
-    recover(world, undefined, { withinMs: recoveryMs, pollMs, isBusy: true, exceptBucket: largeBucket }),
+    recover(world, undefined, { withinMs: recoveryMs, pollMs, isBusy: true }),
   );
 }
 
@@ -139,7 +129,7 @@ async function repeatSteps(world: World, recorder: Recorder): Promise<void> {
     await survive(world, `The step "${name}"`, 15, async () =>
       timeline.count(`step: ${name}`, await mishaps[name]?.(world, seededRandom(seed + turn), meanwhile)),
     );
-    await recoverExceptFirstCopy(world);
+    await recoverUnderLoad(world);
     faults.push({ from, to: recorder.minute });
     timeline.say(`The step and its recovery took ${Math.round(60 * (recorder.minute - from))} s.`);
     // Conditional writes and locks can be judged only when none is under way.

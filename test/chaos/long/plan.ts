@@ -10,21 +10,20 @@ export const fullMinutes = 120;
 
 /** Whatever a store keeps for hours or days must come and go many times within the run. */
 const options = {
-  'collect-period': '1min',
+  'collect-period': '2min',
   'keep-deleted': '1min',
   'undo-window': '2min',
   'keep-tombstones': '5min',
   'catalog-copy-period': '1min',
-  'scrub-period': '1h',
-  'backup-schedule': '*/5 * * * *',
+  'scrub-period': '2h',
+  'backup-schedule': '*/10 * * * *',
   'backup-keep-all': '30min',
-  'drill-schedule': '2-59/20 * * * *',
+  'drill-schedule': '5 * * * *',
 };
 
 export function planLongRun(seed: number, longMinutes: number, agedObjects = 1_000_000): Plan {
   const random = seededRandom(seed);
-  // The disks of a single server also hold the journals of its catalog.
-  const [eastMiB, westMiB] = agedObjects < 100_000 ? [400, 500] : [1024, maxDiskMiB];
+  const [eastMiB, westMiB] = agedObjects < 100_000 ? [400, 500] : [1024, 1500];
   const east = site('east', 3, 2, {
     catalog: 'managed etcd',
     nodes: Array.from({ length: 3 }, () => [eastMiB, eastMiB]),

@@ -10,7 +10,7 @@ import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { type Course, drawCourse } from './chart.ts';
 import type { Timing } from './load.ts';
-import { largeBucket, sparedNode, usedPercentOf } from './stock.ts';
+import { sparedNode, usedPercentOf } from './stock.ts';
 
 export class Recorder {
   readonly course: Course;
@@ -67,7 +67,7 @@ async function scrape(node: Node) {
   return { node, text: await asking.then((response) => response.text()).catch(() => '') };
 }
 
-async function measureServers({ deployment, history }: World) {
+async function measureServers({ deployment }: World) {
   const pages = await Promise.all(deployment.nodes.map(scrape));
   const valuesAt = (place: string, metric: string) =>
     pages
@@ -89,6 +89,5 @@ async function measureServers({ deployment, history }: World) {
     freeWest: freePercent('west'),
     filled: await usedPercentOf({ nodes: running }),
     systemDisk: ((blocks - bfree) * bsize) / MiB,
-    uncopied: history.roles.get(`${largeBucket} west`)?.view.links[0]?.pendingChanges,
   };
 }

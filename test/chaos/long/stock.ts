@@ -14,9 +14,9 @@ import { WorkingSet } from './working-set.ts';
 export const code = '3+3';
 export const sparedNode = 'east3';
 export const maxDiskMiB = 4096;
-/** This bucket has 95 % of the old objects. Its first copy to the second site runs during the load. */
-export const largeBucket = 'aged-coded';
 
+/** Two cores cannot copy a million objects beside the load, so only two buckets of this share are replicated. */
+const replicatedShare = 0.025;
 const fullPercent = 70;
 const smallSizes = [...Array<number>(10).fill(200), 5_000, 30_000];
 const largeSizes = [300_000, 1_000_000, 2_300_000];
@@ -24,7 +24,10 @@ const largeSizes = [300_000, 1_000_000, 2_300_000];
 /** Clients overwrite a key of the set about every `pauseMs`, through any of the `nodes`. */
 export type Workload = { readonly set: WorkingSet; readonly nodes: readonly Node[]; readonly pauseMs: number };
 
-export type Stock = { readonly pasts: readonly Past[]; readonly workloads: readonly Workload[] };
+/** Clients read these old objects through any of the `nodes`. */
+export type Archive = { readonly past: Past; readonly nodes: readonly Node[] };
+
+export type Stock = { readonly archives: readonly Archive[]; readonly workloads: readonly Workload[] };
 
 export async function createStock(world: World, random: Random): Promise<Stock> {
   const { deployment, timeline } = world;
@@ -46,25 +49,33 @@ export async function createStock(world: World, random: Random): Promise<Stock> 
   await Promise.all([small.grow(300), shared.grow(300)]);
   await replicate(shared.bucket.name, '--standby west --reads latest');
 
-  const { agedObjects = 0 } = deployment.plan;
-  const copied = await ageStore(world, { name: 'aged-copies', count: Math.ceil(agedObjects / 20) }, random);
-  const coded = await ageStore(world, { name: largeBucket, count: agedObjects - copied.count, code }, random);
-  await replicate(copied.bucket.name);
   const fill = async (site: Site, set: WorkingSet) => {
     do await set.grow(12);
     while ((await usedPercentOf(site)) < fullPercent);
     timeline.say(`The disks of ${site.name} are ${fullPercent} % full, with ${set.size} large objects.`);
   };
   await Promise.all([fill(east, eastBulk), fill(west, westBulk)]);
-  await replicate(largeBucket);
+
+  const { agedObjects = 0 } = deployment.plan;
+  const count = Math.ceil(replicatedShare * agedObjects);
+  const archives: Archive[] = [];
+  for (const bucket of [
+    { name: 'aged-copies', count },
+    { name: 'aged-coded', count, code },
+  ]) {
+    archives.push({ past: await ageStore(world, bucket, random), nodes: deployment.nodes });
+    await replicate(bucket.name);
+  }
+  const large = { name: 'aged-local', count: agedObjects - 2 * count, code };
+  archives.push({ past: await ageStore(world, large, random), nodes: east.nodes });
   // The catalog keeps its last 100,000 commits. It must have that many after about an hour, or it would still grow.
   const workloads = [
     { set: small, nodes: east.nodes, pauseMs: 110 },
     { set: shared, nodes: deployment.nodes, pauseMs: 1_000 },
-    { set: eastBulk, nodes: east.nodes, pauseMs: 6_000 },
-    { set: westBulk, nodes: west.nodes, pauseMs: 12_000 },
+    { set: eastBulk, nodes: east.nodes, pauseMs: 10_000 },
+    { set: westBulk, nodes: west.nodes, pauseMs: 20_000 },
   ];
-  return { pasts: [copied, coded], workloads };
+  return { archives, workloads };
 }
 
 /** How full the site's data disks are according to their file systems. */
@@ -76,7 +87,8 @@ export async function usedPercentOf({ nodes }: Pick<Site, 'nodes'>): Promise<num
 }
 
 /** Checks everything that the node's site must have. */
-export async function auditStock({ pasts, workloads }: Stock, node: Node): Promise<void> {
+export async function auditStock({ archives, workloads }: Stock, node: Node): Promise<void> {
   for (const { set, nodes } of workloads) if (nodes.some(({ site }) => site === node.site)) await set.audit(node);
-  for (const past of pasts) await auditOldObjects(past, node);
+  for (const { past, nodes } of archives)
+    if (nodes.some(({ site }) => site === node.site)) await auditOldObjects(past, node);
 }

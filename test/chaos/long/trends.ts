@@ -18,7 +18,7 @@ const table = {
   served: { title: 'Successful requests per second', tolerance: 0.1, isMoreBetter: true },
   filled: { title: "Use of the cluster's data disks before compaction, %" },
   systemDisk: { title: "Use of the spared node's system disk, MiB" },
-  uncopied: { title: 'Changes of the large bucket that the replica lacks' },
+  revision: { title: 'Commits to the catalog in etcd' },
   cpu: { title: 'Use of all cores, %' },
   testMemory: { title: 'Memory of the test itself, MiB' },
 } satisfies Record<string, Measure>;
