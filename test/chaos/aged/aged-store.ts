@@ -37,7 +37,9 @@ export async function ageStore(world: World, { name, count, code }: OldBucket, r
       pollMs: 500,
     });
   await command(world, bucket.node, `bucket create ${name} ${code === undefined ? '' : `--erasure ${code}`}`);
-  const noise = () => Buffer.from(random.bytes(pick(random, [5_000, 5_000, 20_000, 140_000])));
+  // A restore handles the bytes of every object, even if they are shared, so a huge bucket has few large ones.
+  const sizes = [...Array<number>(count > 100_000 ? 50 : 2).fill(5_000), 20_000, 140_000];
+  const noise = () => Buffer.from(random.bytes(pick(random, sizes)));
   const contents = Array.from({ length: templateCount }, noise);
   await mapBounded([...contents.entries()], requestsAtOnce, async ([number, content]) => {
     for (const body of [noise(), content]) await send('PUT', templateKey(number), body);

@@ -58,6 +58,7 @@ export async function runLongPhases(world: World): Promise<void> {
     await survive(world, name, 25, work);
     timeline.say(`${name} has ended.`);
   };
+  await check('The first search of the logs', () => checkLogs(world));
   // The census blocks this process, so no request may be under way.
   await check('The census of the disks', () => checkRedundancy(world, 300));
   await Promise.all([
@@ -69,7 +70,7 @@ export async function runLongPhases(world: World): Promise<void> {
       check(`The audit of ${name}`, () => auditStock(stock, nodes[0] as Node)),
     ),
   ]);
-  await check('The search of the logs', () => checkLogs(world));
+  await check('The second search of the logs', () => checkLogs(world));
   const { findings, excused } = judge(history);
   reportNew(world, findings);
   for (const limit of excused) timeline.count(`excuse: ${limit}`);
