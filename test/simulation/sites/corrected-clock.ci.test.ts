@@ -20,7 +20,8 @@ test('the watermark of a stuck replica does not pass a missing write when the wr
     const writtenMs = sites.clock.wallMs();
     await sites.clock.sleep(35_000);
     expect(sites.keys('b')).toEqual([]);
-    for (const site of ['a', 'b']) expect((await sites.link(site)).watermarkMs ?? 0).toBeLessThan(writtenMs);
+    // All known dates are wrong, and even the time of the correction is later than the first missing write.
+    for (const site of ['a', 'b']) expect((await sites.link(site)).watermarkMs).toBeUndefined();
     await sites.until('the watermark has passed', async () => ((await sites.link('a')).watermarkMs ?? 0) > writtenMs);
     expect(sites.keys('b')).toEqual(['later', 'slow']);
   }));
