@@ -349,3 +349,17 @@ test('a skipped write neither outlives its delete nor replaces its successor', (
     expect(await history(sites)).toEqual(['key=new']);
     expect(await handle(sites, 'restore', { bucket, prefix: 'key', force: true })).toEqual(['restored key']);
   }));
+
+test('a skipped delete does not destroy its restored successor', () =>
+  tellRoles(two, async (sites) => {
+    await sites.write('a', 'key', 'old');
+    await failOver(sites, async () => {
+      await sites.client('a').changeBucket(bucket, { versioning: 'enabled' });
+      await sites.client('a').delete(bucket, 'key');
+      await sites.client('a').changeBucket(bucket, { versioning: 'suspended' });
+      await sites.write('a', 'key', 'new');
+    });
+    await handle(sites, 'restore');
+    await handle(sites, 'restore', { force: true });
+    expect(await history(sites)).toEqual(['key=new']);
+  }));

@@ -82,7 +82,7 @@ export class Judge {
     if (isLocked && original.objectLock === undefined) return skip('it is locked, and the bucket has no object lock');
     const followsRestored = restored !== undefined && (isDryRun || current?.undoOf === restored);
     const replacesNewer = current !== undefined && !followsRestored && !precedes(current, write, original);
-    if (removes === undefined && isRestoredSuccessor(current, write) && !(force && prefix === write.key))
+    if (removes !== write && isRestoredSuccessor(current, write) && !(force && prefix === write.key))
       return skip('a later write of its key has already been restored');
     if (!force && removes === undefined && replacesNewer)
       return skip('the key was written or deleted since; --force replaces that');
