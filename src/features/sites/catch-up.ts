@@ -13,6 +13,7 @@ import { assert } from '../../base/assert.ts';
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import type { BucketId } from '../../base/ids.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { LogPosition } from '../../store/catalog/records/log-position.ts';
 import {
@@ -36,6 +37,8 @@ export const reachMs = 3_000;
 const roundMs = 5_000;
 const maxReadDelayMs = 10_000;
 const pollMs = { first: 5, max: 100 };
+/** A standby counts as failing after this many requests in a row that it has not confirmed. */
+const maxUnconfirmed = 32;
 
 /**
  * Resolves when this site has everything that the partner committed before the call. It waits as long as the link
@@ -117,6 +120,8 @@ async function waitForLink({ parts, bucket, site }: Partner, sequence: number, o
 export class CatchUp {
   readonly #parts: SiteParts;
   readonly #calls = new SharedCalls();
+  /** For each bucket, the number of waits for its standby that have failed since the last one succeeded. */
+  readonly #unconfirmed = new Map<BucketId, number>();
 
   constructor(parts: SiteParts) {
     this.#parts = parts;
@@ -136,7 +141,15 @@ export class CatchUp {
   async waitForStandby(bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
     const { standby, home, self } = bucket.sites;
     if (home === self && standby !== undefined && standby.state !== 'behind')
-      await this.waitFor(bucket, standby.site, options);
+      await this.waitFor(bucket, standby.site, options).catch((error: unknown) => {
+        this.#unconfirmed.set(bucket.id, (this.#unconfirmed.get(bucket.id) ?? 0) + 1);
+        throw error;
+      });
+    this.#unconfirmed.delete(bucket.id);
+  }
+
+  isStandbyFailing({ id }: ReplicatedBucket): boolean {
+    return (this.#unconfirmed.get(id) ?? 0) >= maxUnconfirmed;
   }
 
   /** Resolves when `site` has everything that this site has committed. Rejects with `site.unreachable`. */

@@ -7,6 +7,8 @@
  *   write that this site has forwarded (unseen-writes.ts).
  * - After a write, the standby confirms it. That includes a write that has changed nothing or has failed its condition,
  *   because its answer reveals a state that the standby may lack.
+ * - A standby that keeps failing must also confirm before an upload. The log keeps the data of failed writes for it, so
+ *   clients that retry would otherwise fill the home's disks. A delete goes ahead, because it can mend a stopped link.
  * - With `readsLatest`, a replica catches up before a read, and a home has the standby confirm after it.
  */
 
@@ -52,6 +54,7 @@ const maxWriteDelayMs = 2_000;
 
 const below = (bucket: string, prefix: string) => ({ bucket, key: prefix, isPrefix: true });
 const source = ({ bucket, key }: ObjectPath) => ({ bucket, key, isForCopy: true });
+const adding = ({ bucket, key }: ObjectPath) => ({ bucket, key, addsData: true });
 const checkpointAt = (bucket: string, path: string) => ({ bucket, key: path, isPrefix: path.endsWith('/') });
 
 export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<ObjectStore> {
@@ -60,7 +63,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     parts.exchange.isAlone ? work() : guardRead(parts, target, work, { signal });
   const search = <T extends Found>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     parts.exchange.isAlone ? work() : guardSearch(parts, target, work, { signal });
-  const write = <T>(target: ObjectPath, { signal, condition }: WriteOptions = {}, work: () => Promise<T>) =>
+  const write = <T>(target: Omit<Write, 'decides'>, { signal, condition }: WriteOptions = {}, work: () => Promise<T>) =>
     guardWrite(parts, { ...target, decides: condition !== undefined }, work, { signal });
   const decide = <T>(bucket: string, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     guardWrite(parts, { bucket, decides: true }, work, { signal });
@@ -87,12 +90,12 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
       read(checkpointAt(bucket, path), options, () => store.checkpointProgress(bucket, path, options)),
     copyPart: (from, to, options) => read(source(from), options, () => store.copyPart(from, to, options)),
     copy: (from, to, options) =>
-      read(source(from), options, () => write(to, options, () => store.copy(from, to, options))),
+      read(source(from), options, () => write(adding(to), options, () => store.copy(from, to, options))),
     put: (bucket, key, object, options) =>
-      write({ bucket, key }, options, () => store.put(bucket, key, object, options)),
+      write(adding({ bucket, key }), options, () => store.put(bucket, key, object, options)),
     delete: (bucket, key, options) => write({ bucket, key }, options, () => store.delete(bucket, key, options)),
     completeUpload: (upload, completion, options) =>
-      write(upload, options, () => store.completeUpload(upload, completion, options)),
+      write(adding(upload), options, () => store.completeUpload(upload, completion, options)),
     createUpload: async (bucket, key, options) => {
       await admit(parts, { bucket, decides: options.fence !== undefined }, { signal: options.signal });
       return await store.createUpload(bucket, key, options);
@@ -248,10 +251,12 @@ async function waitUntilSeen(parts: GuardParts, found: ReplicatedBucket | undefi
 }
 
 /** `decides` is true for a write that only the home may make, such as a conditional write. */
-type Write = { readonly bucket: string; readonly key?: string; readonly decides: boolean };
+type Write = { readonly bucket: string; readonly key?: string; readonly decides: boolean; readonly addsData?: boolean };
 
 export async function guardWrite<T>(parts: GuardParts, write: Write, work: () => Promise<T>, options: CallOptions) {
   const before = await admit(parts, write, options);
+  if (write.addsData === true && before !== undefined && parts.catchUp.isStandbyFailing(before))
+    await confirm(parts, { name: write.bucket, before }, options);
   if (before?.sites.readsLatest === true && isWriter(before.sites)) await seeEarlierWrites(parts, before, options);
   return await settled(parts, { name: write.bucket, before }, work, options);
 }

@@ -19,6 +19,21 @@ test('a standby that was away for a minute need not scan, during which writes wo
     expect(sites.scans).toBe(1);
   }));
 
+test('writes that fail for want of the standby do not fill the home', () =>
+  tellRoles({ ...two, roles: { standby: 'b' } }, async (sites) => {
+    const overwrite = async (content: string) => {
+      for (let at = 0; at < 32; at++)
+        await expect(sites.write('a', 'key', `${content} ${at}`)).rejects.toThrow('needs site b');
+      return countBlocks(sites.home);
+    };
+    sites.site('b').crash();
+    const blocks = await overwrite('first');
+    expect(await overwrite('second')).toBe(blocks);
+    await sites.site('b').start();
+    await sites.settled('a', 'b');
+    await sites.write('a', 'key');
+  }));
+
 test('a long scan does not begin again, and keeps no deleted data', () =>
   tellRoles(two, async (sites) => {
     await sites.put('old');
