@@ -50,9 +50,11 @@ export class Faults {
         this.#replaceDisks(site, { disks: emptyDisks(), memory: blankMemory });
       }),
     'removed replica': async () => {
-      const { home, replicas, random } = this.#world;
+      const { home, replicas, random, history } = this.#world;
       this.mayDiverge = true;
       const kept = pick(random, [[], [this.#anyReplica().name]]);
+      // A stop at a restored home splits the bucket, and the replicas then rightly refuse to give up their copies.
+      if (kept.length === 0 && history.stateOf(home).bucket?.sites?.hold === 'restored') return;
       await this.#world
         .inSite(home, ({ nodes }) => {
           const node = present(nodes[0], 'a node');
