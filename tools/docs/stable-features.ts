@@ -83,22 +83,6 @@ const features: Readonly<Record<string, Partial<Record<Kind, string>>>> = {
       site.unreachable, site.home_unreachable, site.duplicate, site.removed, site.failed, site.clock,
       replication.stopped, replication.behind, replication.backlog_*, replication.home_*, replication.dropped`,
   },
-  'failover by an operator': {
-    commands: 'failover, failback, unreplicated, bucket rejoin, site take-over',
-    options: 'standby, from, stay, restore, discard, dry-run, force',
-    operations: 'failOver, failBack, previewTakeOver, takeOverBucket, takeOverGroup, rejoinBucket, handleUnreplicated',
-    statusFields: 'unreplicated',
-    sharedFields: 'standby, formerHome',
-    statusCodes: 'site.failed_over, replication.standby_*, replication.set_aside',
-  },
-  backups: {
-    commands: 'backup *',
-    options: 'backup-*, drill-schedule, adopt, at, into, overwrite, read-percent, dry-run, force',
-    operations: '*Backup, *Backups',
-    statusFields: 'backups',
-    statusCodes:
-      'backup.failed, backup.incomplete, backup.drill_failed, backup.prune_failed, backup.restore_unfinished',
-  },
 };
 
 /** Features add these fields to the operations of others. Such a field is stable only if a feature above lists it. */

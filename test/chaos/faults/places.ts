@@ -8,7 +8,7 @@ import type { World } from '../world.ts';
 type Finder = {
   exists(plan: DeploymentPlan): boolean;
   /** Returns no machine if none is known to have the role now. */
-  find(world: World, random: Random): Host[] | Promise<Host[]>;
+  readonly find: (world: World, random: Random) => Host[] | Promise<Host[]>;
 };
 
 function nodeOfCluster(isCoordinator: boolean): Finder {
