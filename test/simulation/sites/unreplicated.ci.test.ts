@@ -363,3 +363,18 @@ test('a skipped delete does not destroy its restored successor', () =>
     await handle(sites, 'restore', { force: true });
     expect(await history(sites)).toEqual(['key=new']);
   }));
+
+test('a delete that leaves no marker stays set aside as long as an earlier write does', () =>
+  tellRoles(two, async (sites) => {
+    await failOver(sites, async () => {
+      for (const versioning of ['enabled', 'suspended', 'enabled'] as const) {
+        await sites.client('a').changeBucket(bucket, { versioning });
+        await sites.write('a', 'key');
+      }
+      await sites.client('a').delete(bucket, 'key');
+    });
+    await handle(sites, 'restore');
+    await handle(sites, 'restore', { force: true });
+    await handle(sites, 'restore', { bucket, prefix: 'key', force: true });
+    expect(await history(sites)).toEqual([]);
+  }));

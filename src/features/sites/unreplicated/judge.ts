@@ -68,9 +68,10 @@ export class Judge {
     if (current !== undefined && isCopyOf(current, write)) return { kind: 'done' };
     const restored = this.#restored.get(write.key);
     const removes = write.isDeleteMarker ? await this.#findRemoved(write, current) : undefined;
+    const leavesNoMarker = removes !== undefined && removes !== write;
+    if (leavesNoMarker && !(isDryRun && restored !== undefined) && (await this.#deletesHeldWrite(write)))
+      return skip('it deletes an earlier write that was not restored');
     if (removes === 'nothing') {
-      if (restored === undefined && (await this.#deletesHeldWrite(write)))
-        return skip('it deletes an earlier write that was not restored');
       if (current?.isDeleteMarker === false) this.#noteStaying(write.key);
       return { kind: 'done' };
     }
