@@ -1,5 +1,5 @@
 /**
- * A driver answers `present` without reading its copy, which may have damage that nobody has found yet. This wrapper
+ * A driver answers `present` without reading its copy, which may have undetected damage. This wrapper
  * compares that copy with the block, and replaces it if it is damaged. See docs/decisions/distrusting-volumes.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';

@@ -63,7 +63,7 @@ export function watchCertificate(api: 'S3' | 'admin', options: WatchOptions): Ba
     });
     const flaw = findFlaw(certificate, current);
     const isNew = JSON.stringify(certificate) !== JSON.stringify(current);
-    // A flaw of the clients' authorities may affect nobody, so it is no reason to give up a valid certificate.
+    // A flaw in the client CA file may be harmless, so it is no reason to give up a valid certificate.
     const mayReplace = flaw === undefined || [flaw.file, 'cert'].some((file) => file === findFlaw(current)?.file);
     if (isNew && mayReplace) {
       onChange(certificate);

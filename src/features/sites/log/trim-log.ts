@@ -131,7 +131,7 @@ export function isInLog({ applied }: LinkReport, { start }: LogHead): boolean {
 }
 
 /**
- * What the log keeps for a reader: `batches` leaves out the blocks of deleted versions, and `nothing` forces a scan.
+ * A reader claims part of the log: `batches` leaves out the blocks of deleted versions, and `nothing` forces a scan.
  */
 type Claim = 'everything' | 'batches' | 'nothing';
 

@@ -47,8 +47,8 @@ export async function moveHere(
 }
 
 /**
- * What clients write during a long catch-up would not arrive while the home holds its writes back. So this catches up
- * again, for as long as that keeps getting quicker.
+ * A long catch-up leaves a new backlog, which is too large to copy while the home holds its writes back. So this
+ * function catches up repeatedly, for as long as each round is quicker than the last.
  */
 async function closeInOn(home: Partner, options: CallOptions): Promise<void> {
   const { clock } = home.parts.context;

@@ -32,7 +32,7 @@ const rangesByUpload = [
 type Account = {
   /** The result of the last count. */
   heldBytes: number;
-  /** What this node has written since that count began. */
+  /** This node has written this many bytes since that count began. */
   writtenBytes: number;
   wantsCount: boolean;
   nextCountMs: number;

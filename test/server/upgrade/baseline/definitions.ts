@@ -19,7 +19,7 @@ export type Definition = records.RecordCodec<Record<string, unknown>> & {
 };
 type Parts = { readonly words?: readonly string[]; readonly item?: FieldCodec<unknown>; readonly record?: Definition };
 
-/** What each composed codec is made of. */
+/** This map holds the parts of each composed codec. */
 export const partsOf = new WeakMap<object, Parts | undefined>();
 const definitions: Definition[] = [];
 

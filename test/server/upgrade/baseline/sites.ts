@@ -22,7 +22,7 @@ const members = [...nodes, 'west', 'edge'] as const;
 type Member = (typeof members)[number];
 
 type Key = { readonly accessKeyId: string; readonly secretAccessKey: string };
-/** What the clients of the example know. */
+/** The example's clients use these credentials. */
 type Credentials = { readonly root: Key; readonly reader: Key; readonly edge: Key; readonly hubToken: string };
 
 export const objects = [
