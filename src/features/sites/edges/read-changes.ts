@@ -34,6 +34,8 @@ type Changes = Pick<SyncAnswer, 'changes' | 'position' | 'needsScan' | 'hasMore'
 
 export const revisionsPerRead = 200;
 const maxReadsPerAnswer = 25;
+/** An edge that gives up waiting asks for the same changes again, so a slow catalog must lead to shorter answers. */
+const readingMsPerAnswer = 5_000;
 /** An answer ends after the revision that exceeds this size. */
 const bytesPerAnswer = MiB / 2;
 /** A revision that brings an answer beyond this size may not fit into a message. */
@@ -60,6 +62,7 @@ async function follow(log: ChangeLog, after: ChangePosition, goal: number, optio
   if (!isGenuine) return undefined;
   const entries = new Map<string, VersionEntry>();
   const steps = new Steps(log.clock);
+  const endMs = log.clock.monotonicMs() + readingMsPerAnswer;
   let last: Change | undefined;
   let bytes = 0;
   let isAtEnd = false;
@@ -76,6 +79,7 @@ async function follow(log: ChangeLog, after: ChangePosition, goal: number, optio
         bytes += entry.key.byteLength + (entry.value?.byteLength ?? 0);
       }
     }
+    if (log.clock.monotonicMs() >= endMs) break;
   }
   if (bytes > maxBytesPerAnswer) return undefined;
   const position = last === undefined ? after : { ...after, revision: last.revision, digest: digestOf(log, last) };

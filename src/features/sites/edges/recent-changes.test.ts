@@ -3,7 +3,7 @@ import { utf8 } from '../../../base/bytes.ts';
 import { systemRandom as random } from '../../../base/random.ts';
 import { KiB } from '../../../base/units.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
-import type { ChangeSource } from './read-changes.ts';
+import { type ChangeSource, readChanges, revisionsPerRead } from './read-changes.ts';
 import { shareRecentChanges } from './recent-changes.ts';
 
 /** The catalog counts its reads, can delay their answers, and keeps its incarnation when it is replaced. */
@@ -25,7 +25,7 @@ function start() {
     const changes = await (await read({ signal })).changes(revision, 1_000);
     return changes.flatMap(({ puts }) => puts.map(({ key }) => Buffer.from(key).toString()));
   };
-  return { state, read, write, keysAfter };
+  return { state, catalog, read, write, keysAfter };
 }
 
 test('a sync that arrives during a read sees the write that came before it', async () => {
@@ -88,4 +88,19 @@ test('changes that the catalog has lost are forgotten', async () => {
   state.kv = new MemoryKv({ random });
   for (const key of ['a', 'b']) await write(key);
   expect(await keysAfter(0)).toEqual(['a', 'b']);
+});
+
+test('a member that is far behind a slow catalog gets part of the changes before its call times out', async () => {
+  const { state, catalog, write } = start();
+  const clock = { monotonicMs: () => state.nowMs };
+  const log = { kv: catalog, clock, digestKey: utf8('key'), buckets: new Set([]) };
+  const { position } = await readChanges(log, undefined, {});
+  for (let count = 0; count < 12 * revisionsPerRead; count++) await write('other bucket');
+  state.afterRead = async () => {
+    state.nowMs += 3_000;
+  };
+  const answer = await readChanges(log, position, {});
+  expect(state.nowMs).toBeLessThan(30_000);
+  expect(answer).toMatchObject({ needsScan: false, hasMore: true });
+  expect(answer.position?.revision).toBeGreaterThan(0);
 });
