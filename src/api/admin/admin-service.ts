@@ -149,11 +149,8 @@ type Surveys = {
   readonly uploads: PartSummary;
 };
 
-async function storeStatus(
-  parts: ServiceParts,
-  { losses, space, passes, uploads }: Surveys,
-  options: CallOptions,
-): Promise<StoreStatus> {
+/** A status needs dozens of reads, and matters most when the catalog is slow. So independent parts run concurrently. */
+async function storeStatus(parts: ServiceParts, surveys: Surveys, options: CallOptions): Promise<StoreStatus> {
   const { storage, volumeMonitor, catalog } = parts;
   await parts.cluster?.refresh(options);
   const [byNode, members, volumes] = await Promise.all([
@@ -162,15 +159,15 @@ async function storeStatus(
     volumeStatuses(storage, volumeMonitor, storage.registry.all()),
   ]);
   const reports = [ownReport(parts), ...byNode.values()];
-  const question = currentQuestion(parts, byNode, await summarizeHoldings(storage, options));
-  const underReplicatedBlocks = await countShortBlocks(storage, question.holdings, { volumes, reports }, options);
-  const catalogStatus = withJournalSurvival(await catalog.status(), volumes);
-  const buckets = await storage.context.buckets.all(options);
-  const lost = await losses.current({ ...options, holdings: question.holdings });
-  const site = await siteStatus(parts, { volumes, members, question, reports: byNode }, options);
-  const measured = { lost, volumes, catalog: catalogStatus, ...site };
-  const classes = await classStatuses(storage, { ...measured, buckets, question, space }, options);
-  const features = await joinReports(parts.features, buckets, options);
+  const [data, features, { issues: earlyIssues, ...early }, services, unfinished, rootKeyIssues] = await Promise.all([
+    dataHealth(parts, surveys, { volumes, members, byNode, reports }, options),
+    storage.context.buckets.all(options).then((buckets) => joinReports(parts.features, buckets, options)),
+    earlyWarnings(storage, { volumes, own: parts, reports: byNode }, options),
+    serviceHealth(parts, { passes: surveys.passes, reports: byNode }, options),
+    uploadsAndLocks(storage, surveys.uploads, options),
+    rootKeyProblems(parts, options),
+  ]);
+  const { measured, buckets, classes, underReplicatedBlocks, repairSummary, isOneDisk, unbalanced } = data;
   const readOnly = catalog.readOnlyIssue() ?? (reports.some((each) => each.isPostgresFull) ? fullPostgres : undefined);
   const storeIssues = storeProblems({
     storage,
@@ -183,16 +180,11 @@ async function storeStatus(
     backupUrl: features.fields.backups?.url,
     topology: parts.cluster && currentRelabeling(storage, parts.cluster.nodes).problem,
   });
-  const observed = { volumes, own: parts, reports: byNode };
-  const { issues: earlyIssues, ...early } = await earlyWarnings(storage, observed, options);
-  const services = await serviceHealth(parts, { passes, reports: byNode }, options);
   const state = readOnly === undefined ? parts.serving() : 'read-only';
-  const facts = { ...measured, underReplicatedBlocks, repairSummary: question.holdings.backlog, state, classes };
-  const isOneDisk = sharesOneDisk(volumes, site);
-  const unbalanced = isOneDisk ? [] : await unbalancedVolumes(storage, volumes, options);
+  const facts = { ...measured, underReplicatedBlocks, repairSummary, state, classes };
   const copies = possibleCopies(storage, classes);
   const status = {
-    hasSingleCopy: copies.includes(1) || catalogStatus.journals.length === 1 || members?.managed?.voters === 1,
+    hasSingleCopy: copies.includes(1) || measured.catalog.journals.length === 1 || members?.managed?.voters === 1,
     ...judgeSafety({
       ...facts,
       featureDegradation: features.degradation,
@@ -208,12 +200,12 @@ async function storeStatus(
     ...services.fields,
     endpoint: parts.endpoint(),
     front: parts.front(),
-    ...(await uploadsAndLocks(storage, uploads, options)),
+    ...unfinished,
     jobs: siteJobs(parts, reports),
     memory: memoryOfServers(reports, measured),
     teams: busiestTeams(reports.flatMap(({ teams = [] }) => teams)),
   };
-  const ofServices = [...shortageIssues(reports), ...services.issues, ...(await rootKeyProblems(parts, options))];
+  const ofServices = [...shortageIssues(reports), ...services.issues, ...rootKeyIssues];
   const ofSite = [
     ...siteIssues(parts, status, byNode),
     ...memoryIssues(status.memory),
@@ -223,6 +215,35 @@ async function storeStatus(
   const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...features.issues, ...ofServices];
   const explained = withSystemDisks(issues, await allSystemDiskIssues(parts, byNode, options));
   return explainUnopened(withIssues(status, explained), await findUnopened(parts, reports, options));
+}
+
+type DataSources = Pick<SiteFacts, 'volumes' | 'members'> & {
+  /** The reports of the other nodes, by name. */
+  readonly byNode: Map<string, NodeReport>;
+  /** The reports of all nodes, including this one. */
+  readonly reports: readonly NodeReport[];
+};
+
+/** Reads the part of `status` about the stored blocks, and the failures that they survive. */
+async function dataHealth(parts: ServiceParts, { losses, space }: Surveys, sources: DataSources, options: CallOptions) {
+  const { storage } = parts;
+  const { volumes, members, byNode } = sources;
+  const question = currentQuestion(parts, byNode, await summarizeHoldings(storage, options));
+  const { holdings } = question;
+  const [underReplicatedBlocks, catalog, buckets, lost, site] = await Promise.all([
+    countShortBlocks(storage, holdings, sources, options),
+    parts.catalog.status(),
+    storage.context.buckets.all(options),
+    losses.current({ ...options, holdings }),
+    siteStatus(parts, { volumes, members, question, reports: byNode }, options),
+  ]);
+  const measured = { lost, volumes, catalog: withJournalSurvival(catalog, volumes), ...site };
+  const isOneDisk = sharesOneDisk(volumes, site);
+  const [classes, unbalanced] = await Promise.all([
+    classStatuses(storage, { ...measured, buckets, question, space }, options),
+    isOneDisk ? [] : unbalancedVolumes(storage, volumes, options),
+  ]);
+  return { measured, buckets, classes, underReplicatedBlocks, repairSummary: holdings.backlog, isOneDisk, unbalanced };
 }
 
 type HealthSources = {

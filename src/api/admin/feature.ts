@@ -77,14 +77,13 @@ export function joinServices<Features extends readonly Feature[]>(features: Feat
   return Object.assign({}, ...features.map(({ service }) => service));
 }
 
-/** Asks the features in turn. Their issues keep the order of the list, and the first degradation wins. */
+/** Asks all features at once. Their issues keep the order of the list, and the first degradation wins. */
 export async function joinReports(
   features: readonly Feature[],
   buckets: readonly BucketRecord[],
   options: CallOptions,
 ): Promise<Required<Report>> {
-  const reports: Report[] = [];
-  for (const feature of features) reports.push(await feature.report(buckets, options));
+  const reports = await Promise.all(features.map((feature) => feature.report(buckets, options)));
   return {
     fields: Object.assign({}, ...reports.map(({ fields }) => fields)),
     issues: reports.flatMap(({ issues = [] }) => issues),

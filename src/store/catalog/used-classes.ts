@@ -1,6 +1,7 @@
 /** Finds the placement classes that may hold data. A check that looked only at each bucket's class would miss some. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { mapBounded } from '../../base/async/promises.ts';
 import type { ClassId } from '../../base/block-address.ts';
 import { getOrCreate, memoize } from '../../base/memoize.ts';
 import type { Kv } from '../kv/kv.ts';
@@ -10,6 +11,7 @@ import { allUploads, uploadCodec, uploadsIn } from './records/upload.ts';
 
 /** A bucket with more open uploads is assumed to have some in each of its former classes. */
 const maxUploads = 500;
+const bucketsAtOnce = 8;
 
 /** Returns the bucket's own class, and then the former ones in which it may still have objects or open uploads. */
 export async function classesOfBucket(kv: Kv, bucket: BucketRecord, options: CallOptions): Promise<ClassId[]> {
@@ -31,10 +33,11 @@ const withFormerClasses = memoize((buckets: Buckets) => buckets.filter((each) =>
 /** Returns the buckets that may have data in each class. */
 export async function bucketsByClass(kv: Kv, buckets: Buckets, options: CallOptions): Promise<Map<ClassId, Buckets>> {
   const leaving = new Map<ClassId, BucketRecord[]>();
-  for (const bucket of await withUploadsOrMoves(kv, withFormerClasses(buckets), options)) {
+  const candidates = await withUploadsOrMoves(kv, withFormerClasses(buckets), options);
+  await mapBounded(candidates, bucketsAtOnce, async (bucket) => {
     const [, ...former] = await classesOfBucket(kv, bucket, options);
     for (const classId of former) getOrCreate(leaving, classId, () => []).push(bucket);
-  }
+  });
   const byClass = new Map(byOwnClass(buckets));
   for (const [classId, more] of leaving) {
     const all = [...(byClass.get(classId) ?? []), ...more];

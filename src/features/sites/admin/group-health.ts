@@ -38,16 +38,18 @@ export async function groupHealth(
 ): Promise<Report> {
   await parts.sites.group.probe(options);
   const group = await parts.sites.group.status(options);
-  const replication = withoutContact(await parts.sites.replication.status(options), group);
-  const edges = await parts.sites.edges.status(options);
+  const [replication, edges, unreplicated, kept, attachments] = await Promise.all([
+    parts.sites.replication.status(options).then((statuses) => withoutContact(statuses, group)),
+    parts.sites.edges.status(options),
+    findUnreplicated(parts.storage.context.kv, buckets, options),
+    parts.sites.replication.kept(options),
+    parts.sites.attachments.list(options),
+  ]);
   const arbiter = parts.arbiter?.status();
-  const unreplicated = await findUnreplicated(parts.storage.context.kv, buckets, options);
   const receivedBytes = Object.fromEntries(parts.sites.replication.receivedBytes());
-  const kept = await parts.sites.replication.kept(options);
   const dropped = buckets.flatMap(({ name, sites }) =>
     sites?.dropped ? [{ bucket: name, home: sites.dropped.home }] : [],
   );
-  const attachments = await parts.sites.attachments.list(options);
   const outages = group === undefined ? noOutages : judgeOutages({ group, replication, attachments });
   const roles = judgeRoles(replication, { self: group?.self, arbiter, outages });
   const links = judgeLinks(replication, { group, outages, nowMs: systemClock.wallMs() });
