@@ -73,6 +73,8 @@ export class StoredSpace {
       .catch(throwIfBug);
     throwIfAborted(call.signal);
     if (listed !== undefined) this.#sampled = sampled;
+    // A sample of the empty store says nothing about the data that has arrived since.
+    else if (this.#sampled?.size === 0) this.#sampled = undefined;
     this.#validUntilMs = beganMs + restFactor * (clock.monotonicMs() - beganMs);
   }
 }
