@@ -17,12 +17,20 @@ import { until } from '../../support/until.ts';
 import { oldObject, templatePrefix } from './old-objects.ts';
 
 const [directory = '', bucket = '', count, agedAtMs, url] = process.argv.slice(2);
-const batchSize = 10_000;
+/**
+ * The change log keeps 100,000 revisions, and a catalog grows until it has that many. Small commits bring a million
+ * objects close to that state. They need several clients, because one client merges its concurrent commits.
+ */
+const clients = url === undefined ? 1 : 8;
+const batchSize = url === undefined ? 10_000 : 16;
+let added = 0;
 
 async function multiply(kv: Kv): Promise<void> {
   const { id } = (await findBucket(kv, bucket)).record;
   const templates = await collectRecords(kv, versionCodec, versionsIn(id, templatePrefix));
-  for (let first = 0; first < Number(count); first += batchSize) {
+  while (added < Number(count)) {
+    const first = added;
+    added += batchSize;
     const puts = Array.from({ length: Math.min(batchSize, Number(count) - first) }, (_, at) => {
       const { key, template, modifiedAtMs } = oldObject(first + at, Number(agedAtMs));
       const version = {
@@ -43,12 +51,14 @@ async function multiply(kv: Kv): Promise<void> {
   }
 }
 
-if (url === undefined) await withCatalog(directory, multiply);
-else {
-  const database = await openDatabase(url, directory);
+async function runClient(catalog: string): Promise<void> {
+  const database = await openDatabase(catalog, directory);
   try {
     await multiply(database.kv);
   } finally {
     await database.close();
   }
 }
+
+if (url === undefined) await withCatalog(directory, multiply);
+else await Promise.all(Array.from({ length: clients }, () => runClient(url)));

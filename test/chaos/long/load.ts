@@ -1,4 +1,4 @@
-/** The steady load of the long run. It starts about 25 requests per second, however slow the answers are. */
+/** The steady load of the long run. It starts about ten requests per second, however slow the answers are. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, seededRandom } from '../../../src/base/random.ts';
 import type { Past } from '../aged/aged-store.ts';

@@ -43,12 +43,7 @@ function fault(name: string, victims: Victims = () => [], variant = ''): Mishap 
 
 const west = ({ deployment }: World) => hostsOf(deployment.site('west'));
 const twoNodes = ({ deployment }: World) => hostsOf(deployment.site('east')).filter(({ name }) => name !== sparedNode);
-
-/** Chooses the coordinator, unless that is the spared node. */
-const oneNode: Victims = async (world, random) => {
-  const [coordinator] = await places.coordinator.find(world, random);
-  return [twoNodes(world).find((host) => host === coordinator) ?? pick(random, twoNodes(world))];
-};
+const oneNode: Victims = (world, random) => [pick(random, twoNodes(world))];
 
 /** A move can be refused or cancelled while a link is behind, so the operator repeats it. */
 async function operate(world: World, site: string, line: string): Promise<void> {

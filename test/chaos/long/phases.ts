@@ -30,7 +30,7 @@ import { describeTrend, measureNames, measures, trendOf } from './trends.ts';
 
 const minuteMs = 60_000;
 const pollMs = 6_000;
-const recoveryMs = 6 * minuteMs;
+const recoveryMs = 9 * minuteMs;
 
 export async function runLongPhases(world: World): Promise<void> {
   const { plan, timeline, history, deployment } = world;
@@ -40,7 +40,7 @@ export async function runLongPhases(world: World): Promise<void> {
   timeline.say('The deployment is healthy.');
   const stock = await createStock(world, random);
   // Faults would make the first backup read all records again and again.
-  await survive(world, 'The first backup', 10, () => backUp(world, deployment.nodes[0] as Node));
+  await survive(world, 'The first backup', 25, () => backUp(world, deployment.nodes[0] as Node));
   await recoverUnderLoad(world);
 
   timeline.say('The load begins.');

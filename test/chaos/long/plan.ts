@@ -23,7 +23,7 @@ const options = {
 
 export function planLongRun(seed: number, longMinutes: number, agedObjects = 1_000_000): Plan {
   const random = seededRandom(seed);
-  const [eastMiB, westMiB] = agedObjects < 100_000 ? [400, 500] : [1024, 1500];
+  const [eastMiB, westMiB] = agedObjects < 100_000 ? [400, 500] : [1280, 1280];
   const east = site('east', 3, 2, {
     catalog: 'managed etcd',
     nodes: Array.from({ length: 3 }, () => [eastMiB, eastMiB]),

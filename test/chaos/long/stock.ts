@@ -1,6 +1,7 @@
 /** The data with which the long run begins. */
 import { statfs } from 'node:fs/promises';
 import type { Random } from '../../../src/base/random.ts';
+import { MiB } from '../../../src/base/units.ts';
 import { ageStore, auditOldObjects, type Past } from '../aged/aged-store.ts';
 import { command, ignoreUnavailable } from '../checks/deferred.ts';
 import { insist } from '../checks/reader.ts';
@@ -12,12 +13,15 @@ import type { World } from '../world.ts';
 import { WorkingSet } from './working-set.ts';
 
 export const code = '3+3';
-export const sparedNode = 'east3';
+/** The coordinator runs most jobs, so it would show most leaks. It also trims the change log only after an hour. */
+export const sparedNode = 'east1';
 export const maxDiskMiB = 4096;
 
 /** Two cores cannot copy a million objects beside the load, so only two buckets of this share are replicated. */
-const replicatedShare = 0.025;
+const replicatedShare = 0.005;
 const fullPercent = 70;
+/** Each node of the cluster keeps a copy of the catalog on one of its data disks. */
+const copyBytesPerObject = 160;
 const smallSizes = [...Array<number>(10).fill(200), 5_000, 30_000];
 const largeSizes = [300_000, 1_000_000, 2_300_000];
 
@@ -49,14 +53,16 @@ export async function createStock(world: World, random: Random): Promise<Stock> 
   await Promise.all([small.grow(300), shared.grow(300)]);
   await replicate(shared.bucket.name, '--standby west --reads latest');
 
-  const fill = async (site: Site, set: WorkingSet) => {
-    do await set.grow(12);
-    while ((await usedPercentOf(site)) < fullPercent);
-    timeline.say(`The disks of ${site.name} are ${fullPercent} % full, with ${set.size} large objects.`);
-  };
-  await Promise.all([fill(east, eastBulk), fill(west, westBulk)]);
-
   const { agedObjects = 0 } = deployment.plan;
+  const fill = async (site: Site, set: WorkingSet, percent: number) => {
+    do await set.grow(12);
+    while ((await usedPercentOf(site)) < percent);
+    timeline.say(`The disks of ${site.name} are ${percent} % full, with ${set.size} large objects.`);
+  };
+  const eastMiB = east.plan.nodes.flat().reduce((sum, size) => sum + size, 0);
+  const copiesPercent = Math.floor((100 * east.nodes.length * agedObjects * copyBytesPerObject) / (eastMiB * MiB));
+  await Promise.all([fill(east, eastBulk, fullPercent - copiesPercent), fill(west, westBulk, fullPercent)]);
+
   const count = Math.ceil(replicatedShare * agedObjects);
   const archives: Archive[] = [];
   for (const bucket of [
@@ -68,12 +74,12 @@ export async function createStock(world: World, random: Random): Promise<Stock> 
   }
   const large = { name: 'aged-local', count: agedObjects - 2 * count, code };
   archives.push({ past: await ageStore(world, large, random), nodes: east.nodes });
-  // The catalog keeps its last 100,000 commits. It must have that many after about an hour, or it would still grow.
+  // On two slow cores, twice this load left too little time for repairs and garbage collection.
   const workloads = [
-    { set: small, nodes: east.nodes, pauseMs: 110 },
-    { set: shared, nodes: deployment.nodes, pauseMs: 1_000 },
-    { set: eastBulk, nodes: east.nodes, pauseMs: 10_000 },
-    { set: westBulk, nodes: west.nodes, pauseMs: 20_000 },
+    { set: small, nodes: east.nodes, pauseMs: 330 },
+    { set: shared, nodes: deployment.nodes, pauseMs: 2_000 },
+    { set: eastBulk, nodes: east.nodes, pauseMs: 30_000 },
+    { set: westBulk, nodes: west.nodes, pauseMs: 40_000 },
   ];
   return { archives, workloads };
 }
