@@ -4,6 +4,7 @@ import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import type { Feature, Report } from '../../api/admin/feature.ts';
 import type { ServiceParts } from '../../api/admin/service-parts.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import { issue } from '../../clients/admin/issues.ts';
@@ -25,6 +26,13 @@ async function partsWith(report: Report): Promise<ServiceParts> {
     serving: () => 'serving',
   };
   return parts as unknown as ServiceParts;
+}
+
+async function partsOfReporter(): Promise<ServiceParts> {
+  return {
+    ...(await partsWith({ fields: {} })),
+    cluster: { name: 'node1', nodes: [{ name: 'node1', isLive: true, heartbeat: {}, lease: {} }] },
+  } as unknown as ServiceParts;
 }
 
 async function scrapeWith(report: Report): Promise<string[]> {
@@ -60,10 +68,7 @@ test('a node that has not read the state of the site does not claim that there a
 test('a slow status does not hide the other metrics, and reaches the next scrape', async () => {
   const time = new SimTime();
   const clock = time.clock();
-  const parts = {
-    ...(await partsWith({ fields: {} })),
-    cluster: { name: 'node1', nodes: [{ name: 'node1', isLive: true, heartbeat: {}, lease: {} }] },
-  } as unknown as ServiceParts;
+  const parts = await partsOfReporter();
   const metrics = new MetricRegistry();
   const gauges = statusMetrics(metrics, clock);
   const service = { status: () => clock.sleep(20_000).then(() => status), listBuckets: async () => [bucket] };
@@ -77,4 +82,15 @@ test('a slow status does not hide the other metrics, and reaches the next scrape
   expect(await scrapeAfter(30_000)).toContain('catalog_revision');
   expect(await scrapeAfter(600_000)).not.toContain('catalog_revision');
   expect(metrics.print()).toContain('copyset_scrape_failures_total 3');
+});
+
+test('a status that has failed is aborted, so that its other reads do not pile up', async () => {
+  let signal: AbortSignal | undefined;
+  const fail = async (_: unknown, call?: CallOptions) => {
+    signal = call?.signal;
+    throw new Error('one part has failed');
+  };
+  const service = { status: fail, listBuckets: async () => [] };
+  await statusMetrics(new MetricRegistry(), systemClock).refresh(service, await partsOfReporter());
+  expect(signal?.aborted).toBe(true);
 });

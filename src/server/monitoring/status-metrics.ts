@@ -11,6 +11,7 @@ import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { isOutgrowingMemory, neededBytes, type ServerMemory } from '../../base/memory-needs.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
@@ -135,6 +136,8 @@ function patientReader<T>(clock: Clock) {
   const run = async (read: (call: CallOptions) => Promise<T>) => {
     using limit = deadline(clock, maxLateMs, 'the status for later scrapes');
     const value = await raceAbort(read(limit), limit.signal).catch(() => undefined);
+    // After one part of a status has failed, the others may still be running.
+    if (value === undefined) limit.abort(new CopysetError('request.aborted', 'the status could not be read'));
     last = value === undefined ? undefined : { value, atMs: clock.monotonicMs() };
     running = undefined;
     return last !== undefined;
