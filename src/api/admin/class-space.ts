@@ -57,6 +57,8 @@ export class StoredSpace {
     if (this.#context.clock.monotonicMs() >= this.#validUntilMs || this.#sampled?.size === 0) await this.#sample(call);
     if (this.#sampled === undefined) return undefined;
     const liveBytes = volumes.reduce((sum, volume) => sum + volume.liveBytes, 0);
+    // A sample of the empty store says nothing about the data that has arrived since.
+    if (this.#sampled.size === 0 && liveBytes > 0) return undefined;
     const scale = liveBytes / this.#sampled.values().reduce((sum, bytes) => sum + bytes, 0);
     return new Map([...this.#sampled].map(([classId, bytes]) => [classId, Math.round(bytes * scale)]));
   }
@@ -73,8 +75,6 @@ export class StoredSpace {
       .catch(throwIfBug);
     throwIfAborted(call.signal);
     if (listed !== undefined) this.#sampled = sampled;
-    // A sample of the empty store says nothing about the data that has arrived since.
-    else if (this.#sampled?.size === 0) this.#sampled = undefined;
     this.#validUntilMs = beganMs + restFactor * (clock.monotonicMs() - beganMs);
   }
 }

@@ -161,3 +161,9 @@ test('missing disks are not taken for a crowded node', async () => {
   await lose(storage, disks.slice(-1));
   expect(dependsOnOneNode(storage, classes)).toBe(false);
 });
+
+test('the size of a class is unknown if the volumes have data that no sample has seen', async () => {
+  const space = new StoredSpace((await startMemoryStorage({ volumes: 3 })).repair);
+  expect(await space.byClass([{ liveBytes: 0 }], {})).toEqual(new Map());
+  expect(await space.byClass([{ liveBytes: 1000 }], {})).toBeUndefined();
+});
