@@ -34,8 +34,11 @@ type Changes = Pick<SyncAnswer, 'changes' | 'position' | 'needsScan' | 'hasMore'
 
 export const revisionsPerRead = 200;
 const maxReadsPerAnswer = 25;
-/** An edge that gives up waiting asks for the same changes again, so a slow catalog must lead to shorter answers. */
-const readingMsPerAnswer = 5_000;
+/**
+ * An edge waits 30 s and then asks for the same changes again, so a slow catalog must lead to shorter answers. With
+ * much less time, a member that is far behind would mostly wait for the shared reads of recent-changes.ts.
+ */
+const readingMsPerAnswer = 15_000;
 /** An answer ends after the revision that exceeds this size. */
 const bytesPerAnswer = MiB / 2;
 /** A revision that brings an answer beyond this size may not fit into a message. */
