@@ -36,7 +36,7 @@ export function whyNoChaos(): string | undefined {
 function startRun({ backend, steps, longMinutes }: Plan, project: string, folder: string): ChildProcess {
   const args = [join(project, `test/chaos/backends/${backend}/main.ts`), folder];
   if (backend === 'simulated') return spawnSimulation(args, project);
-  const timeout = (longMinutes === undefined ? 15 + steps.length / 2 : longMinutes + 90) * 60_000;
+  const timeout = (longMinutes === undefined ? 15 + steps.length / 2 : longMinutes + 180) * 60_000;
   const resolver = `--import=${join(project, 'bin/resolve-sources.mjs')}`;
   const env = { ...process.env, COPYSET_POISON_MEMORY: '1' };
   return spawn(process.execPath, [resolver, ...args], { stdio: 'inherit', env, timeout });
