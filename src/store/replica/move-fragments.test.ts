@@ -77,6 +77,24 @@ describe('a move', () => {
     expect(await site.move()).toBe(false);
   });
 
+  test('queues no repair for garbage that is deleted after it was listed', async () => {
+    site.setState('a', 'lost');
+    let purging: Promise<unknown> | undefined;
+    for (const volume of Array.from('bcdef', (letter) => site.volume(letter))) {
+      const read = volume.read.bind(volume);
+      volume.read = async (...args) => {
+        purging ??= site.erase('b1 c2 d3 e4 f5');
+        await purging;
+        return await read(...args);
+      };
+    }
+    await site.plan('gbcdef');
+    await site.move();
+    expect(await site.move()).toBe(true);
+    expect(await site.places()).toBe('');
+    expect(await site.queued()).toBeUndefined();
+  });
+
   test('does not end a drain that other losses have made unsafe', async () => {
     site.setState('a', 'draining');
     site.setState('bc', 'lost');

@@ -39,7 +39,7 @@ export type BlockMove = {
   /**
    * - `placed`: every slot that has a volume has its copy or fragment.
    * - `undecodable`: step 4 applies, so the caller must queue the block before it ends the move.
-   * - `unfinished`: a volume has failed or is lacking, and the move must be repeated.
+   * - `unfinished`: a volume has failed or is lacking, or the listing is outdated. The move must be repeated.
    */
   readonly outcome: 'placed' | 'undecodable' | 'unfinished';
   /** The volumes for the entry in the repair queue. */
@@ -88,6 +88,8 @@ export async function moveFragments(
   if (after.has('failed') || after.has('unknown') || needsDrainingVolume(context, { layout, item }))
     return { ...filler.written, outcome: 'unfinished' };
   if (!after.has('lost')) return { ...filler.written, outcome: 'placed' };
+  // The collector may have deleted the block since it was listed. Queueing it would make `status` report a risk.
+  if (rebuilds && (await filler.isAnyGone(item.stored))) return { ...filler.written, outcome: 'unfinished' };
   // A block with k fragments is probably in use, and a volume may only have been busy. So `status` must count it.
   const lacking = rebuilds ? slots.flatMap(({ volume }, at) => (states[at] === 'lost' ? (volume ?? []) : [])) : [];
   return { ...filler.written, outcome: 'undecodable', lacking };
@@ -151,6 +153,12 @@ class SlotFiller {
     this.written.writes += 1;
     this.written.bytes += fragment.payloadBytes;
     return 'filled';
+  }
+
+  /** Whether a volume answers that it no longer has a fragment that it has listed. */
+  async isAnyGone(listed: readonly StoredAt[]): Promise<boolean> {
+    const stat = ({ volume: id, address }: StoredAt) => this.#ask(id, (volume, call) => volume.stat(address, call));
+    return (await allDone(listed.map(stat))).includes(undefined);
   }
 
   /** Returns the volume's answer or its error. */
