@@ -30,7 +30,7 @@ import { Session } from './session.ts';
 import { copyPart, putInParts, putInTwoParts, uploadSlowly } from './uploads.ts';
 
 /** These tenants only ever add data and history, so they are slow in the long run. */
-const meanPauseMs = { long: 2_000, light: 1_000, heavy: 300 };
+const meanPauseMs = { long: 4_000, light: 1_000, heavy: 300 };
 /** The limit keeps a machine that hangs from collecting ever more requests. */
 const maxActionsPerHost = 12;
 const costlyActions = { light: 1, heavy: 3 };

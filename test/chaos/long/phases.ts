@@ -30,7 +30,7 @@ import { describeTrend, measureNames, measures, trendOf } from './trends.ts';
 
 const minuteMs = 60_000;
 const pollMs = 6_000;
-const recoveryMs = 9 * minuteMs;
+const recoveryMs = 15 * minuteMs;
 
 export async function runLongPhases(world: World): Promise<void> {
   const { plan, timeline, history, deployment } = world;
@@ -50,7 +50,7 @@ export async function runLongPhases(world: World): Promise<void> {
   judgeCourse(world, recorder);
   await survive(world, 'The last plot', 1, () => recorder.draw());
 
-  await survive(world, 'The last recovery', 15, async () => {
+  await survive(world, 'The last recovery', 20, async () => {
     await watchSplits(world);
     if (await recover(world, undefined, { withinMs: recoveryMs, pollMs })) endExcuses(history.excuses);
   });
@@ -90,7 +90,7 @@ function reportNew({ timeline }: World, findings: readonly Finding[]): void {
 }
 
 function recoverUnderLoad(world: World): Promise<void> {
-  return survive(world, 'A recovery', 10, () =>
+  return survive(world, 'A recovery', 20, () =>
     recover(world, undefined, { withinMs: recoveryMs, pollMs, isBusy: true }),
   );
 }

@@ -10,7 +10,7 @@ export const fullMinutes = 120;
 
 /** Whatever a store keeps for hours or days must come and go many times within the run. */
 const options = {
-  'collect-period': '2min',
+  'collect-period': '1min',
   'keep-deleted': '1min',
   'undo-window': '2min',
   'keep-tombstones': '5min',
