@@ -193,14 +193,13 @@ describe('the collector', () => {
       expect((await collect()).trashed).toBe(1);
     }));
 
-  test('removes only repairs of unused blocks', () =>
+  test('removes only repairs of unused blocks, without waiting for the grace', () =>
     live(async () => {
       const garbage = await leaveGarbage();
       await put('kept', 3);
       const kept = (await listBlocks(storage)).find(({ name }) => name !== garbage.name);
       const repairs = [garbage, kept as typeof garbage].map(({ name, classId }) => ({ name, classId, volumes: [] }));
       await enqueueRepairs(storage.kv, repairs, storage.context.clock.wallMs());
-      await sleep(graceMs);
       await collect();
       expect(await countQueuedRepairs(storage.kv)).toBe(1);
     }));

@@ -199,7 +199,10 @@ export class Collector {
     await expireFinishedUploads(kv, clock.wallMs() - finishedUploadsMs, call);
   }
 
-  /** Removes unreferenced blocks from the repair queue. Their write failed, or their object was deleted. */
+  /**
+   * Removes unreferenced blocks from the repair queue. Their write failed, their object was deleted, or a scrub saw
+   * them half collected. These entries get no grace, because `status` reports a risk for as long as they exist.
+   */
   async #dropStaleRepairs(
     liveSet: LiveSet,
     upTo: Revision,
@@ -216,7 +219,7 @@ export class Collector {
   /** An entry that is newer than the barrier may belong to a write that has not committed yet. */
   async *#oldRepairs(slice: Slice, upTo: Revision, call: CallOptions): AsyncGenerator<Stored<RepairRecord>> {
     for await (const repair of scanRecords(this.#options.kv, repairCodec, keysOf('repair', slice), call)) {
-      if (repair.revision <= upTo && this.#isPastGrace(repair.record.sinceMs)) yield repair;
+      if (repair.revision <= upTo) yield repair;
     }
   }
 
