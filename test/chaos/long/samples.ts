@@ -74,8 +74,12 @@ async function measureServers({ deployment }: World) {
       .filter(({ node }) => node.name === place || node.site === place)
       .flatMap(({ text }) => [...text.matchAll(new RegExp(`^${metric}(?:\\{.*\\})? (\\S+)`, 'gm'))])
       .map(([, value]) => Number(value));
-  const freePercent = (site: string) =>
-    (100 * sum(valuesAt(site, 'copyset_volume_free_bytes'))) / sum(valuesAt(site, 'copyset_volume_capacity_bytes'));
+  const freePercent = (site: string) => {
+    const bytes = (kind: string) => valuesAt(site, `copyset_volume_${kind}_bytes`);
+    // A new disk adds free space only until it is refilled. That would fake a trend, or hide one.
+    if (Math.min(...bytes('live')) < 0.9 * Math.max(...bytes('live'))) return undefined;
+    return (100 * sum(bytes('free'))) / sum(bytes('capacity'));
+  };
   const { host } = deployment.nodes.find(({ name }) => name === sparedNode) as Node;
   const { blocks, bfree, bsize } = await statfs(host.outerPath(systemDisk));
   // A disk that is being examined cannot be unmounted after a loss of power.
