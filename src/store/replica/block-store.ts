@@ -5,7 +5,7 @@
  * Guarantees
  * - `write` resolves when W copies in W failure domains are durable, counting only volumes that confirmed in this call.
  *   Before the first write of a block, the caller takes the block out of the trash (catalog/trash.ts). A volume that
- *   already has the block keeps its copy, even a damaged one, unless the option `replace` is set.
+ *   already has the block keeps its copy, unless it is damaged or the option `replace` is set.
  * - In a coded class, `write` follows the rules of core/write-set.ts instead. A quorum of k+m waits for all fragments.
  * - `read` resolves with verified bytes or rejects. If a copy is damaged, it uses another one and adds the block to
  *   the repair queue. A file range is verified by its reader, and releasing it with `damaged` queues the repair.

@@ -204,6 +204,21 @@ describe('the collector', () => {
       expect(await countQueuedRepairs(storage.kv)).toBe(1);
     }));
 
+  test.each(['before', 'after'])('keeps the repair of a write that began %s the barrier', (when) =>
+    live(async () => {
+      if (when === 'after') await collect();
+      const { blocks, writes, clock } = storage.context;
+      const endWrite = writes.begin();
+      await enqueueRepairs(storage.kv, [{ ...blocks.seal([content(1)], 3).address, volumes: [] }], clock.wallMs());
+      const pass = collect();
+      await sleep(5_000);
+      await put('late', 1);
+      endWrite();
+      await pass;
+      expect(await countQueuedRepairs(storage.kv)).toBe(1);
+    }),
+  );
+
   test('finishes during continuous writes', () =>
     live(async () => {
       await leaveGarbage();

@@ -12,6 +12,7 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { allDone } from '../../../base/async/promises.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isMisdated } from '../../../base/clock.ts';
 import type { CopysetError } from '../../../base/errors.ts';
@@ -35,7 +36,7 @@ import type { RaiseBarrier, RunningWrites, WriteBarrier } from '../running-write
 import { LiveSet } from './live-set.ts';
 import { type BucketUsage, Marking } from './mark-phase.ts';
 import { allBlocks, keysOf, type Slice, shareOf } from './slices.ts';
-import { Sweep } from './sweep.ts';
+import { Sweep, type SweepRules } from './sweep.ts';
 
 /** Keeps a catalog that was restored from an old copy from deleting the blocks of newer objects. */
 export type HistoryGuard = {
@@ -85,6 +86,7 @@ const finishedUploadsMs = 24 * 60 * 60 * 1000;
 /** How long a standby keeps the data of a write that the home has not finished, unless the space is needed. */
 const earlyPartsMs = 24 * 60 * 60 * 1000;
 const maxOrphansPerPass = 100_000;
+const repairsDroppedAtOnce = 64;
 
 export class Collector {
   readonly #catalog: CollectorOptions['kv'];
@@ -161,7 +163,8 @@ export class Collector {
     const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
     const isDue = ({ revision, record }: TrashEntry) => revision <= upTo && isOld(record.sinceMs);
     const writtenBeforeMs = Math.min(beganMs, writes.snapshot().running()?.oldestSinceMs ?? beganMs);
-    const sweep = new Sweep(parts, { liveSet, isDue, writtenBeforeMs, confirmCatalog, confirmMarks }, call);
+    const rules = { liveSet, isDue, writtenBeforeMs, confirmCatalog, confirmMarks };
+    const sweep = new Sweep(parts, rules, call);
     const answering = inventory.answering();
     await sweep.run();
     for (const [id, error] of sweep.leftOut) onLeftOut?.(id, error);
@@ -170,7 +173,7 @@ export class Collector {
       const byClass = new Map([...sweep.referencedBytes].map(([classId, bytes]) => [classId, bytes / share]));
       this.#referenced = { byClass, atMs: markedMs, share, listed: answering.difference(sweep.leftOut) };
     }
-    if (hasOldRepairs) await this.#dropStaleRepairs(liveSet, upTo, confirmMarks, call);
+    if (hasOldRepairs) await this.#dropStaleRepairs(upTo, rules, call);
     this.#barrier = await this.#newBarrier(call);
     return sweep.counts;
   }
@@ -203,17 +206,20 @@ export class Collector {
    * Removes unreferenced blocks from the repair queue. Their write failed, their object was deleted, or a scrub saw
    * them half collected. These entries get no grace, because `status` reports a risk for as long as they exist.
    */
-  async #dropStaleRepairs(
-    liveSet: LiveSet,
-    upTo: Revision,
-    confirmMarks: () => Promise<void>,
-    call: CallOptions,
-  ): Promise<void> {
+  async #dropStaleRepairs(upTo: Revision, rules: SweepRules, call: CallOptions): Promise<void> {
+    const { kv, clock } = this.#options;
+    const { liveSet, confirmMarks, confirmCatalog } = rules;
+    const drop = async (page: readonly Stored<RepairRecord>[]) => {
+      await confirmMarks();
+      await confirmCatalog?.(call);
+      await allDone(page.map((repair) => untilAnswered(() => dequeueRepair(kv, repair, call), clock, call)));
+    };
+    const stale: Stored<RepairRecord>[] = [];
     for await (const repair of this.#oldRepairs(liveSet.slice, upTo, call)) {
       if (liveSet.has(repair.record)) continue;
-      await confirmMarks();
-      await untilAnswered(() => dequeueRepair(this.#options.kv, repair, call), this.#options.clock, call);
+      if (stale.push(repair) === repairsDroppedAtOnce) await drop(stale.splice(0));
     }
+    if (stale.length > 0) await drop(stale);
   }
 
   /** An entry that is newer than the barrier may belong to a write that has not committed yet. */

@@ -42,7 +42,7 @@ type SweepParts = {
   readonly onProgress?: ((records: number) => void) | undefined;
 };
 
-type SweepRules = {
+export type SweepRules = {
   readonly liveSet: LiveSet;
   /** Whether the block of this entry may be deleted if it is not marked. */
   readonly isDue: (entry: TrashEntry) => boolean;
