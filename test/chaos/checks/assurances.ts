@@ -196,9 +196,11 @@ export async function checkBackup(world: World, node: Node): Promise<void> {
   timeline.count('check: a backup with objects', objects.length > 0);
   if (objects.length === 0) return;
   const line = `copyset backup restore ${url} s3://${bucket} --into restored`;
+  // Even the restore of a small bucket reads all records of the snapshot.
+  const timeoutMs = world.plan.longMinutes === undefined ? 120_000 : 15 * 60_000;
   const isRestored = await insist(
     20_000,
-    async () => (await runLine(world, node, line, 120_000)).code === 0 || undefined,
+    async () => (await runLine(world, node, line, timeoutMs)).code === 0 || undefined,
   );
   if (!isRestored) return timeline.report('status', `${node.name} reports a good backup, which cannot be restored.`);
   const session = sessionAt(world, node, 'restored');
