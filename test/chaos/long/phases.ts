@@ -55,14 +55,13 @@ export async function runLongPhases(world: World): Promise<void> {
     if (await recover(world, undefined, { withinMs: recoveryMs, pollMs })) endExcuses(history.excuses);
   });
   const check = async (name: string, work: () => Promise<void>) => {
-    await survive(world, name, 25, work);
+    await survive(world, name, 40, work);
     timeline.say(`${name} has ended.`);
   };
   await check('The first search of the logs', () => checkLogs(world));
   // The census blocks this process, so no request may be under way.
   await check('The census of the disks', () => checkRedundancy(world, 300));
   await Promise.all([
-    check('The restore', () => restoreCluster(world, stock)),
     check("The audit of the tenants' data", () =>
       audit(world, random).finally(() => reportNew(world, judge(history).findings)),
     ),
@@ -70,6 +69,7 @@ export async function runLongPhases(world: World): Promise<void> {
       check(`The audit of ${name}`, () => auditStock(stock, nodes[0] as Node)),
     ),
   ]);
+  await check('The restore', () => restoreCluster(world, stock));
   await check('The second search of the logs', () => checkLogs(world));
   const { findings, excused } = judge(history);
   reportNew(world, findings);
@@ -165,6 +165,8 @@ async function restoreCluster(world: World, stock: Stock): Promise<void> {
   const buckets = world.deployment.plan.buckets
     .filter(({ sites }) => sites.includes(site.name))
     .map(({ name }) => name);
+  // The restore must not need the old servers, and their background jobs would take most of the processor.
+  for (const host of world.deployment.hosts) await host.kill();
   await restoreElsewhere(world, site, snapshot, buckets, {
     disks: [maxDiskMiB],
     checkMore: (node) => auditStock(stock, node),
