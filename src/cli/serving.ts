@@ -57,13 +57,18 @@ export async function runServer(
       return start(wanted);
     }
   };
-  const server = await start(options);
-  if (server === undefined) return stoppedEarly(terminal);
-  await onReady(server);
-  // Node writes its compile cache at exit. A server that is killed would never get the faster start.
-  flushCompileCache();
-  const again = { ...options, ...onSameAddresses(server) };
-  return await serve(server, { stopping, terminal, onFailure, startAgain: () => start(again) });
+  let again: ServerOptions | undefined;
+  const startNext = async () => {
+    if (again !== undefined) return start(again);
+    const server = await start(options);
+    if (server === undefined) return undefined;
+    await onReady(server);
+    // Node writes its compile cache at exit. A server that is killed would never get the faster start.
+    flushCompileCache();
+    again = { ...options, ...onSameAddresses(server) };
+    return server;
+  };
+  return await serve({ stopping, terminal, onFailure, startNext });
 }
 
 type EdgeRun = Pick<ServerRun, 'terminal' | 'stopping'> & { readonly onReady: (status: StatusAtEdge) => unknown };
@@ -72,16 +77,18 @@ type EdgeRun = Pick<ServerRun, 'terminal' | 'stopping'> & { readonly onReady: (s
 export async function runEdge(options: EdgeServerOptions, run: EdgeRun): Promise<ExitCode> {
   const { startEdge } = await import('../server/start-edge.ts');
   const { terminal, onReady, stopping = stopSignal() } = run;
-  const start = async (wanted: EdgeServerOptions) => {
-    const edge = await startEdge(wanted);
+  let again: EdgeServerOptions | undefined;
+  const startNext = async () => {
+    const edge = await startEdge(again ?? options);
+    if (again === undefined) {
+      const status = edge.status();
+      await onReady(status);
+      again = { ...options, listen: addressOf(status.endpoint), metricsListen: addressOf(status.metrics) };
+    }
     return { ...edge, drain: async () => edge[Symbol.asyncDispose]() };
   };
-  const first = await start(options);
-  const status = first.status();
-  await onReady(status);
-  const again = { ...options, listen: addressOf(status.endpoint), metricsListen: addressOf(status.metrics) };
   const onFailure = ({ message }: CopysetError) => terminal.err(`copyset: ${message}. Restarting the edge.\n`);
-  return serve(first, { stopping, terminal, onFailure, startAgain: () => start(again) });
+  return serve({ stopping, terminal, onFailure, startNext });
 }
 
 /** The code for managed etcd is loaded on demand, because its libraries delay the start. */
@@ -123,19 +130,21 @@ type ServeContext = {
   readonly stopping: AbortSignal;
   readonly terminal: Terminal;
   readonly onFailure: ServerRun['onFailure'];
-  readonly startAgain: () => Promise<Restartable | undefined>;
+  /** Resolves with undefined if a stop signal has interrupted the start. */
+  readonly startNext: () => Promise<Restartable | undefined>;
 };
 
 /** If the store fails again within this time, restarting does not help and the process ends with an error. */
 const minServedMs = 10_000;
 
 /** Restarts a failed store on the same addresses. Clients see a short interruption. */
-async function serve(
-  first: Restartable,
-  { stopping, terminal, onFailure, startAgain }: ServeContext,
-): Promise<ExitCode> {
+async function serve({ stopping, terminal, onFailure, startNext }: ServeContext): Promise<ExitCode> {
   let failedMs = Number.NEGATIVE_INFINITY;
-  for (let server: Restartable | undefined = first; server !== undefined; server = await startAgain()) {
+  // Each server gets its own call, because V8 keeps all variables of a waiting function alive. A failed server, or the
+  // stack trace of its error, would keep its caches in memory.
+  const serveOnce = async (): Promise<ExitCode | 'restart'> => {
+    const server = await startNext();
+    if (server === undefined) return stoppedEarly(terminal);
     const failure = await failureOf(server, stopping);
     await server.drain();
     if (failure === undefined) return exitCodes.ok;
@@ -143,8 +152,12 @@ async function serve(
     if (isSoon && failure.code !== 'not_serving') return reportError(failure, terminal, false);
     failedMs = systemClock.monotonicMs();
     onFailure(failure);
+    return 'restart';
+  };
+  for (;;) {
+    const outcome = await serveOnce();
+    if (outcome !== 'restart') return outcome;
   }
-  return stoppedEarly(terminal);
 }
 
 /** Waits until the server fails and returns the error. Returns undefined if a signal stops the server first. */
