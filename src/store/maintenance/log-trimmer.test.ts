@@ -62,8 +62,14 @@ test('a node that becomes the coordinator knows the revision of an hour ago', as
 });
 
 test('a coordinator that keeps restarting still limits the log', async () => {
-  for (let starts = 0; starts < 3; starts++) await run(start('a'), 50);
+  for (let starts = 0; starts < 50; starts++) await run(start('a'), 3);
   expect(await run(start('a'), 1)).toBe(retained.afterStart);
+});
+
+test('a site keeps only an hour, even if no coordinator runs for that long', async () => {
+  await run(start('a'), 45);
+  expect(await run(start('a'), 45)).toBe(60);
+  expect(await run(start('a'), 6)).toBe(60);
 });
 
 test('the hour is given up if the catalog needs the space', async () => {

@@ -4,8 +4,10 @@
  * hour. A limit in bytes overrides that hour and all cursors.
  *
  * Revisions have no dates, and a wall clock can jump. Each node therefore notes the revision in every round, with its
- * monotonic clock, so that it knows the revision of an hour ago if it is the coordinator.
+ * monotonic clock, so that it knows the revision of an hour ago if it is the coordinator. In its first hour, it
+ * estimates that revision from the rate of commits since its start.
  */
+import { present } from '../../base/assert.ts';
 import type { Clock } from '../../base/clock.ts';
 import { GiB, MiB } from '../../base/units.ts';
 import { trimChanges } from '../catalog/cursors.ts';
@@ -21,11 +23,13 @@ export type LogTrimmerOptions = {
 };
 
 const retainedMs = 3_600_000;
+/** A shorter time says too little about the rate of commits. */
+const minObservedMs = 300_000;
 /** The log also retains any older revisions that a reader still needs. */
 const retainedRevisions = {
   atLeast: 100_000,
   whenFull: 1_000,
-  /** This applies in the first hour of a process. Without a limit, nodes that keep restarting would never trim. */
+  /** This applies in the first minutes after a start. Without it, nodes that keep restarting would never trim. */
   afterStart: 10_000_000,
 };
 /** From this share of etcd's quota on, the hour is given up, so that the log never causes a warning about space. */
@@ -76,15 +80,18 @@ export class LogTrimmer {
     });
   }
 
-  /** Notes the current revision. Returns undefined in the first hour. */
+  /** Notes the current revision. Returns undefined in the first minutes. */
   #revisionAnHourAgo(revision: Revision): Revision | undefined {
     const { clock } = this.#options;
     // The time is taken after the read, so that a slow read cannot make the revision seem older than it is.
     const nowMs = clock.monotonicMs();
     const oldAt = this.#noted.findLastIndex(({ atMs }) => nowMs - atMs >= retainedMs);
-    const old = this.#noted[oldAt];
     this.#noted = [...this.#noted.slice(Math.max(0, oldAt)), { revision, atMs: nowMs }];
-    return old?.revision;
+    const oldest = present(this.#noted[0], 'a noted revision');
+    const observedMs = nowMs - oldest.atMs;
+    if (observedMs < minObservedMs) return undefined;
+    if (observedMs >= retainedMs) return oldest.revision;
+    return revision - Math.ceil(((revision - oldest.revision) * retainedMs) / observedMs);
   }
 }
 
