@@ -51,6 +51,8 @@ export type CreateOptions = WorkOptions &
     readonly postponesBase?: boolean;
     /** A base calls this with the number of records that it has read so far. */
     readonly onScanned?: (records: number) => void;
+    /** The names of the cursors that the run leaves in the change log begin with this text. */
+    readonly cursorPrefix?: string;
     /** Only tests set this. */
     readonly limits?: Partial<typeof defaultLimits>;
   };
@@ -115,7 +117,7 @@ export async function createSnapshot(
   return { snapshot: draft.snapshot, earlier: access.snapshots, unreadable: draft.unreadable };
 }
 
-type RenewOptions = Pick<CreateOptions, 'signal' | 'onScanned'> & {
+type RenewOptions = Pick<CreateOptions, 'signal' | 'onScanned' | 'cursorPrefix'> & {
   readonly periodMs: number;
   /** This must call `add`, which adds a snapshot of the present state. */
   readonly update: (add: () => Promise<void>) => Promise<void>;
@@ -196,7 +198,7 @@ class Run {
     this.#source = source;
     this.#options = options;
     this.#limits = { ...defaultLimits, ...options.limits };
-    this.#cursor = `${reader} ${repository.files.url}`;
+    this.#cursor = `${options.cursorPrefix ?? ''}${reader} ${repository.files.url}`;
     this.#followedAtMs = repository.clock.monotonicMs();
     this.#call = { signal: options.signal };
     this.#records = new Records(repository);

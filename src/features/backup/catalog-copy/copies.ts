@@ -39,6 +39,7 @@ import { prune } from '../prune.ts';
 import type { Repository } from '../repository.ts';
 import { noteDamage } from '../verify.ts';
 import type { Source } from '../write-access.ts';
+import { cursorPrefixOf, removeFormerCursors } from './cursors.ts';
 import { findDamagedFiles } from './find-damage.ts';
 import { chooseDiskHolders, chooseEngineHolders, copyUrl, maxCopies, prepareCopy } from './location.ts';
 
@@ -106,6 +107,10 @@ export class CatalogCopies {
     };
     for (let at = 0; at < (usesDisks ? 2 * maxCopies : maxCopies); at++)
       this.#jobs.every('copy of the catalog', rules, (call) => this.#round(this.#holders()[at], call));
+    const cleanUp: JobRules = { on: 'coordinator', withOldCatalog: 'pause', pauseMs: periodMs };
+    this.#jobs.every('cursors of former catalog copies', cleanUp, (call) =>
+      removeFormerCursors(options.source.kv, () => this.#holders(), call),
+    );
   }
 
   async status(call: CallOptions = {}): Promise<CatalogCopyStatus[]> {
@@ -254,7 +259,8 @@ export class CatalogCopies {
     const onScanned = (records: number) => {
       progress.scannedRecords = records;
     };
-    const add = () => createSnapshot(repository, source, { ...call, scope: 'catalog', postponesBase: true, onScanned });
+    const common = { ...call, onScanned, cursorPrefix: cursorPrefixOf(id) };
+    const add = () => createSnapshot(repository, source, { ...common, scope: 'catalog', postponesBase: true });
     let damaged: string[] = [];
     let pauseMs = refreshMs;
     if (verifies) {
@@ -285,7 +291,7 @@ export class CatalogCopies {
       throw error;
     });
     if (verifies) this.#verifyAtMs.set(id, clock.monotonicMs() + pauseMs);
-    if (renews) await renewBase(repository, source, { ...call, periodMs, update, onScanned });
+    if (renews) await renewBase(repository, source, { ...common, periodMs, update });
   }
 }
 

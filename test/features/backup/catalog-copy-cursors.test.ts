@@ -1,0 +1,49 @@
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { present } from '../../../src/base/assert.ts';
+import { systemClock as clock } from '../../../src/base/clock.ts';
+import { JobRunner } from '../../../src/base/jobs/runner.ts';
+import { silentLog as log } from '../../../src/base/observe/log.ts';
+import { CatalogCopies } from '../../../src/features/backup/catalog-copy/copies.ts';
+import { removeFormerCursors } from '../../../src/features/backup/catalog-copy/cursors.ts';
+import { openCursor } from '../../../src/store/catalog/cursors.ts';
+import { allCursors } from '../../../src/store/catalog/records/cursor.ts';
+import { Backups, secret } from './in-memory.ts';
+
+const waiting = { timeout: 20_000 };
+
+test('a copy of the catalog keeps the change log only until its volume is lost', async () => {
+  await using stack = new AsyncDisposableStack();
+  const path = stack.adopt(await mkdtemp(join(tmpdir(), 'copyset-copy-')), (made) => rm(made, { recursive: true }));
+  const { source, storage, volume } = await Backups.start();
+  const { registry } = storage;
+  const entry = { ...present(registry.all()[0], 'the volume').entry, path };
+  registry.set(entry, volume);
+  const readers = async () => {
+    const { entries } = await source.kv.range({ ...allCursors, limit: 10 });
+    return entries.map(({ key }) => Buffer.from(key.subarray(1)).toString());
+  };
+  await openCursor(source.kv, 'collector');
+  const copies = new CatalogCopies({
+    source,
+    registry,
+    history: { isOld: false, guardPass: async () => async () => undefined },
+    isCoordinator: () => true,
+    rootSecret: () => secret,
+    usesDisks: true,
+    periodMs: 100,
+    workDir: join(path, 'server'),
+    clock,
+    log,
+    runner: new JobRunner({ clock, log, facts: { isCoordinator: () => true, isCatalogOld: () => false } }),
+  });
+  stack.defer(() => copies.stop());
+  await expect.poll(() => copies.status(), waiting).toMatchObject([{ exists: true }]);
+  await removeFormerCursors(source.kv, () => [entry], {});
+  expect(await readers()).toHaveLength(2);
+
+  registry.set({ ...entry, state: 'lost' }, volume);
+  await expect.poll(readers, waiting).toEqual(['collector']);
+});
