@@ -10,6 +10,7 @@ import { silentLog as log } from '../../base/observe/log.ts';
 import { systemRandom as random } from '../../base/random.ts';
 import { keyOf } from '../catalog/codec/keys.ts';
 import { readNewestMark } from '../catalog/history.ts';
+import { countQueuedRepairs, enqueueRepairs } from '../catalog/repair-queue.ts';
 import { trashBlocks } from '../catalog/trash.ts';
 import { type Kv, withCommit } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
@@ -148,6 +149,25 @@ test('a pass that is running while the database is replaced purges nothing', asy
   onToken = restore;
   await expect(collector.collect()).rejects.toMatchObject({ code: 'busy' });
   expect(await repair.inventory.countCopies()).toBe(3);
+});
+
+test('a pass that is running while the database is replaced drops no repair', async () => {
+  const database = new MemoryKv({ random });
+  const { history, kv } = await startProcess(database);
+  let onList = async () => {};
+  const openVolume = async (id: VolumeId) => {
+    const volume = new MemoryVolume({ id, clock });
+    return wrapVolume(volume, { list: (query) => onList().then(() => volume.list(query)) });
+  };
+  const { store, repair, context } = await startMemoryStorage({ volumes: 3, kv, openVolume });
+  const collector = new Collector({ ...repair, blocks: context.blocks, writes: context.writes, history });
+  await enqueueRepairs(kv, [{ ...context.blocks.seal([utf8('content')], 3).address, volumes: [] }], 0);
+  const restore = await dump(database);
+  await store.createBucket('later');
+  let restoring: Promise<void> | undefined;
+  onList = () => (restoring ??= restore());
+  await expect(collector.collect()).rejects.toMatchObject({ code: 'busy' });
+  expect(await countQueuedRepairs(kv)).toBe(1);
 });
 
 test('a mark that cannot be read is reported, unless its whole volume fails', async () => {

@@ -92,7 +92,7 @@ test('a drill does not pass with the snapshot of another copy of the store', asy
   expect((await run('verify')).code).toBe(0);
 });
 
-test('an empty replacement store is told to restore the backups before it adopts them', async () => {
+test('status advises an empty store to restore the backups, and only then to adopt them', async () => {
   const { site, client, url, run, create } = await startWithBackups();
   await client.putObject({ Bucket: 'models', Key: 'key', Body: 'content' });
   await create();

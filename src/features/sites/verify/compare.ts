@@ -7,6 +7,7 @@
  *    has everything that the other had, and reads it again. If neither copy has changed, the log will never make them
  *    equal, so they differ. If a copy has changed and they are still unequal, the step is repeated.
  */
+import { inBatches } from '../../../base/async/batches.ts';
 import { hex } from '../../../base/bytes.ts';
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -171,10 +172,4 @@ function keepsChanging(what: string): CopysetError {
 
 function nameOf({ key, stamp, site }: VersionName): VersionName {
   return { key, stamp, site };
-}
-
-export async function* inBatches<T>(items: AsyncIterable<T>, size: number): AsyncGenerator<T[]> {
-  const batch: T[] = [];
-  for await (const item of items) if (batch.push(item) === size) yield batch.splice(0);
-  if (batch.length > 0) yield batch;
 }

@@ -4,6 +4,7 @@
  */
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { inBatches } from '../../../base/async/batches.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
@@ -20,7 +21,7 @@ import { askLong, type ProgressOptions } from '../long-calls.ts';
 import type { SiteParts } from '../parts.ts';
 import type { VerifyRequest } from '../replication.ts';
 import type { Partner } from '../roles/agree.ts';
-import { Comparison, inBatches } from './compare.ts';
+import { Comparison } from './compare.ts';
 import { compareSettings, describePair, kindsOf, type Pair } from './differences.ts';
 import { compareRanges, type Outcome, reportVerification, runVerification } from './messages.ts';
 import { repairSettings, repairVersion } from './repair.ts';

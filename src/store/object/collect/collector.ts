@@ -12,6 +12,7 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { inBatches } from '../../../base/async/batches.ts';
 import { allDone } from '../../../base/async/promises.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isMisdated } from '../../../base/clock.ts';
@@ -209,17 +210,13 @@ export class Collector {
   async #dropStaleRepairs(upTo: Revision, rules: SweepRules, call: CallOptions): Promise<void> {
     const { kv, clock } = this.#options;
     const { liveSet, confirmMarks, confirmCatalog } = rules;
-    const drop = async (page: readonly Stored<RepairRecord>[]) => {
+    for await (const page of inBatches(this.#oldRepairs(liveSet.slice, upTo, call), repairsDroppedAtOnce)) {
+      const stale = page.filter(({ record }) => !liveSet.has(record));
+      if (stale.length === 0) continue;
       await confirmMarks();
       await confirmCatalog?.(call);
-      await allDone(page.map((repair) => untilAnswered(() => dequeueRepair(kv, repair, call), clock, call)));
-    };
-    const stale: Stored<RepairRecord>[] = [];
-    for await (const repair of this.#oldRepairs(liveSet.slice, upTo, call)) {
-      if (liveSet.has(repair.record)) continue;
-      if (stale.push(repair) === repairsDroppedAtOnce) await drop(stale.splice(0));
+      await allDone(stale.map((repair) => untilAnswered(() => dequeueRepair(kv, repair, call), clock, call)));
     }
-    if (stale.length > 0) await drop(stale);
   }
 
   /** An entry that is newer than the barrier may belong to a write that has not committed yet. */
