@@ -210,12 +210,16 @@ export class Collector {
   async #dropStaleRepairs(upTo: Revision, rules: SweepRules, call: CallOptions): Promise<void> {
     const { kv, clock } = this.#options;
     const { liveSet, confirmMarks, confirmCatalog } = rules;
-    for await (const page of inBatches(this.#oldRepairs(liveSet.slice, upTo, call), repairsDroppedAtOnce)) {
-      const stale = page.filter(({ record }) => !liveSet.has(record));
-      if (stale.length === 0) continue;
+    for await (const stale of inBatches(this.#staleRepairs(liveSet, upTo, call), repairsDroppedAtOnce)) {
       await confirmMarks();
       await confirmCatalog?.(call);
       await allDone(stale.map((repair) => untilAnswered(() => dequeueRepair(kv, repair, call), clock, call)));
+    }
+  }
+
+  async *#staleRepairs(liveSet: LiveSet, upTo: Revision, call: CallOptions): AsyncGenerator<Stored<RepairRecord>> {
+    for await (const repair of this.#oldRepairs(liveSet.slice, upTo, call)) {
+      if (!liveSet.has(repair.record)) yield repair;
     }
   }
 
