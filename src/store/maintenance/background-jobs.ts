@@ -274,9 +274,8 @@ function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): vo
     runner.every('count of catalog shares', { ...listing, pauseMs: diskSpacePauseMs }, ({ signal }) =>
       catalogShares.round(storage.context.kv, { signal }),
     );
-  // The other nodes only note the revisions, in case they become the coordinator.
   const trimmer = new LogTrimmer({ catalog, clock: storage.repair.clock, duties });
-  runner.every('log trimmer', { ...everywhere, pauseMs: LogTrimmer.pauseMs, stalledAfterMs: hourMs }, ({ signal }) =>
+  runner.every('log trimmer', { ...expiring, pauseMs: LogTrimmer.pauseMs, stalledAfterMs: hourMs }, ({ signal }) =>
     trimmer.round(signal),
   );
 }

@@ -1,22 +1,23 @@
 import { beforeEach, expect, test } from 'vitest';
-import { totalBytes, utf8 } from '../../base/bytes.ts';
+import { equalBytes, totalBytes, utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { seededRandom } from '../../base/random.ts';
 import { GiB } from '../../base/units.ts';
 import { openCursor, removeCursor } from '../catalog/cursors.ts';
+import { jobPositionKey } from '../catalog/records/job-position.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { LogTrimmer } from './log-trimmer.ts';
 
 const { signal } = new AbortController();
-const retained = { atLeast: 5, whenFull: 2, afterStart: 80 };
+const retained = { atLeast: 5, whenFull: 2 };
 const quotaBytes = 1_000_000;
 
 let kv: MemoryKv;
-let state: { nowMs: number; wallMs: number; isCoordinator: boolean; isFull: boolean; usedBytes: number };
+let state: { nowMs: number; wallMs: number; isFull: boolean; usedBytes: number };
 
 beforeEach(() => {
   kv = new MemoryKv({ random: seededRandom(1) });
-  state = { nowMs: 0, wallMs: 0, isCoordinator: true, isFull: false, usedBytes: 0 };
+  state = { nowMs: 0, wallMs: 0, isFull: false, usedBytes: 0 };
 });
 
 function start(node: string | undefined, { reportsSpace = true, quota = quotaBytes } = {}): LogTrimmer {
@@ -29,7 +30,7 @@ function start(node: string | undefined, { reportsSpace = true, quota = quotaByt
       status: async () => ({ ...(await kv.status()), journals: [], ...(reportsSpace && { space: space() }) }),
     },
     clock: { ...systemClock, monotonicMs: () => state.nowMs, wallMs: () => state.wallMs },
-    duties: { node, isCoordinator: () => state.isCoordinator },
+    duties: { node },
     retained,
   });
 }
@@ -45,31 +46,39 @@ async function run(trimmer: LogTrimmer, minutes: number): Promise<number> {
   return revision - trimmedTo;
 }
 
+async function retainedMinutes(): Promise<number> {
+  const changes = await kv.changes((await kv.status()).trimmedTo, 1_000);
+  return changes.filter(({ puts }) => puts.some(({ key }) => equalBytes(key, utf8('Z')))).length;
+}
+
 test('a site keeps the changes of an hour, even if the date jumps', async () => {
   const trimmer = start('a');
-  expect(await run(trimmer, 30)).toBe(30);
+  await run(trimmer, 30);
   state.wallMs += 86_400_000;
-  expect(await run(trimmer, 1)).toBe(31);
-  expect(await run(trimmer, 100)).toBe(60);
+  await run(trimmer, 1);
+  expect(await retainedMinutes()).toBe(31);
+  await run(trimmer, 100);
+  expect(await retainedMinutes()).toBe(60);
 });
 
-test('a node that becomes the coordinator knows the revision of an hour ago', async () => {
-  const trimmer = start('a');
-  state.isCoordinator = false;
-  expect(await run(trimmer, 100)).toBe(100);
-  state.isCoordinator = true;
-  expect(await run(trimmer, 1)).toBe(60);
+test('each new coordinator adds only a minute to the hour', async () => {
+  for (const node of ['a', 'b', 'c']) await run(start(node), 45);
+  expect(await retainedMinutes()).toBe(61);
 });
 
-test('a coordinator that keeps restarting still limits the log', async () => {
-  for (let starts = 0; starts < 50; starts++) await run(start('a'), 3);
-  expect(await run(start('a'), 1)).toBe(retained.afterStart);
+test('neither quick restarts nor two coordinators at once shorten the hour', async () => {
+  const [first, second] = [start('a'), start('b')];
+  for (let minute = 0; minute < 100; minute++) {
+    await run(first, 1);
+    for (const other of [second, start('c')]) await other.round(signal);
+  }
+  expect(await retainedMinutes()).toBe(60);
 });
 
-test('a site keeps only an hour, even if no coordinator runs for that long', async () => {
-  await run(start('a'), 45);
-  expect(await run(start('a'), 45)).toBe(60);
-  expect(await run(start('a'), 6)).toBe(60);
+test('a damaged list of revisions is replaced', async () => {
+  await kv.commit({ put: [{ key: jobPositionKey('trim', undefined), value: Uint8Array.of(1, 255) }] });
+  await run(start('a'), 100);
+  expect(await retainedMinutes()).toBe(60);
 });
 
 test('the hour is given up if the catalog needs the space', async () => {
@@ -97,8 +106,8 @@ test('a long log is trimmed in steps, so that no call of the database runs into 
     steps.push(upTo - status.trimmedTo);
     status.trimmedTo = upTo;
   };
-  await start('a').round(signal);
-  expect(status.trimmedTo).toBe(status.revision - retained.afterStart);
+  await start(undefined).round(signal);
+  expect(status.trimmedTo).toBe(status.revision - retained.atLeast);
   expect(Math.max(...steps)).toBeLessThanOrEqual(50_000);
 });
 
@@ -122,7 +131,7 @@ test('etcd keeps a long log only for a running reader', async () => {
   for (let at = 0; at < 300; at++) await kv.commit({ put });
   expect(await run(start('a', { quota }), 1)).toBeGreaterThan(300);
   await removeCursor(kv, 'running');
-  expect(await run(start('a', { quota }), 1)).toBe(retained.afterStart);
+  expect(await run(start('a', { quota }), 1)).toBeLessThan(280);
 });
 
 test('a waiting reader keeps the log until a scan is cheaper, or the space is needed', async () => {

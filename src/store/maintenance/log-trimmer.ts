@@ -3,14 +3,18 @@
  * meanwhile, and in a large site heartbeats alone use 100,000 revisions in about a minute. So a site keeps the last
  * hour. A limit in bytes overrides that hour and all cursors.
  *
- * Revisions have no dates, and a wall clock can jump. Each node therefore notes the revision in every round, with its
- * monotonic clock, so that it knows the revision of an hour ago if it is the coordinator. In its first hour, it
- * estimates that revision from the rate of commits since its start.
+ * Revisions have no dates, and a wall clock can jump. The coordinator therefore adds the current revision to a list
+ * whenever it has seen that list unchanged for a minute of its monotonic clock. The list is stored in the catalog, so
+ * that the next coordinator continues it. Outages and lost writes only make the hour longer.
  */
-import { present } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
+import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { GiB, MiB } from '../../base/units.ts';
+import { listField, uintField } from '../catalog/codec/fields.ts';
+import { defineRecord, required } from '../catalog/codec/record.ts';
 import { trimChanges } from '../catalog/cursors.ts';
+import { JobPosition } from '../catalog/job-positions.ts';
 import type { KvStatus, Revision } from '../kv/kv.ts';
 import type { OpenCatalog } from '../startup/catalog/open-catalog.ts';
 import type { Duties } from './duties.ts';
@@ -18,20 +22,14 @@ import type { Duties } from './duties.ts';
 export type LogTrimmerOptions = {
   readonly catalog: Pick<OpenCatalog, 'kv' | 'status' | 'isFull' | 'hasQuota'>;
   readonly clock: Clock;
-  readonly duties: Pick<Duties, 'node' | 'isCoordinator'>;
+  readonly duties: Pick<Duties, 'node'>;
   readonly retained?: typeof retainedRevisions;
 };
 
-const retainedMs = 3_600_000;
-/** A shorter time says too little about the rate of commits. */
-const minObservedMs = 300_000;
+const minuteMs = 60_000;
+const retainedMinutes = 60;
 /** The log also retains any older revisions that a reader still needs. */
-const retainedRevisions = {
-  atLeast: 100_000,
-  whenFull: 1_000,
-  /** This applies in the first minutes after a start. Without it, nodes that keep restarting would never trim. */
-  afterStart: 10_000_000,
-};
+const retainedRevisions = { atLeast: 100_000, whenFull: 1_000 };
 /** From this share of etcd's quota on, the hour is given up, so that the log never causes a warning about space. */
 const maxShareOfQuota = 0.25;
 /** From this share on, the log is no longer kept for the next backup. */
@@ -47,51 +45,70 @@ const maxIdleEtcdLogBytes = 128 * MiB;
 /** This size is assumed while a driver cannot tell the size of its log. */
 const usualRevisionBytes = 512;
 
+/** The revisions are at least a minute apart, and the oldest comes first. */
+const codec = defineRecord('recent revisions', 1, { revisions: required(1, listField(uintField)) });
+
 export class LogTrimmer {
-  static readonly pauseMs = 60_000;
+  /** The extra second allows for a timer that fires early. */
+  static readonly pauseMs = minuteMs + 1_000;
   readonly #options: LogTrimmerOptions;
-  /** Oldest first. Only the first one can be older than an hour. */
-  #noted: { readonly revision: Revision; readonly atMs: number }[] = [];
+  readonly #stored: JobPosition<{ readonly revisions: readonly Revision[] }>;
+  /** The newest revision of the stored list, and since when this process knows it. */
+  #newest: { readonly revision: Revision | undefined; readonly sinceMs: number } | undefined;
+  #isFirstRound = true;
 
   constructor(options: LogTrimmerOptions) {
     this.#options = options;
+    this.#stored = new JobPosition({ kv: options.catalog.kv, clock: options.clock }, { job: 'trim', codec });
   }
 
   async round(signal: AbortSignal): Promise<void> {
     const { catalog, duties, retained = retainedRevisions } = this.#options;
     const status = await catalog.kv.status({ signal });
-    const hourAgo = this.#revisionAnHourAgo(status.revision) ?? status.revision - retained.afterStart;
-    if (!duties.isCoordinator()) return;
     const { space } = await catalog.status();
     const usedShare = space === undefined ? 0 : space.usedBytes / space.quotaBytes;
     // In the first round, the database may not have been asked yet.
-    const isSpaceUnknown = space === undefined && catalog.hasQuota === true && this.#noted.length > 1;
+    const isSpaceUnknown = space === undefined && catalog.hasQuota === true && !this.#isFirstRound;
+    this.#isFirstRound = false;
     const isFull = catalog.isFull();
     // On one machine, nothing is committed while the process is down, so a restart needs no long log.
     const keepsHour = duties.node !== undefined && !isFull && !isSpaceUnknown && usedShare < maxShareOfQuota;
     const maxShare = usedShare < nearlyFullShare ? maxLog.shareOfQuota : maxLog.shareWhenNearlyFull;
     const maxBytes = Math.min(maxLog.bytes, maxShare * (space?.quotaBytes ?? Number.POSITIVE_INFINITY));
+    // The limits in bytes must apply even if the list cannot be read or written.
+    const keepAfter = keepsHour ? ((await this.#revisionAnHourAgo({ signal }).catch(throwIfBug)) ?? 0) : undefined;
     await trimChanges(catalog.kv, isFull ? retained.whenFull : retained.atLeast, {
       signal,
-      keepAfter: keepsHour ? hourAgo : undefined,
+      keepAfter,
       dropIdleUpTo: catalog.hasQuota === true ? startWithin(maxIdleEtcdLogBytes, status) : undefined,
       dropUpTo: startWithin(maxBytes, status),
       isSpaceNeeded: isFull || isSpaceUnknown || usedShare >= tightShareOfQuota,
     });
   }
 
-  /** Notes the current revision. Returns undefined in the first minutes. */
-  #revisionAnHourAgo(revision: Revision): Revision | undefined {
-    const { clock } = this.#options;
-    // The time is taken after the read, so that a slow read cannot make the revision seem older than it is.
-    const nowMs = clock.monotonicMs();
-    const oldAt = this.#noted.findLastIndex(({ atMs }) => nowMs - atMs >= retainedMs);
-    this.#noted = [...this.#noted.slice(Math.max(0, oldAt)), { revision, atMs: nowMs }];
-    const oldest = present(this.#noted[0], 'a noted revision');
-    const observedMs = nowMs - oldest.atMs;
-    if (observedMs < minObservedMs) return undefined;
-    if (observedMs >= retainedMs) return oldest.revision;
-    return revision - Math.ceil(((revision - oldest.revision) * retainedMs) / observedMs);
+  /** Extends the list if that is due. Returns undefined while the list covers less than an hour. */
+  async #revisionAnHourAgo(call: CallOptions): Promise<Revision | undefined> {
+    const { catalog, clock } = this.#options;
+    let revisions = await this.#readRevisions(call);
+    if (this.#newest === undefined || this.#newest.revision !== revisions.at(-1))
+      this.#newest = { revision: revisions.at(-1), sinceMs: clock.monotonicMs() };
+    if (clock.monotonicMs() - this.#newest.sinceMs >= minuteMs) {
+      const { revision } = await catalog.kv.status(call);
+      revisions = [...revisions.slice(-retainedMinutes), revision];
+      await this.#stored.save({ revisions }, call);
+      this.#newest = { revision, sinceMs: clock.monotonicMs() };
+    }
+    return revisions.length > retainedMinutes ? revisions[0] : undefined;
+  }
+
+  /** A damaged list is started anew. */
+  async #readRevisions(call: CallOptions): Promise<readonly Revision[]> {
+    try {
+      return (await this.#stored.read(call))?.revisions ?? [];
+    } catch (error) {
+      if (isCopysetError(error, 'format.damaged', 'catalog.damaged')) return [];
+      throw error;
+    }
   }
 }
 
