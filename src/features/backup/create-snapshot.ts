@@ -51,7 +51,7 @@ export type CreateOptions = WorkOptions &
     readonly postponesBase?: boolean;
     /** A base calls this with the number of records that it has read so far. */
     readonly onScanned?: (records: number) => void;
-    /** The names of the cursors that the run leaves in the change log begin with this text. */
+    /** The run names its cursors in the change log after this text instead of the repository's URL. */
     readonly cursorPrefix?: string;
     /** Only tests set this. */
     readonly limits?: Partial<typeof defaultLimits>;
@@ -198,7 +198,7 @@ class Run {
     this.#source = source;
     this.#options = options;
     this.#limits = { ...defaultLimits, ...options.limits };
-    this.#cursor = `${options.cursorPrefix ?? ''}${reader} ${repository.files.url}`;
+    this.#cursor = options.cursorPrefix ? options.cursorPrefix + reader : `${reader} ${repository.files.url}`;
     this.#followedAtMs = repository.clock.monotonicMs();
     this.#call = { signal: options.signal };
     this.#records = new Records(repository);
