@@ -5,6 +5,7 @@ import type { Reply } from '../../../api/s3/operation.ts';
 import { charged } from '../../../api/s3/transfer-memory.ts';
 import { computeInSteps, mapInSteps } from '../../../base/async/steps.ts';
 import { copiesOf } from '../../../base/byte-stages.ts';
+import type { Computation } from '../../../base/computation.ts';
 import { MiB } from '../../../base/units.ts';
 import { type Commit, hashOf } from '../../../clients/hub/format/documents.ts';
 import { revisionPrefix } from '../../../clients/hub/format/layout.ts';
@@ -99,14 +100,16 @@ const changeSchema = v.variant('key', [
   v.object({ key: v.literal('deletedFolder'), value: v.object({ path }) }),
 ]);
 
-function toChange({ key, value }: v.InferOutput<typeof changeSchema>): FileChange {
+function* decodingChange({ key, value }: v.InferOutput<typeof changeSchema>): Computation<FileChange> {
   if (key === 'lfsFile') return { kind: 'large', path: value.path, sha256: value.oid, size: value.size };
   if (key === 'deletedFile') return { kind: 'deletion', of: 'file', path: value.path };
   if (key === 'deletedFolder') return { kind: 'deletion', of: 'folder', path: value.path.replace(/\/$/, '') };
   const content = Buffer.from(value.content, value.encoding);
+  yield;
   // Node.js skips the characters that are not base64, so a damaged file would be stored.
   if (value.encoding === 'base64' && content.toString('base64') !== value.content)
     throw hubError('BadRequest', `The content of ${value.path.slice(0, 200)} is not valid base64`);
+  yield;
   return { kind: 'small', path: value.path, content };
 }
 
@@ -127,7 +130,7 @@ async function commitFiles(call: HubCall): Promise<Reply> {
     let count = 0;
     for await (const line of lines) {
       count += 1;
-      yield toChange(await parseJson(changeSchema, line));
+      yield await computeInSteps(decodingChange(await parseJson(changeSchema, line)));
     }
     received.resolve();
     memory.use(await reserveCommit(call, repository, branch, count));
