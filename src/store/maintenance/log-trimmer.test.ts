@@ -1,6 +1,7 @@
 import { beforeEach, expect, test } from 'vitest';
 import { equalBytes, totalBytes, utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import { GiB } from '../../base/units.ts';
 import { openCursor, removeCursor } from '../catalog/cursors.ts';
@@ -121,6 +122,16 @@ test('the log has a limit in bytes, which overrides the hour and every cursor', 
   expect(bytes).toBeGreaterThan(quotaBytes / 16);
   state.usedBytes = 0.8 * quotaBytes;
   expect(await run(start('a'), 2)).toBeLessThan(kept.length / 2);
+});
+
+test('a list of revisions that cannot be written is reported, and the limit in bytes still applies', async () => {
+  const trimmer = start('a');
+  await run(trimmer, 1);
+  for (let at = 0; at < 50; at++) await kv.commit({ put: [{ key: utf8('Z'), value: new Uint8Array(10_000) }] });
+  state.nowMs += 60_000;
+  kv.commit = () => Promise.reject(new CopysetError('busy', 'the database is overloaded'));
+  await expect(trimmer.round(signal)).rejects.toMatchObject({ code: 'busy' });
+  expect((await kv.status()).trimmedTo).toBeGreaterThan(25);
 });
 
 test('etcd keeps a long log only for a running reader', async () => {

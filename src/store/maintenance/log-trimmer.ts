@@ -5,11 +5,11 @@
  *
  * Revisions have no dates, and a wall clock can jump. The coordinator therefore adds the current revision to a list
  * whenever it has seen that list unchanged for a minute of its monotonic clock. The list is stored in the catalog, so
- * that the next coordinator continues it. Outages and lost writes only make the hour longer.
+ * that the next coordinator continues it. Outages, slow rounds and lost writes only make the hour longer.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
-import { isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { isCopysetError } from '../../base/errors.ts';
 import { GiB, MiB } from '../../base/units.ts';
 import { listField, uintField } from '../catalog/codec/fields.ts';
 import { defineRecord, required } from '../catalog/codec/record.ts';
@@ -75,8 +75,9 @@ export class LogTrimmer {
     const keepsHour = duties.node !== undefined && !isFull && !isSpaceUnknown && usedShare < maxShareOfQuota;
     const maxShare = usedShare < nearlyFullShare ? maxLog.shareOfQuota : maxLog.shareWhenNearlyFull;
     const maxBytes = Math.min(maxLog.bytes, maxShare * (space?.quotaBytes ?? Number.POSITIVE_INFINITY));
-    // The limits in bytes must apply even if the list cannot be read or written.
-    const keepAfter = keepsHour ? ((await this.#revisionAnHourAgo({ signal }).catch(throwIfBug)) ?? 0) : undefined;
+    const hourAgo = keepsHour ? this.#revisionAnHourAgo({ signal }) : undefined;
+    // The limits in bytes must apply even if the list cannot be read or written, so that failure is reported last.
+    const keepAfter = await hourAgo?.catch(() => 0);
     await trimChanges(catalog.kv, isFull ? retained.whenFull : retained.atLeast, {
       signal,
       keepAfter,
@@ -84,10 +85,11 @@ export class LogTrimmer {
       dropUpTo: startWithin(maxBytes, status),
       isSpaceNeeded: isFull || isSpaceUnknown || usedShare >= tightShareOfQuota,
     });
+    await hourAgo;
   }
 
-  /** Extends the list if that is due. Returns undefined while the list covers less than an hour. */
-  async #revisionAnHourAgo(call: CallOptions): Promise<Revision | undefined> {
+  /** Extends the list if that is due. Returns 0 while the list covers less than an hour. */
+  async #revisionAnHourAgo(call: CallOptions): Promise<Revision> {
     const { catalog, clock } = this.#options;
     let revisions = await this.#readRevisions(call);
     if (this.#newest === undefined || this.#newest.revision !== revisions.at(-1))
@@ -98,7 +100,7 @@ export class LogTrimmer {
       await this.#stored.save({ revisions }, call);
       this.#newest = { revision, sinceMs: clock.monotonicMs() };
     }
-    return revisions.length > retainedMinutes ? revisions[0] : undefined;
+    return revisions.at(-1 - retainedMinutes) ?? 0;
   }
 
   /** A damaged list is started anew. */
