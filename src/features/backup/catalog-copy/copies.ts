@@ -19,7 +19,7 @@ import type { VolumeId } from '../../../base/ids.ts';
 import type { JobControl } from '../../../base/jobs/jobs.ts';
 import type { JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
-import { dayMs } from '../../../base/units.ts';
+import { dayMs, hourMs } from '../../../base/units.ts';
 import type { CatalogCopyStatus } from '../../../clients/admin/old-catalog.ts';
 import { readDataKey, rootKeyIdOf } from '../../../store/access/data-key.ts';
 import { readNewestMark } from '../../../store/catalog/history.ts';
@@ -96,6 +96,10 @@ export class CatalogCopies {
     this.#options = options;
     this.#startedAtMs = clock.monotonicMs();
     this.#jobs = runner.group();
+    const cleanUp: JobRules = { on: 'coordinator', withOldCatalog: 'pause', pauseMs: periodMs || hourMs };
+    this.#jobs.every('cursors of former catalog copies', cleanUp, (call) =>
+      removeFormerCursors(options.source.kv, () => this.#holders(), call),
+    );
     if (periodMs === 0) return;
     const pauseMs = Math.min(maxPauseMs, periodMs);
     const rules: JobRules = {
@@ -107,10 +111,6 @@ export class CatalogCopies {
     };
     for (let at = 0; at < (usesDisks ? 2 * maxCopies : maxCopies); at++)
       this.#jobs.every('copy of the catalog', rules, (call) => this.#round(this.#holders()[at], call));
-    const cleanUp: JobRules = { on: 'coordinator', withOldCatalog: 'pause', pauseMs: periodMs };
-    this.#jobs.every('cursors of former catalog copies', cleanUp, (call) =>
-      removeFormerCursors(options.source.kv, () => this.#holders(), call),
-    );
   }
 
   async status(call: CallOptions = {}): Promise<CatalogCopyStatus[]> {
