@@ -9,7 +9,9 @@ export const keyAt = (number: number) => `sample-${String(number).padStart(6, '0
 export async function browseLargeBucket(visit: Visit, bucket: string, count: number): Promise<void> {
   const { page } = visit;
   const requests = recordRequests(visit);
-  const listings = () => requests.filter((request) => /list-type=|versions=/.test(request));
+  // The page of an object lists that object's versions, unless it is left very soon.
+  const isOfOpenedObject = (request: string) => request.includes(`prefix=${keyAt(15)}`);
+  const listings = () => requests.filter((each) => /list-type=|versions=/.test(each) && !isOfOpenedObject(each));
 
   await page.goto(`/objects/${bucket}`);
   await linkTo(visit, keyAt(0)).waitFor();
