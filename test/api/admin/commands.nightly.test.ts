@@ -75,7 +75,7 @@ const argumentExamples: Readonly<Record<string, string>> = {
 const clients = commands.filter(({ name, options }) => options.includes('adminUrl') && !name.startsWith('extender'));
 const local = [
   /^catalog (rebuild|migrate|accept-loss|restore|replace-etcd)$/,
-  /^node (init|join|invite|rekey)$/,
+  /^node (init|join|invite|rekey|reconnect)$/,
   /^encryption (ls|create-key|rotate)$/,
 ];
 
