@@ -93,7 +93,12 @@ test('a catalog that has no room left can still be moved', { timeout: timeoutMs 
   // A node measures often only if etcd is rather full already.
   await fillCatalog(a, 0.5 * quotaBytes);
   await restartWithQuota(a, quotaBytes);
-  await expect(fillCatalog(a, 2 * quotaBytes)).rejects.toMatchObject({ code: 'disk.full' });
+  // The node would free the space of old values and of unused pages, so current records must fill the catalog.
+  const fill = async () => {
+    await expect(fillCatalog(a, 2 * quotaBytes, { overwrites: false })).rejects.toMatchObject({ code: 'disk.full' });
+    return (await a.status()).problems.join();
+  };
+  await expect.poll(fill, patience).toMatch(/uses 9\d% of etcd's quota/);
   let buckets = 0;
   const create = () => clientOf(site, a).createBucket(`bucket-${buckets++}`).then(String, String);
   await expect.poll(create, patience).toContain('the quota of etcd');
