@@ -7,14 +7,14 @@ import { systemClock as clock } from '../../../src/base/clock.ts';
 import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { silentLog as log } from '../../../src/base/observe/log.ts';
 import { CatalogCopies } from '../../../src/features/backup/catalog-copy/copies.ts';
-import { removeFormerCursors } from '../../../src/features/backup/catalog-copy/cursors.ts';
+import { cursorPrefixOf, removeFormerCursors } from '../../../src/features/backup/catalog-copy/cursors.ts';
 import { openCursor } from '../../../src/store/catalog/cursors.ts';
 import { allCursors } from '../../../src/store/catalog/records/cursor.ts';
 import { Backups, secret } from './in-memory.ts';
 
 const waiting = { timeout: 20_000 };
 
-test('a copy of the catalog keeps the change log only until its volume is lost', async () => {
+test('a catalog copy keeps the change log only until its volume is lost, or copies are turned off', async () => {
   await using stack = new AsyncDisposableStack();
   const path = stack.adopt(await mkdtemp(join(tmpdir(), 'copyset-copy-')), (made) => rm(made, { recursive: true }));
   const { source, storage, volume } = await Backups.start();
@@ -26,7 +26,7 @@ test('a copy of the catalog keeps the change log only until its volume is lost',
     return entries.map(({ key }) => Buffer.from(key.subarray(1)).toString());
   };
   await openCursor(source.kv, 'collector');
-  const copies = new CatalogCopies({
+  const options = {
     source,
     registry,
     history: { isOld: false, guardPass: async () => async () => undefined },
@@ -38,12 +38,19 @@ test('a copy of the catalog keeps the change log only until its volume is lost',
     clock,
     log,
     runner: new JobRunner({ clock, log, facts: { isCoordinator: () => true, isCatalogOld: () => false } }),
-  });
+  };
+  const copies = new CatalogCopies(options);
   stack.defer(() => copies.stop());
   await expect.poll(() => copies.status(), waiting).toMatchObject([{ exists: true }]);
   await removeFormerCursors(source.kv, () => [entry], {});
   expect(await readers()).toHaveLength(2);
 
   registry.set({ ...entry, state: 'lost' }, volume);
+  await expect.poll(readers, waiting).toEqual(['collector']);
+
+  await copies.stop();
+  registry.set(entry, volume);
+  await openCursor(source.kv, cursorPrefixOf(entry.id));
+  stack.adopt(new CatalogCopies({ ...options, periodMs: 0 }), (turnedOff) => turnedOff.stop());
   await expect.poll(readers, waiting).toEqual(['collector']);
 });

@@ -121,5 +121,5 @@ test('a full system disk is announced, is named as the cause, and keeps its memb
   await site.machine('b').start();
   await remedyByHand('node.system_disk_full', a.directory, () => disks.empty(c.directory));
   await untilVoters(a, 'a b c');
-  expect((await readSiteFile(directory)).member).toMatchObject({ id: member?.id, folder: member?.folder });
+  expect({ ...(await readSiteFile(directory)).member, ages: member?.ages }).toEqual(member);
 });

@@ -40,7 +40,7 @@ test(
 
     const c = await site.join('c');
     await untilVoters(b, 'a b c');
-    expect((await a.file()).member).toMatchObject({ id: member?.id, folder: member?.folder });
+    expect({ ...(await a.file()).member, ages: member?.ages }).toEqual(member);
     expect((await runWithText(['node', 'ls', '--dir', b.directory])).out).toContain('Copyset runs etcd on 3 nodes.');
     expect((await b.run('node', 'drain', 'c')).err).toContain('the catalog would be on a single node');
 

@@ -10,7 +10,7 @@ export async function browseLargeBucket(visit: Visit, bucket: string, count: num
   const { page } = visit;
   const requests = recordRequests(visit);
   // The page of an object lists that object's versions, unless it is left very soon.
-  const isOfOpenedObject = (request: string) => request.includes(`prefix=${keyAt(15)}`);
+  const isOfOpenedObject = (each: string) => each.includes('versions=') && each.includes(`prefix=${keyAt(15)}`);
   const listings = () => requests.filter((each) => /list-type=|versions=/.test(each) && !isOfOpenedObject(each));
 
   await page.goto(`/objects/${bucket}`);
