@@ -16,8 +16,8 @@ test.runIf(libc !== undefined)('a healthy download is one file range for each da
   const root = await mkdtemp(join(tmpdir(), 'copyset-fragments-'));
   const blockMemory = new BlockMemory({ budgetBytes: 16 * MiB });
   const { store, classId, registry, context } = await startCodedStorage('4+2', {
-    // Without timers, a busy machine causes neither stragglers nor hedges.
-    clock: { ...systemClock, timer: () => () => undefined },
+    // Time stands still, so that a busy machine causes no stragglers, no hedges and no volumes that count as slow.
+    clock: { ...systemClock, monotonicMs: () => 0, timer: () => () => undefined },
     blockMemory,
     openVolume: (id) => newFileVolume(join(root, id), id, blockMemory),
     bucketDefaults: { blockBytes: 4 * MiB },
