@@ -80,14 +80,11 @@ export async function restartWithQuota(machine: Machine, quotaBytes: number): Pr
 }
 
 /** Writes records that the store ignores. Rejects with `disk.full` at etcd's quota. */
-export async function fillCatalog(machine: Machine, bytes: number, { overwrites = true } = {}): Promise<void> {
+export async function fillCatalog(machine: Machine, bytes: number): Promise<void> {
   await using stack = new AsyncDisposableStack();
   const kv = stack.adopt(await openCatalogOfNode(machine.directory), (each) => each.close());
   const value = new Uint8Array(MiB / 8);
-  for (let at = 0; at * value.length < bytes; at++) {
-    const key = Uint8Array.of(0xff, at);
-    if (overwrites || (await kv.get(key)) === undefined) await kv.commit({ put: [{ key, value }] });
-  }
+  for (let at = 0; at * value.length < bytes; at++) await kv.commit({ put: [{ key: Uint8Array.of(0xff, at), value }] });
 }
 
 /** Deletes the records of `fillCatalog`, and compacts etcd as the store would later. */

@@ -1,6 +1,8 @@
 /** A site's own etcd at its quota, which these tests make small, and the move to PostgreSQL. */
 import { expect, test } from 'vitest';
-import { MiB } from '../../../src/base/units.ts';
+import { utf8 } from '../../../src/base/bytes.ts';
+import { KiB, MiB } from '../../../src/base/units.ts';
+import { openCatalogOfNode } from '../../../src/store/startup/site/site-catalog.ts';
 import { postgres } from '../../../tools/engines/postgres.ts';
 import { expectDiagnosis, followAdvice } from '../../support/advice.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
@@ -93,16 +95,23 @@ test('a catalog that has no room left can still be moved', { timeout: timeoutMs 
   // A node measures often only if etcd is rather full already.
   await fillCatalog(a, 0.5 * quotaBytes);
   await restartWithQuota(a, quotaBytes);
-  // The node would free the space of old values and of unused pages, so current records must fill the catalog.
-  const fill = async () => {
-    await expect(fillCatalog(a, 2 * quotaBytes, { overwrites: false })).rejects.toMatchObject({ code: 'disk.full' });
-    return (await a.status()).problems.join();
+  // One client fills the catalog, because each new one may write a MiB before it measures, which is much at this quota.
+  await using clients = new AsyncDisposableStack();
+  const kv = clients.adopt(await openCatalogOfNode(a.directory), (each) => each.close());
+  let names = 0;
+  const addRecords = async () => {
+    const value = new Uint8Array(16 * KiB);
+    for (;;) await kv.commit({ put: [{ key: Uint8Array.of(0xff, ...utf8(`record-${names++}`)), value }] });
   };
-  await expect.poll(fill, patience).toMatch(/uses 9\d% of etcd's quota/);
-  let buckets = 0;
-  const create = () => clientOf(site, a).createBucket(`bucket-${buckets++}`).then(String, String);
-  await expect.poll(create, patience).toContain('the quota of etcd');
-  await expect.poll(async () => (await a.status()).problems.join(), patience).toMatch(/rejected.*catalog migrate/);
+  // The node frees what it can, so the catalog is filled again before each attempt.
+  const whenFull = (attempt: () => Promise<string>) => async () => {
+    await expect(addRecords()).rejects.toMatchObject({ code: 'disk.full' });
+    return await attempt();
+  };
+  const create = () => clientOf(site, a).createBucket(`bucket-${names++}`).then(String, String);
+  const problems = async () => (await a.status()).problems.join();
+  await expect.poll(whenFull(create), patience).toContain('the quota of etcd');
+  await expect.poll(whenFull(problems), patience).toMatch(/rejected.*catalog migrate/);
   expect(await a.run('catalog', 'migrate', url)).toMatchObject({ code: 0 });
   await untilLogged(a, 'The catalog was moved to');
 });
