@@ -51,7 +51,7 @@ export type CreateOptions = WorkOptions &
     readonly postponesBase?: boolean;
     /** A base calls this with the number of records that it has read so far. */
     readonly onScanned?: (records: number) => void;
-    /** The run names its cursors in the change log after this text instead of the repository's URL. */
+    /** The names of the run's cursors begin with this prefix. Without it, they contain the repository's URL. */
     readonly cursorPrefix?: string;
     /** Only tests set this. */
     readonly limits?: Partial<typeof defaultLimits>;

@@ -3,7 +3,7 @@ import { equalBytes, totalBytes, utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
-import { GiB } from '../../base/units.ts';
+import { GiB, MiB } from '../../base/units.ts';
 import { openCursor, removeCursor } from '../catalog/cursors.ts';
 import { jobPositionKey } from '../catalog/records/job-position.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
@@ -55,7 +55,10 @@ async function retainedMinutes(): Promise<number> {
 test('a site keeps the changes of an hour, even if the date jumps', async () => {
   const trimmer = start('a');
   await run(trimmer, 30);
-  state.wallMs += 86_400_000;
+  for (let day = 0; day < 70; day++) {
+    state.wallMs += 86_400_000;
+    await trimmer.round(signal);
+  }
   await run(trimmer, 1);
   expect(await retainedMinutes()).toBe(31);
   await run(trimmer, 100);
@@ -142,7 +145,8 @@ test('etcd keeps a long log only for a running reader', async () => {
   for (let at = 0; at < 300; at++) await kv.commit({ put });
   expect(await run(start('a', { quota }), 1)).toBeGreaterThan(300);
   await removeCursor(kv, 'running');
-  expect(await run(start('a', { quota }), 1)).toBeLessThan(280);
+  const kept = await run(start('a', { quota }), 1);
+  expect(kept).toBeCloseTo((128 * MiB) / 500_000, -1);
 });
 
 test('a waiting reader keeps the log until a scan is cheaper, or the space is needed', async () => {
