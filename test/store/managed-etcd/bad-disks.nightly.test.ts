@@ -112,7 +112,12 @@ test('a full system disk is announced, is named as the cause, and keeps its memb
   await expect(backups).rejects.toMatchObject({ code: 'disk.full' });
   await c.stop();
   await c.start([], { under: [...disks.under, 'sh', '-c', 'exec "$@" 2>/dev/full', 'sh'] });
-  expect((await runHere('doctor', '--dir', directory)).out).toMatch(/"problem".*The system disk, .* is full/);
+  // Whenever etcd ends, it may release the 61 MiB that it has allocated for its next log file.
+  const diagnose = async () => {
+    await disks.fill(c.directory);
+    return (await runHere('doctor', '--dir', directory)).out;
+  };
+  await expect.poll(diagnose, patience).toMatch(/"problem".*The system disk, .* is full/);
 
   await site.machine('b').stop();
   await expect.poll(async () => (await a.run('status')).err, patience).toMatch(/system disk of node c, .* is full/);
