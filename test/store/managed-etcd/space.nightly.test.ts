@@ -111,7 +111,7 @@ test('a catalog that has no room left can still be moved', { timeout: timeoutMs 
   const create = () => clientOf(site, a).createBucket(`bucket-${names++}`).then(String, String);
   const problems = async () => (await a.status()).problems.join();
   await expect.poll(whenFull(create), patience).toContain('the quota of etcd');
-  await expect.poll(whenFull(problems), patience).toMatch(/rejected.*catalog migrate/);
+  await expect.poll(whenFull(problems), patience).toMatch(/uses [89]\d% of etcd's quota.*rejected.*catalog migrate/);
   expect(await a.run('catalog', 'migrate', url)).toMatchObject({ code: 0 });
   await untilLogged(a, 'The catalog was moved to');
 });
