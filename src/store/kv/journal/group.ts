@@ -30,6 +30,7 @@ export type GroupOptions = {
   readonly clock: Clock;
   readonly storeId: StoreId;
   readonly limits: JournalLimits;
+  readonly onFailure?: JournalContext['onFailure'];
   /** Aborts all waiting. */
   readonly stopping: AbortSignal;
 };
@@ -84,6 +85,7 @@ export class JournalGroup {
       storeId,
       currentSet: () => this.set,
       changed: () => this.#notify(),
+      failed: (error) => this.#options.onFailure?.(place, error),
     };
     const member = this.members.get(place.id) ?? new Member(place, host);
     this.members.set(place.id, member);

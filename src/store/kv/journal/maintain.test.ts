@@ -41,6 +41,22 @@ describe('a journal whose sync fails', () => {
     expect(await survivor(machine, 1)).toEqual(['after', 'during', 'key 0', 'key 1', 'key 2']);
   });
 
+  test('is reported once, because the rebuild can end before anyone sees its state', async () => {
+    const machine = new Machine(3, limits);
+    const reports: string[] = [];
+    const kv = await machine.open({ onFailure: ({ disk }, { code }) => reports.push(`${disk.root} ${code}`) });
+    machine.disk(1).schedule.force('sync', 'error');
+    await machine.put(kv, 'during');
+    await machine.untilTrue(() => statesOf(kv)[1] === 'failed');
+    // The first rebuild fails too, and must not be reported.
+    machine.disk(1).schedule.force('sync', 'error');
+    await machine.untilTrue(() => statesOf(kv)[1] === 'ok');
+    expect(reports).toEqual(['/disk1 disk.io']);
+    for (const at of [0, 2]) machine.disk(at).schedule.force('sync', 'error');
+    await expect(machine.put(kv, 'without a quorum')).rejects.toMatchObject({ code: 'kv.unknown_outcome' });
+    expect(reports.toSorted()).toEqual(['/disk0 disk.io', '/disk1 disk.io', '/disk2 disk.io']);
+  });
+
   test('is rebuilt with new files, because unsynced data may be lost', async () => {
     const { machine, kv } = await filled();
     const files = await machine.disk(1).memory.list('');

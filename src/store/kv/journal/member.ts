@@ -49,6 +49,8 @@ export type MemberHost = {
   currentSet(): JournalSet;
   /** Called when the state of this member changes. */
   changed(): void;
+  /** Called when an error deactivates the working journal. */
+  failed(error: CopysetError): void;
 };
 
 export class Member {
@@ -191,7 +193,9 @@ export class Member {
 
   /** Deactivates the journal until the next `begin`. */
   end(state: 'lagging' | 'failed' | 'missing', error?: CopysetError): void {
+    const wasWorking = this.#state === 'ok';
     this.#renew(state, error);
+    if (wasWorking && error !== undefined) this.#host.failed(error);
   }
 
   append(record: EncodedRecord): void {

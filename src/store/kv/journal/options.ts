@@ -79,6 +79,8 @@ export type JournaledKvOptions = {
    * under a new incarnation, even if acknowledged commits are lost.
    */
   readonly acceptLoss?: ((remaining: Remaining) => Promise<boolean>) | undefined;
+  /** Called when an error deactivates a working journal. Failed attempts to rebuild it are not reported. */
+  readonly onFailure?: (journal: JournalPlace, error: CopysetError) => void;
   /** Called while a lost store is rebuilt. */
   readonly progress?: (progress: RebuildProgress) => void;
   /** Called when the recovery refuses to start. The recovery is retried if it resolves, and given up if it rejects. */

@@ -174,6 +174,8 @@ async function openWithJournals(
       clock,
       random,
       gather: gatherWhileBusy(systemClock),
+      onFailure: ({ id, disk }, error) =>
+        log.warn('Journal has failed and will be rebuilt. Check its disk.', { volume: id, path: disk.root, error }),
       ...(onRebuild === undefined ? {} : { progress: onRebuild }),
       ...(waitsForJournals ? { waitFor: waitForJournals(options) } : {}),
     });

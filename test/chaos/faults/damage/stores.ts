@@ -62,7 +62,7 @@ const ofEveryNode: Record<string, Kind> = {
   },
 };
 
-const badJournal = /Journal (is damaged|could not be verified|was restored)/;
+const badJournal = /Journal (is damaged|has failed|could not be verified|was restored)/;
 const verify = 'copyset catalog verify';
 const ofSingleServer: Record<string, Kind> = {
   'journal log': {
