@@ -28,6 +28,14 @@ export type PartitionRange = { readonly from: number; readonly to: number };
 
 export type SampleOptions = CallOptions & { readonly volumes?: readonly Volume[] | undefined };
 
+type ScanOptions = TolerantOptions & {
+  /**
+   * Called for a volume that has been opened or reopened since the last page, as after a restart of its node. Its
+   * listing begins after that page.
+   */
+  readonly onJoin?: (id: VolumeId) => void;
+};
+
 export type Sample = {
   /** The partitions that were listed completely. */
   readonly listed: ReadonlySet<number>;
@@ -39,6 +47,7 @@ export type Sample = {
 export type MayHaveBlocks = (classId: number, partition: number) => boolean;
 
 const pageSize = 1000;
+const highestFragment = 0xff;
 /** A sample of this many blocks has an error of about 2 %. */
 const sampleBlocks = 3_000;
 const maxSampleBlocks = 4_000;
@@ -144,18 +153,18 @@ export class BlockInventory {
 
   /**
    * Works like `scan`, but yields a page of blocks at a time, which is faster for large listings. With `onFailure`, the
-   * listing goes on without a volume that fails.
+   * listing goes on without a volume that fails. With `onJoin`, it includes volumes that are opened in the meantime.
    */
-  scanPages(partitions: PartitionRange, options: TolerantOptions = {}): AsyncGenerator<readonly InventoryItem[]> {
+  scanPages(partitions: PartitionRange, options: ScanOptions = {}): AsyncGenerator<readonly InventoryItem[]> {
     return this.#pages(this.#registry.answering(), partitions, options);
   }
 
   async *#pages(
     volumes: readonly Volume[],
     partitions: PartitionRange,
-    options: TolerantOptions,
+    options: ScanOptions,
   ): AsyncGenerator<readonly InventoryItem[]> {
-    const lists = volumes.map((volume) => new VolumeList(volume, partitions));
+    const byId = new Map(volumes.map((volume) => [volume.id, new VolumeList(volume, partitions)]));
     const fill = async (list: VolumeList) => {
       if (options.onFailure === undefined) return withVolumeTimeout(this.#clock, options, (call) => list.fill(call));
       const isFilled = await tryVolume(this.#clock, list.id, options, (call) => list.fill(call).then(() => true));
@@ -164,6 +173,7 @@ export class BlockInventory {
     const steps = new Steps(this.#clock);
     for (;;) {
       throwIfAborted(options.signal);
+      const lists = [...byId.values()];
       await Promise.all(lists.filter((list) => list.needsPage).map(fill));
       const items = mergeLists(lists);
       const last = items.at(-1);
@@ -171,27 +181,33 @@ export class BlockInventory {
       yield items;
       if (lists.some(({ isLast }) => !isLast) && steps.isPauseDue()) await steps.pause(options);
       for (const list of lists) list.dropUpTo(last.address);
+      if (options.onJoin === undefined) continue;
+      for (const volume of this.#registry.answering()) {
+        if (byId.get(volume.id)?.volume === volume) continue;
+        byId.set(volume.id, new VolumeList(volume, partitions, { ...last.address, fragment: highestFragment }));
+        options.onJoin(volume.id);
+      }
     }
   }
 }
 
 /** Lists the blocks that one volume has in a range of partitions, page by page. */
 class VolumeList implements ListedPage {
-  readonly #volume: Volume;
+  readonly volume: Volume;
   readonly #partitions: PartitionRange;
   #after: BlockAddress | undefined;
   stats: readonly BlockStat[] = [];
   isLast: boolean;
 
-  constructor(volume: Volume, partitions: PartitionRange) {
-    this.#volume = volume;
+  constructor(volume: Volume, partitions: PartitionRange, after = addressBefore(partitions.from)) {
+    this.volume = volume;
     this.#partitions = partitions;
-    this.#after = addressBefore(partitions.from);
+    this.#after = after;
     this.isLast = partitions.from >= partitions.to;
   }
 
   get id(): VolumeId {
-    return this.#volume.id;
+    return this.volume.id;
   }
 
   /** Whether there is another page, and the current one has no block left that it lists completely. */
@@ -203,7 +219,7 @@ class VolumeList implements ListedPage {
   async fill(options: CallOptions): Promise<void> {
     const { from, to } = this.#partitions;
     const only = to - from === 1 ? { partition: from } : {};
-    const page = await this.#volume.list({ after: this.#after, limit: pageSize, ...only }, options);
+    const page = await this.volume.list({ after: this.#after, limit: pageSize, ...only }, options);
     const inRange = page.filter(({ address }) => partitionOf(address.name) < to);
     this.stats = [...this.stats, ...inRange];
     this.isLast = page.length < pageSize || inRange.length < page.length;

@@ -24,7 +24,7 @@ import { collectRecords } from '../../catalog/stored.ts';
 import { readTrash, trashBlocks } from '../../catalog/trash.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { CatalogHistory } from '../../maintenance/catalog-history.ts';
-import { volumeTimeoutMs } from '../../replica/volume-registry.ts';
+import { type RegisteredVolume, volumeTimeoutMs } from '../../replica/volume-registry.ts';
 import { MemoryVolume } from '../../volume/memory/memory-volume.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
@@ -186,6 +186,29 @@ test.each(['usage', 'list', 'deleteToken', 'delete'] as const)(
       await collect();
       expect(await listBlocks(storage)).toEqual([]);
     }),
+);
+
+test.each([
+  { when: 'between two pages', failsAt: 2, reopensAt: 1, from: 0, listed: 3 },
+  { when: 'after its listing has failed', failsAt: 2, reopensAt: 2, from: 2_000, listed: 2 },
+  { when: 'after it has missed the start', failsAt: 1, reopensAt: 1, from: 1_000, listed: 2 },
+])('a pass continues on a volume that is reopened $when', ({ failsAt, reopensAt, from, listed }) =>
+  live(async () => {
+    const volume = volumes[0] as Volume;
+    const { entry } = storage.registry.get(volume.id) as RegisteredVolume;
+    const garbage = await leaveGarbage(2_100);
+    await collect();
+    let page = 0;
+    before = (call, index) => {
+      if (call !== 'list' || index !== 0) return undefined;
+      if (++page === reopensAt) storage.registry.set(entry, volume);
+      if (page >= failsAt) throw new CopysetError('closed', 'the volume is closed');
+      return undefined;
+    };
+    await storage.collector.collect({ onLeftOut: () => expect.unreachable() });
+    expect(await volume.list({ after: garbage[from - 1], limit: 1 })).toEqual([]);
+    expect(storage.collector.referenced?.listed.size).toBe(listed);
+  }),
 );
 
 describe('a full catalog whose reserve is nearly used up', () => {

@@ -10,8 +10,8 @@
  *    than the tokens, and the volumes refuse the delete.
  * 4. Delete the copies of the blocks that are due, and then their entries.
  *
- * The other unreferenced blocks of the batch go into the trash. A volume that stops answering is left out. It keeps its
- * garbage, which a later pass finds again.
+ * The other unreferenced blocks of the batch go into the trash. A volume that stops answering is left out until it is
+ * reopened. It keeps the garbage that was swept in the meantime, which a later pass finds again.
  */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { successor } from '../../../base/bytes.ts';
@@ -61,8 +61,10 @@ export class Sweep {
   readonly counts = { trashed: 0, purged: 0, rescued: 0 };
   /** The size of one copy of the referenced blocks in each placement class. */
   readonly referencedBytes = new Map<number, number>();
-  /** The volumes that have stopped answering. */
+  /** The volumes that have stopped answering, and have not been reopened since. */
   readonly leftOut = new Map<VolumeId, CopysetError>();
+  /** The volumes whose listing has failed at some point. */
+  readonly partlyListed = new Set<VolumeId>();
   readonly #parts: SweepParts;
   readonly #rules: SweepRules;
   readonly #call: CallOptions;
@@ -96,10 +98,14 @@ export class Sweep {
 
   async *#batches(): AsyncGenerator<{ readonly items: readonly InventoryItem[]; readonly trash: KeyRange }> {
     const { slice } = this.#rules.liveSet;
-    const onFailure = (id: VolumeId, error: CopysetError) => void this.leftOut.set(id, error);
+    const onFailure = (id: VolumeId, error: CopysetError) => {
+      this.leftOut.set(id, error);
+      this.partlyListed.add(id);
+    };
+    const onJoin = (id: VolumeId) => void this.leftOut.delete(id);
     const keys = keysOf('trash', slice);
     let { from } = keys;
-    for await (const items of this.#parts.inventory.scanPages(slice, { ...this.#call, onFailure })) {
+    for await (const items of this.#parts.inventory.scanPages(slice, { ...this.#call, onFailure, onJoin })) {
       const to = successor(trashKey((items.at(-1) as InventoryItem).address));
       yield { items, trash: { from, to } };
       from = to;
