@@ -17,21 +17,22 @@ import { until } from '../../support/until.ts';
 import { oldObject, templatePrefix } from './old-objects.ts';
 
 const [directory = '', bucket = '', count, agedAtMs, url] = process.argv.slice(2);
+/** One client would merge its concurrent commits into one revision. */
+const clients = 8;
+const batchSize = url === undefined ? 10_000 : 100;
 /**
- * The change log keeps 100,000 revisions, and a catalog grows until it has that many. Small commits bring a million
- * objects close to that state. They need several clients, because one client merges its concurrent commits.
+ * The change log keeps 100,000 revisions, and etcd grows until all of them are overwrites. The long run makes only
+ * 60,000 in its first hour, so a million objects come with the rest. Two records are as large as its average revision.
  */
-const clients = url === undefined ? 1 : 8;
-const batchSize = url === undefined ? 10_000 : 16;
-let added = 0;
+const overwrites = url === undefined ? 0 : Number(count) / 20;
+const recordsPerOverwrite = 2;
+let [added, overwritten] = [0, 0];
 
 async function multiply(kv: Kv): Promise<void> {
   const { id } = (await findBucket(kv, bucket)).record;
   const templates = await collectRecords(kv, versionCodec, versionsIn(id, templatePrefix));
-  while (added < Number(count)) {
-    const first = added;
-    added += batchSize;
-    const puts = Array.from({ length: Math.min(batchSize, Number(count) - first) }, (_, at) => {
+  const write = (first: number, length: number) => {
+    const puts = Array.from({ length }, (_, at) => {
       const { key, template, modifiedAtMs } = oldObject(first + at, Number(agedAtMs));
       const version = {
         ...present(templates[template], 'a real object'),
@@ -47,8 +48,14 @@ async function multiply(kv: Kv): Promise<void> {
         () => true,
         (error) => throwIfBug(error) ?? false,
       );
-    await until('the catalog to accept the records', isStored);
+    return until('the catalog to accept the records', isStored);
+  };
+  while (added < Number(count)) {
+    const first = added;
+    added += batchSize;
+    await write(first, Math.min(batchSize, Number(count) - first));
   }
+  while (++overwritten <= overwrites) await write(0, recordsPerOverwrite);
 }
 
 async function runClient(catalog: string): Promise<void> {
