@@ -18,7 +18,8 @@ const options = {
   'scrub-period': '2h',
   'backup-schedule': '*/10 * * * *',
   'backup-keep-all': '30min',
-  'drill-schedule': '5 * * * *',
+  // A drill is a weekly job that takes 19 minutes under this load. The run restores the whole backup afterwards.
+  'drill-schedule': 'off',
 };
 
 export function planLongRun(seed: number, longMinutes: number, agedObjects = 1_000_000): Plan {
