@@ -11,6 +11,7 @@ import { isCodedClass } from '../../base/erasure-code.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { BlockStat, Volume } from '../volume/volume.ts';
 import { type StoredAt, storedAt } from './core/listed-block.ts';
+import { ReturningVolumes } from './returning-volumes.ts';
 import { type TolerantOptions, tryVolume, type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
 export type InventoryItem = {
@@ -30,8 +31,8 @@ export type SampleOptions = CallOptions & { readonly volumes?: readonly Volume[]
 
 type ScanOptions = TolerantOptions & {
   /**
-   * Called for a volume that has been opened or reopened since the last page, as after a restart of its node. Its
-   * listing begins after that page.
+   * Called for a volume that is new or has come back since the last page, as after a restart of its node. Its listing
+   * begins after that page.
    */
   readonly onJoin?: (id: VolumeId) => void;
 };
@@ -153,7 +154,7 @@ export class BlockInventory {
 
   /**
    * Works like `scan`, but yields a page of blocks at a time, which is faster for large listings. With `onFailure`, the
-   * listing goes on without a volume that fails. With `onJoin`, it includes volumes that are opened in the meantime.
+   * listing goes on without a volume that fails. With `onJoin`, it includes volumes that come back in the meantime.
    */
   scanPages(partitions: PartitionRange, options: ScanOptions = {}): AsyncGenerator<readonly InventoryItem[]> {
     return this.#pages(this.#registry.answering(), partitions, options);
@@ -165,6 +166,7 @@ export class BlockInventory {
     options: ScanOptions,
   ): AsyncGenerator<readonly InventoryItem[]> {
     const byId = new Map(volumes.map((volume) => [volume.id, new VolumeList(volume, partitions)]));
+    const returning = options.onJoin && new ReturningVolumes(this.#registry, volumes);
     const fill = async (list: VolumeList) => {
       if (options.onFailure === undefined) return withVolumeTimeout(this.#clock, options, (call) => list.fill(call));
       const isFilled = await tryVolume(this.#clock, list.id, options, (call) => list.fill(call).then(() => true));
@@ -181,11 +183,9 @@ export class BlockInventory {
       yield items;
       if (lists.some(({ isLast }) => !isLast) && steps.isPauseDue()) await steps.pause(options);
       for (const list of lists) list.dropUpTo(last.address);
-      if (options.onJoin === undefined) continue;
-      for (const volume of this.#registry.answering()) {
-        if (byId.get(volume.id)?.volume === volume) continue;
+      for (const volume of returning?.take() ?? []) {
         byId.set(volume.id, new VolumeList(volume, partitions, { ...last.address, fragment: highestFragment }));
-        options.onJoin(volume.id);
+        options.onJoin?.(volume.id);
       }
     }
   }
@@ -193,21 +193,21 @@ export class BlockInventory {
 
 /** Lists the blocks that one volume has in a range of partitions, page by page. */
 class VolumeList implements ListedPage {
-  readonly volume: Volume;
+  readonly #volume: Volume;
   readonly #partitions: PartitionRange;
   #after: BlockAddress | undefined;
   stats: readonly BlockStat[] = [];
   isLast: boolean;
 
   constructor(volume: Volume, partitions: PartitionRange, after = addressBefore(partitions.from)) {
-    this.volume = volume;
+    this.#volume = volume;
     this.#partitions = partitions;
     this.#after = after;
     this.isLast = partitions.from >= partitions.to;
   }
 
   get id(): VolumeId {
-    return this.volume.id;
+    return this.#volume.id;
   }
 
   /** Whether there is another page, and the current one has no block left that it lists completely. */
@@ -219,7 +219,7 @@ class VolumeList implements ListedPage {
   async fill(options: CallOptions): Promise<void> {
     const { from, to } = this.#partitions;
     const only = to - from === 1 ? { partition: from } : {};
-    const page = await this.volume.list({ after: this.#after, limit: pageSize, ...only }, options);
+    const page = await this.#volume.list({ after: this.#after, limit: pageSize, ...only }, options);
     const inRange = page.filter(({ address }) => partitionOf(address.name) < to);
     this.stats = [...this.stats, ...inRange];
     this.isLast = page.length < pageSize || inRange.length < page.length;

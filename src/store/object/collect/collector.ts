@@ -64,7 +64,7 @@ type CollectOptions = CallOptions & {
   /** By default, the pass covers all blocks. */
   readonly slice?: Slice;
   readonly isSpaceNeeded?: () => boolean;
-  /** Called at the end of the pass for each volume that has stopped answering and has not been reopened. */
+  /** Called at the end of the pass for each volume that stopped answering, and so may have kept some garbage. */
   readonly onLeftOut?: (id: VolumeId, error: CopysetError) => void;
   /** The pass calls this function regularly, with the number of further records and blocks that it has seen. */
   readonly onProgress?: (records: number) => void;
@@ -78,7 +78,7 @@ export type ReferencedBytes = {
   readonly atMs: number;
   /** The part of the blocks that was measured. The sizes are extrapolated from it. */
   readonly share: number;
-  /** The volumes that were listed completely. A block that none of them stores may not have been measured. */
+  /** The volumes that took part in the whole sweep. A block that none of them stores may not have been measured. */
   readonly listed: ReadonlySet<VolumeId>;
 };
 
@@ -172,7 +172,7 @@ export class Collector {
     if (slice.from === 0) {
       const share = shareOf(slice);
       const byClass = new Map([...sweep.referencedBytes].map(([classId, bytes]) => [classId, bytes / share]));
-      this.#referenced = { byClass, atMs: markedMs, share, listed: answering.difference(sweep.partlyListed) };
+      this.#referenced = { byClass, atMs: markedMs, share, listed: answering.difference(sweep.leftOut) };
     }
     if (hasOldRepairs) await this.#dropStaleRepairs(upTo, rules, call);
     this.#barrier = await this.#newBarrier(call);

@@ -24,7 +24,7 @@ import { collectRecords } from '../../catalog/stored.ts';
 import { readTrash, trashBlocks } from '../../catalog/trash.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { CatalogHistory } from '../../maintenance/catalog-history.ts';
-import { type RegisteredVolume, volumeTimeoutMs } from '../../replica/volume-registry.ts';
+import { type RegisteredVolume, setOffline, volumeTimeoutMs } from '../../replica/volume-registry.ts';
 import { MemoryVolume } from '../../volume/memory/memory-volume.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
@@ -205,11 +205,29 @@ test.each([
       if (page >= failsAt) throw new CopysetError('closed', 'the volume is closed');
       return undefined;
     };
-    await storage.collector.collect({ onLeftOut: () => expect.unreachable() });
+    let leftOut = 0;
+    await storage.collector.collect({ onLeftOut: () => void leftOut++ });
+    expect(leftOut).toBe(volumes.length - listed);
     expect(await volume.list({ after: garbage[from - 1], limit: 1 })).toEqual([]);
     expect(storage.collector.referenced?.listed.size).toBe(listed);
   }),
 );
+
+test('a volume that keeps going offline rejoins a pass three times', () =>
+  live(async () => {
+    const registered = storage.registry.get((volumes[0] as Volume).id) as RegisteredVolume;
+    await leaveGarbage(5_100, volumes.slice(1, 2));
+    let attempts = 0;
+    before = (call, index) => {
+      if (call !== 'list' || index !== 0) return undefined;
+      attempts++;
+      setOffline(registered, true);
+      setOffline(registered, false);
+      throw new CopysetError('timeout', 'the volume does not answer');
+    };
+    await collect();
+    expect(attempts).toBe(4);
+  }));
 
 describe('a full catalog whose reserve is nearly used up', () => {
   /** From now on, it accepts only this many commits that add to the trash, and only essential ones. */

@@ -10,8 +10,8 @@
  *    than the tokens, and the volumes refuse the delete.
  * 4. Delete the copies of the blocks that are due, and then their entries.
  *
- * The other unreferenced blocks of the batch go into the trash. A volume that stops answering is left out until it is
- * reopened. It keeps the garbage that was swept in the meantime, which a later pass finds again.
+ * The other unreferenced blocks of the batch go into the trash. A volume that stops answering is left out until it
+ * comes back. It keeps the garbage that was swept in the meantime, which a later pass finds again.
  */
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { successor } from '../../../base/bytes.ts';
@@ -61,10 +61,10 @@ export class Sweep {
   readonly counts = { trashed: 0, purged: 0, rescued: 0 };
   /** The size of one copy of the referenced blocks in each placement class. */
   readonly referencedBytes = new Map<number, number>();
-  /** The volumes that have stopped answering, and have not been reopened since. */
+  /** The volumes that have stopped answering at some point. */
   readonly leftOut = new Map<VolumeId, CopysetError>();
-  /** The volumes whose listing has failed at some point. */
-  readonly partlyListed = new Set<VolumeId>();
+  /** The volumes in `leftOut` that have not come back. */
+  readonly #absent = new Set<VolumeId>();
   readonly #parts: SweepParts;
   readonly #rules: SweepRules;
   readonly #call: CallOptions;
@@ -98,11 +98,8 @@ export class Sweep {
 
   async *#batches(): AsyncGenerator<{ readonly items: readonly InventoryItem[]; readonly trash: KeyRange }> {
     const { slice } = this.#rules.liveSet;
-    const onFailure = (id: VolumeId, error: CopysetError) => {
-      this.leftOut.set(id, error);
-      this.partlyListed.add(id);
-    };
-    const onJoin = (id: VolumeId) => void this.leftOut.delete(id);
+    const onFailure = (id: VolumeId, error: CopysetError) => this.#leaveOut(id, error);
+    const onJoin = (id: VolumeId) => void this.#absent.delete(id);
     const keys = keysOf('trash', slice);
     let { from } = keys;
     for await (const items of this.#parts.inventory.scanPages(slice, { ...this.#call, onFailure, onJoin })) {
@@ -111,6 +108,11 @@ export class Sweep {
       from = to;
     }
     yield { items: [], trash: { from, to: keys.to } };
+  }
+
+  #leaveOut(id: VolumeId, error: CopysetError): void {
+    this.leftOut.set(id, error);
+    this.#absent.add(id);
   }
 
   /** Resolves with the blocks of the batch that belong into the trash. */
@@ -150,10 +152,10 @@ export class Sweep {
     const holders = new Set(seen.filter(isExpired).flatMap((entry) => copiesOf(entry).map(({ volume }) => volume)));
     // Only a volume that hangs is left out from here on, because it would cost every page the whole timeout.
     const onFailure = (id: VolumeId, error: CopysetError) => {
-      if (error.code === 'timeout') this.leftOut.set(id, error);
+      if (error.code === 'timeout') this.#leaveOut(id, error);
     };
     const asking = { ...call, onFailure };
-    const tokens = await blocks.deleteTokens(holders.difference(this.leftOut), asking);
+    const tokens = await blocks.deleteTokens(holders.difference(this.#absent), asking);
     const page = await readTrash(kv, { ...range, limit: trashPage }, call);
     await confirmCatalog?.(call);
     const rescued = await restoreBlocks(kv, page.filter(isReferenced), call);
