@@ -11,7 +11,7 @@ type Measure = {
 const table = {
   memory: { title: 'Memory of the spared node, MiB', tolerance: 0.1 },
   descriptors: { title: 'Descriptors of the spared node', tolerance: 0.1 },
-  catalog: { title: 'Used size of the catalog in etcd, MiB', tolerance: 0.05 },
+  catalog: { title: 'Used size of the catalog in etcd, MiB', tolerance: 0.04 },
   p99: { title: 'p99 of requests at the spared node, ms', tolerance: 0.5 },
   freeEast: { title: 'Free space of the cluster, %', tolerance: 0.1, isMoreBetter: true },
   freeWest: { title: 'Free space of the second site, %', tolerance: 0.1, isMoreBetter: true },
