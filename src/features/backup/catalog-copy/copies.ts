@@ -196,16 +196,20 @@ export class CatalogCopies {
       const value = catalogCopyCodec.encode({ ...last, triedAtMs, ...progress, ...ended, ...change });
       return source.kv.commit({ put: [{ key: catalogCopyKey(holder.id), value }], isEssential: true }, call);
     };
-    const saveProgress = async () => {
+    const isHolder = () => this.#holders().some(({ id }) => id === holder.id);
+    const checkIn = async () => {
+      // A base takes many minutes, and the volume that replaces this one may be waiting for the same job.
+      if (!isHolder()) throw new CopysetError('volume.gone', 'the volume no longer keeps a copy of the catalog');
       if (Object.keys(progress).length === 0) return;
       await save({ ...progress, progressAtMs: Math.floor(clock.wallMs()) }).catch(throwIfBug);
     };
     try {
       const update = (limit: CallOptions) => this.#update(holder, last, progress, { ...call, ...limit });
-      const change = await alongside(update, saveProgress, { ...call, clock, periodMs: progressTimes.savedEveryMs });
+      const change = await alongside(update, checkIn, { ...call, clock, periodMs: progressTimes.savedEveryMs });
       await save({ ...change, currentAtMs: progress.currentAtMs ?? triedAtMs, failure: undefined });
     } catch (error) {
       throwIfAborted(call.signal);
+      if (isCopysetError(error, 'volume.gone') && !isHolder()) return;
       await save({ failure: toCopysetError(error).message });
       throw error;
     }

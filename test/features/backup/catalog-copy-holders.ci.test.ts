@@ -6,6 +6,7 @@ import { present } from '../../../src/base/assert.ts';
 import { systemClock as clock } from '../../../src/base/clock.ts';
 import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { silentLog as log } from '../../../src/base/observe/log.ts';
+import { hourMs } from '../../../src/base/units.ts';
 import { CatalogCopies } from '../../../src/features/backup/catalog-copy/copies.ts';
 import { cursorPrefixOf, removeFormerCursors } from '../../../src/features/backup/catalog-copy/cursors.ts';
 import { openCursor } from '../../../src/store/catalog/cursors.ts';
@@ -14,18 +15,12 @@ import { Backups, secret } from './in-memory.ts';
 
 const waiting = { timeout: 20_000 };
 
-test('a catalog copy keeps the change log only until its volume is lost, or copies are turned off', async () => {
-  await using stack = new AsyncDisposableStack();
+async function prepare(stack: AsyncDisposableStack) {
   const path = stack.adopt(await mkdtemp(join(tmpdir(), 'copyset-copy-')), (made) => rm(made, { recursive: true }));
   const { source, storage, volume } = await Backups.start();
   const { registry } = storage;
   const entry = { ...present(registry.all()[0], 'the volume').entry, path };
   registry.set(entry, volume);
-  const readers = async () => {
-    const { entries } = await source.kv.range({ ...allCursors, limit: 10 });
-    return entries.map(({ key }) => Buffer.from(key.subarray(1)).toString());
-  };
-  await openCursor(source.kv, 'collector');
   const options = {
     source,
     registry,
@@ -39,6 +34,17 @@ test('a catalog copy keeps the change log only until its volume is lost, or copi
     log,
     runner: new JobRunner({ clock, log, facts: { isCoordinator: () => true, isCatalogOld: () => false } }),
   };
+  return { source, registry, entry, volume, options };
+}
+
+test('a catalog copy keeps the change log only until its volume is lost, or copies are turned off', async () => {
+  await using stack = new AsyncDisposableStack();
+  const { source, registry, entry, volume, options } = await prepare(stack);
+  const readers = async () => {
+    const { entries } = await source.kv.range({ ...allCursors, limit: 10 });
+    return entries.map(({ key }) => Buffer.from(key.subarray(1)).toString());
+  };
+  await openCursor(source.kv, 'collector');
   const copies = new CatalogCopies(options);
   stack.defer(() => copies.stop());
   await expect.poll(() => copies.status(), waiting).toMatchObject([{ exists: true }]);
@@ -54,3 +60,16 @@ test('a catalog copy keeps the change log only until its volume is lost, or copi
   stack.adopt(new CatalogCopies({ ...options, periodMs: 0 }), (turnedOff) => turnedOff.stop());
   await expect.poll(readers, waiting).toEqual(['collector']);
 });
+
+test('a base that is being written is given up when its volume is lost', async () => {
+  await using stack = new AsyncDisposableStack();
+  const { source, registry, entry, volume, options } = await prepare(stack);
+  let confirmation: AbortSignal | undefined;
+  source.kv.confirmReads = (_, call) => {
+    confirmation = call?.signal;
+    registry.set({ ...entry, state: 'lost' }, volume);
+    return clock.sleep(hourMs, call);
+  };
+  stack.adopt(new CatalogCopies(options), (copies) => copies.stop());
+  await expect.poll(() => confirmation?.aborted, waiting).toBe(true);
+}, 30_000);
