@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { systemClock as clock } from '../../../src/base/clock.ts';
+import type { VolumeId } from '../../../src/base/ids.ts';
 import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { silentLog as log } from '../../../src/base/observe/log.ts';
 import { hourMs } from '../../../src/base/units.ts';
@@ -73,3 +74,29 @@ test('a base that is being written is given up when its volume is lost', async (
   stack.adopt(new CatalogCopies(options), (copies) => copies.stop());
   await expect.poll(() => confirmation?.aborted, waiting).toBe(true);
 }, 30_000);
+
+test('a new holder gets its copy while another one is writing a base', async () => {
+  await using stack = new AsyncDisposableStack();
+  const { source, registry, entry, volume, options } = await prepare(stack);
+  const addHolder = async (number: number) => {
+    const id = String(number).repeat(entry.id.length) as VolumeId;
+    const path = await mkdtemp(join(entry.path, 'disk-'));
+    const domain = ['site', 'zone', 'rack', `node${number}`, 'disk'];
+    registry.set({ ...entry, id, path, domain, addedAtMs: entry.addedAtMs + number }, volume);
+  };
+  const copies = stack.adopt(new CatalogCopies(options), (each) => each.stop());
+  await expect.poll(() => copies.status(), waiting).toMatchObject([{ exists: true }]);
+  const confirm = source.kv.confirmReads.bind(source.kv);
+  const began = Promise.withResolvers<void>();
+  source.kv.confirmReads = (_, call) => {
+    source.kv.confirmReads = confirm;
+    began.resolve();
+    return clock.sleep(hourMs, call);
+  };
+  await addHolder(1);
+  await began.promise;
+
+  registry.set({ ...entry, state: 'lost' }, volume);
+  await addHolder(2);
+  await expect.poll(() => copies.status(), waiting).toMatchObject([{ exists: false }, { exists: true }]);
+});

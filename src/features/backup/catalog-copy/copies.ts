@@ -87,6 +87,8 @@ export class CatalogCopies {
   readonly #options: CatalogCopiesOptions;
   /** One job for each copy, so that an engine that hangs delays no other. */
   readonly #jobs: JobRunner;
+  /** The volume of each job. */
+  readonly #assigned: (VolumeId | undefined)[] = [];
   readonly #running = new Set<VolumeId>();
   readonly #verifyAtMs = new Map<VolumeId, number>();
   readonly #startedAtMs: number;
@@ -110,7 +112,7 @@ export class CatalogCopies {
       stalledAfterMs: dayMs,
     };
     for (let at = 0; at < (usesDisks ? 2 * maxCopies : maxCopies); at++)
-      this.#jobs.every('copy of the catalog', rules, (call) => this.#round(this.#holders()[at], call));
+      this.#jobs.every('copy of the catalog', rules, (call) => this.#round(this.#assignHolder(at), call));
   }
 
   async status(call: CallOptions = {}): Promise<CatalogCopyStatus[]> {
@@ -161,6 +163,15 @@ export class CatalogCopies {
     if (periodMs === 0) return [];
     const volumes = registry.all().map(({ entry }) => entry);
     return [...chooseEngineHolders(volumes), ...(usesDisks ? chooseDiskHolders(volumes) : [])];
+  }
+
+  /** A job keeps its volume while others come and go, so that a new holder does not wait for the base of another. */
+  #assignHolder(job: number): VolumeEntry | undefined {
+    const holders = this.#holders();
+    const holder =
+      holders.find(({ id }) => id === this.#assigned[job]) ?? holders.find(({ id }) => !this.#assigned.includes(id));
+    this.#assigned[job] = holder?.id;
+    return holder;
   }
 
   #isWriterOf({ id, path }: VolumeEntry): boolean {
