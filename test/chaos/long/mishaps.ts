@@ -101,9 +101,11 @@ function lostDisk(site: string): Mishap {
   };
 }
 
+export const slowestMishap = 'lost disk in the cluster';
+
 export const mishaps: Readonly<Record<string, Mishap>> = {
   'power loss of a node': fault('power loss', oneNode),
-  'lost disk in the cluster': lostDisk('east'),
+  [slowestMishap]: lostDisk('east'),
   'forced failover and failback': forcedFailover,
   'killed member of the fleet': fault('killed members of the fleet'),
   'lost member of etcd': fault('kills during a change of members'),

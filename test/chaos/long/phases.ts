@@ -22,7 +22,7 @@ import { restoreElsewhere } from '../restores/whole-site.ts';
 import type { Finding } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { runLoad } from './load.ts';
-import { mishaps } from './mishaps.ts';
+import { mishaps, slowestMishap } from './mishaps.ts';
 import { fullMinutes } from './plan.ts';
 import { Recorder } from './samples.ts';
 import { auditStock, createStock, maxDiskMiB, type Stock, sparedNode } from './stock.ts';
@@ -31,6 +31,7 @@ import { describeTrend, measureNames, measures, trendOf } from './trends.ts';
 const minuteMs = 60_000;
 const pollMs = 6_000;
 const recoveryMs = 15 * minuteMs;
+const refillMinutes = 10;
 
 export async function runLongPhases(world: World): Promise<void> {
   const { plan, timeline, history, deployment } = world;
@@ -65,8 +66,9 @@ export async function runLongPhases(world: World): Promise<void> {
     check("The audit of the tenants' data", () =>
       audit(world, random).finally(() => reportNew(world, judge(history).findings)),
     ),
+    // The first node is busy with the site's jobs.
     ...deployment.sites.map(({ name, nodes }) =>
-      check(`The audit of ${name}`, () => auditStock(stock, nodes[0] as Node)),
+      check(`The audit of ${name}`, () => auditStock(stock, nodes.at(-1) as Node)),
     ),
   ]);
   await check('The restore', () => restoreCluster(world, stock));
@@ -126,6 +128,8 @@ async function repeatSteps(world: World, recorder: Recorder): Promise<void> {
   for (let turn = 0; recorder.minute < minutes - periodMinutes; turn++) {
     const { name, seed } = plan.steps[turn % plan.steps.length] as Step;
     const from = recorder.minute;
+    // The slowest step is not repeated if its recovery would last beyond the end of the load.
+    if (name === slowestMishap && turn >= plan.steps.length && from > minutes - refillMinutes) continue;
     timeline.say(`Minute ${from.toFixed(1)}: ${name}.`);
     await survive(world, `The step "${name}"`, 15, async () =>
       timeline.count(`step: ${name}`, await mishaps[name]?.(world, seededRandom(seed + turn), meanwhile)),
