@@ -81,7 +81,7 @@ test('a new holder gets its copy while another one is writing a base', async () 
   const addHolder = async (number: number) => {
     const id = String(number).repeat(entry.id.length) as VolumeId;
     const path = await mkdtemp(join(entry.path, 'disk-'));
-    const domain = ['site', 'zone', 'rack', `node${number}`, 'disk'];
+    const domain = ['site', 'zone', 'rack', `node${number}`, 'disk'] as const;
     registry.set({ ...entry, id, path, domain, addedAtMs: entry.addedAtMs + number }, volume);
   };
   const copies = stack.adopt(new CatalogCopies(options), (each) => each.stop());
