@@ -175,6 +175,7 @@ async function storeStatus(parts: ServiceParts, surveys: Surveys, options: CallO
     buckets,
     classes,
     restored: reports.flatMap((report) => report.restored),
+    jobs: reports.flatMap((report) => report.jobs),
     readOnly,
     garbageObstacle: reports.find(({ garbageObstacle }) => garbageObstacle !== undefined)?.garbageObstacle,
     backupUrl: features.fields.backups?.url,

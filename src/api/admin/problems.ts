@@ -3,6 +3,7 @@
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import type { JobProgress } from '../../base/jobs/job-progress.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { CatalogStatus, VolumeStatus } from '../../clients/admin/contract.ts';
@@ -33,6 +34,8 @@ export type ProblemSources = {
   readonly garbageObstacle: string | undefined;
   /** Undefined for a store on one machine. */
   readonly nodes?: readonly NodeStatus[] | undefined;
+  /** The jobs that are running on any node. */
+  readonly jobs?: readonly JobProgress[];
   /** Why the configured zones or racks are not in force. */
   readonly topology?: string | undefined;
   /** Where the store's backups are. */
@@ -50,6 +53,7 @@ export function storeProblems({
   readOnly,
   garbageObstacle,
   nodes = [],
+  jobs = [],
   topology,
   backupUrl,
 }: ProblemSources): Issue[] {
@@ -70,7 +74,9 @@ export function storeProblems({
       .filter((volume) => !explained.includes(volume))
       .filter(({ state }) => state !== 'active' && state !== 'draining' && state !== 'drained' && state !== 'retired')
       .map((volume) => unusableVolume(volume, storage.registry.isReadOnly(volume.id as VolumeId))),
-    ...volumes.filter(({ isLost, node = '' }) => isLost && !lostNodes.includes(node)).map(lostVolume),
+    ...volumes
+      .filter(({ isLost, node = '' }) => isLost && !lostNodes.includes(node))
+      .map((volume) => (hasSuccessor(volume, volumes) ? replacedVolume(volume, jobs) : lostVolume(volume))),
     ...(garbageObstacle === undefined
       ? []
       : [issue('data.not_collected', {}, `Deleted data still occupies space. ${garbageObstacle}`)]),
@@ -133,6 +139,23 @@ function lostVolume({ id, node, path, reason }: VolumeStatus): Issue {
       : `Put in a new disk and run ${offer(`copyset volume replace ${id}`, { node })}${there}.`;
     const otherwise = `To do without it, run ${offer(`copyset volume forget ${id}`)}.`;
     return `Volume ${id} at ${path} is lost: ${reason}. ${remedy} ${otherwise}`;
+  });
+}
+
+function hasSuccessor({ node, path }: VolumeStatus, volumes: readonly VolumeStatus[]): boolean {
+  return volumes.some((other) => other.state === 'active' && other.node === node && other.path === path);
+}
+
+/** A running replacement needs no advice. Another command would only slow it down with its own scan of all objects. */
+function replacedVolume({ id, node, path }: VolumeStatus, jobs: readonly JobProgress[]): Issue {
+  const isRunning = jobs.some(
+    ({ kind, volume, ofNode }) => volume === id || (kind === 'replace' && node !== undefined && ofNode === node),
+  );
+  return issue('volume.lost', { volume: id, node }, (offer) => {
+    const problem = `Volume ${id} at ${path} is lost, and a new disk has taken its place.`;
+    if (isRunning) return `${problem} The replacement is still running.`;
+    const there = node === undefined ? '' : ` on ${node}`;
+    return `${problem} To finish the replacement, run ${offer(`copyset volume replace ${id}`, { node })}${there}.`;
   });
 }
 

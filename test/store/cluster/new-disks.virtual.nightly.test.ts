@@ -39,6 +39,31 @@ describe('a machine', () => {
     await expectObjects(newB);
   });
 
+  test('is not told to get another disk during `node replace`, or after its interruption', async () => {
+    await using site = await ServedSite.create(catalog('unfinished'));
+    const diskOf = (name: string) => join(site.folder, `disk-${name}`);
+    const start = (name: string, ...args: string[]) => site.start(name, { args: ['--volumes', diskOf(name), ...args] });
+    const [a, b, c] = await Promise.all([start('a'), start('b'), start('c')]);
+    await untilSettled(a, { volumes: { length: 3 } });
+    const expectObjects = await fill(a);
+    await untilSettled(a);
+    await b.stop();
+    await rm(diskOf('b'), { recursive: true });
+    await mkdir(diskOf('b'));
+    const slow = await start('b', '--repair-rate', '1KiB');
+    const losses = async () => (await c.status()).issues.filter(({ code }) => code === 'volume.lost');
+
+    const replacing = commandOn(slow, 'node', 'replace', 'b', '--force');
+    await expect.poll(losses, waiting).toMatchObject([{ message: expect.stringContaining('running'), commands: [] }]);
+    await slow.stop();
+    await replacing;
+    const newB = await start('b');
+    await expect.poll(losses, waiting).toMatchObject([{ message: expect.stringContaining('To finish') }]);
+    await followAdvice('volume.lost', newB.directory);
+    await untilSettled(a, { problems: [], volumes: { length: 3 } });
+    await expectObjects(newB);
+  });
+
   test('is replaced although another one has new disks too, but not while its disk is unmounted', async () => {
     await using site = await ServedSite.create(catalog('two-machines'));
     const diskOf = (name: string) => join(site.folder, `disk-${name}`);

@@ -95,7 +95,7 @@ test('a catalog that has no room left can still be moved', { timeout: timeoutMs 
   // A node measures often only if etcd is rather full already.
   await fillCatalog(a, 0.5 * quotaBytes);
   await restartWithQuota(a, quotaBytes);
-  // One client fills the catalog, because each new one may write a MiB before it measures, which is much at this quota.
+  // One client fills the catalog, because each new one could overshoot this small quota by a MiB before it measures.
   await using clients = new AsyncDisposableStack();
   const kv = clients.adopt(await openCatalogOfNode(a.directory), (each) => each.close());
   let names = 0;

@@ -61,7 +61,7 @@ export class Sweep {
   readonly counts = { trashed: 0, purged: 0, rescued: 0 };
   /** The size of one copy of the referenced blocks in each placement class. */
   readonly referencedBytes = new Map<number, number>();
-  /** The volumes that have stopped answering at some point. */
+  /** The volumes whose listing has failed, or on which a call has timed out. */
   readonly leftOut = new Map<VolumeId, CopysetError>();
   /** The volumes in `leftOut` that have not come back. */
   readonly #absent = new Set<VolumeId>();
