@@ -52,7 +52,7 @@ export function nodeService(parts: ServiceParts): NodeService {
   });
   const follow = (kind: JobKind, change: NodeChange, options?: CallOptions) =>
     jobs.follow(
-      jobs.start({ kind, ofNode: change.node, unit: 'blocks' }, (job) =>
+      jobs.start({ kind, ofNode: change.node, scope: scopeOf(parts, change), unit: 'blocks' }, (job) =>
         despiteOutages(parts, job, () => changeNode(parts, change, job)),
       ),
       options,
@@ -72,6 +72,13 @@ export function nodeService(parts: ServiceParts): NodeService {
       return { enabled: await readFormatLevel(kv, options), available: await readAvailableLevel(kv, options) };
     },
   };
+}
+
+/** A running replacement creates no volume on a disk that is swapped later, so that disk needs a new job. */
+function scopeOf({ storage: { registry } }: ServiceParts, { node, by }: NodeChange): string | undefined {
+  if (by !== node) return undefined;
+  const ids = (disksByNode(registry).get(node) ?? []).map(({ entry }) => entry.id);
+  return ids.filter((id) => !registry.isAvailable(id)).join();
 }
 
 async function changeNode(parts: ServiceParts, change: NodeChange, job: JobControl): Promise<void> {

@@ -143,7 +143,7 @@ function lostVolume({ id, node, path, reason }: VolumeStatus): Issue {
 }
 
 function hasSuccessor({ node, path }: VolumeStatus, volumes: readonly VolumeStatus[]): boolean {
-  return volumes.some((other) => other.state === 'active' && other.node === node && other.path === path);
+  return volumes.some((other) => other.state !== 'retired' && other.node === node && other.path === path);
 }
 
 /** A running replacement needs no advice. Another command would only slow it down with its own scan of all objects. */

@@ -33,6 +33,8 @@ export type JobRequest = {
   readonly inBackground?: boolean;
   /** Whether the job checks more than usual, so that a running job of its kind cannot stand in for it. */
   readonly isDeep?: boolean;
+  /** Names the work that the job finds at its start. A running job with another scope cannot stand in for it. */
+  readonly scope?: string | undefined;
 };
 
 type Job = {
@@ -88,7 +90,7 @@ export class Jobs {
       (job) => job.progress.state === 'running' && isSame(job.request, request),
     );
     if (same !== undefined) return same.progress.id;
-    const { inBackground: _, isDeep: _isDeep, ...shown } = request;
+    const { inBackground: _, isDeep: _isDeep, scope: _scope, ...shown } = request;
     this.#started += 1;
     const id = `${request.kind}-${this.#started}`;
     const job: Job = {
@@ -199,5 +201,5 @@ export class Jobs {
 function isSame(left: JobRequest, right: JobRequest): boolean {
   const isSameSubject = left.volume === right.volume && left.ofNode === right.ofNode && left.bucket === right.bucket;
   const isSameManner = left.inBackground === right.inBackground && left.isDeep === right.isDeep;
-  return left.kind === right.kind && isSameSubject && isSameManner;
+  return left.kind === right.kind && isSameSubject && isSameManner && left.scope === right.scope;
 }

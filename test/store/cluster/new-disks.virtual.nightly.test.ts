@@ -39,29 +39,52 @@ describe('a machine', () => {
     await expectObjects(newB);
   });
 
-  test('is not told to get another disk during `node replace`, or after its interruption', async () => {
-    await using site = await ServedSite.create(catalog('unfinished'));
+  /** Node b has an empty disk, and repairs so slowly that a replacement keeps running. */
+  async function withSwappedDisk(site: ServedSite) {
     const diskOf = (name: string) => join(site.folder, `disk-${name}`);
     const start = (name: string, ...args: string[]) => site.start(name, { args: ['--volumes', diskOf(name), ...args] });
     const [a, b, c] = await Promise.all([start('a'), start('b'), start('c')]);
     await untilSettled(a, { volumes: { length: 3 } });
     const expectObjects = await fill(a);
     await untilSettled(a);
-    await b.stop();
-    await rm(diskOf('b'), { recursive: true });
-    await mkdir(diskOf('b'));
-    const slow = await start('b', '--repair-rate', '1KiB');
+    const swapDisk = async () => {
+      await rm(diskOf('b'), { recursive: true });
+      await mkdir(diskOf('b'));
+    };
     const losses = async () => (await c.status()).issues.filter(({ code }) => code === 'volume.lost');
+    await b.stop();
+    await swapDisk();
+    return { a, slow: await start('b', '--repair-rate', '1KiB'), start, swapDisk, losses, expectObjects };
+  }
+  const running = [{ message: expect.stringContaining('still running'), commands: [] }];
 
+  test('is not told to get another disk during `node replace`, or after its interruption', async () => {
+    await using site = await ServedSite.create(catalog('unfinished'));
+    const { a, slow, start, losses, expectObjects } = await withSwappedDisk(site);
     const replacing = commandOn(slow, 'node', 'replace', 'b', '--force');
-    await expect.poll(losses, waiting).toMatchObject([{ message: expect.stringContaining('running'), commands: [] }]);
+    await expect.poll(losses, waiting).toMatchObject(running);
     await slow.stop();
     await replacing;
-    const newB = await start('b');
     await expect.poll(losses, waiting).toMatchObject([{ message: expect.stringContaining('To finish') }]);
-    await followAdvice('volume.lost', newB.directory);
+    const b = await start('b');
+    await followAdvice('volume.lost', b.directory);
     await untilSettled(a, { problems: [], volumes: { length: 3 } });
-    await expectObjects(newB);
+    await expectObjects(b);
+  });
+
+  test('can have its new disk swapped again during `node replace`', async () => {
+    await using site = await ServedSite.create(catalog('swapped-twice'));
+    const { a, slow, start, swapDisk, losses, expectObjects } = await withSwappedDisk(site);
+    const first = commandOn(a, 'node', 'replace', 'b', '--force');
+    await expect.poll(losses, waiting).toMatchObject(running);
+    await slow.stop();
+    await swapDisk();
+    const b = await start('b');
+    await expect.poll(async () => (await a.status()).problems.join(), waiting).toContain('If node b has new disks');
+    expect(await commandOn(a, 'node', 'replace', 'b', '--force')).toMatchObject({ code: 0 });
+    await first;
+    await untilSettled(a, { problems: [], volumes: { length: 3 } });
+    await expectObjects(b);
   });
 
   test('is replaced although another one has new disks too, but not while its disk is unmounted', async () => {
