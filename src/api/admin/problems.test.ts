@@ -4,7 +4,7 @@ import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { systemClock } from '../../base/clock.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
-import type { JournalStatus } from '../../clients/admin/contract.ts';
+import type { JobProgress, JournalStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { countLost, LossSearch } from '../../store/maintenance/loss-search.ts';
 import { setVolumeState } from '../../store/replica/change-volumes.ts';
@@ -42,6 +42,32 @@ test('missing and damaged journals are reported', async () => {
     'The journal on volume d is failed: no space left',
     `The journal on volume c is damaged: ${found}`,
   ]);
+});
+
+test.each([
+  [{ node: 'a' }, { kind: 'replace', ofNode: 'b' }, 'Put in a new disk'],
+  [{ path: '/other' }, { kind: 'replace', ofNode: 'b' }, 'Put in a new disk'],
+  [{}, { kind: 'scrub' }, 'To finish the replacement, run `copyset volume replace old` on b.'],
+  [{}, { kind: 'replace', ofNode: 'a' }, 'To finish'],
+  [{ state: 'full' }, { kind: 'replace', volume: 'old' }, 'still running'],
+])('the advice for a lost volume depends on the other volume %j and the job %j', async (other, job, advice) => {
+  const memory = await startMemoryStorage({ volumes: 3 });
+  const place = { node: 'b', path: '/disk' };
+  const problems = storeProblems({
+    storage: { ...memory, layouts: memory.repair.layouts },
+    lost: { blocks: 0, objects: 0, examples: [] },
+    volumes: [
+      { ...place, id: 'old', state: 'retired', isLost: true },
+      { ...place, id: 'new', state: 'active', isLost: false, ...other },
+    ] as VolumeStatus[],
+    jobs: [job as JobProgress],
+    buckets: [],
+    restored: [],
+    catalog: { revision: 1, incarnation: 'x', journals: [] },
+    readOnly: undefined,
+    garbageObstacle: undefined,
+  });
+  expect(problems.find(({ code }) => code === 'volume.lost')?.message).toContain(advice);
 });
 
 test('a bucket with more copies than there are failure domains is reported', async () => {

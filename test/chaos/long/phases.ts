@@ -66,9 +66,9 @@ export async function runLongPhases(world: World): Promise<void> {
     check("The audit of the tenants' data", () =>
       audit(world, random).finally(() => reportNew(world, judge(history).findings)),
     ),
-    // The first node is busy with the site's jobs.
+    // The first node is busy with the site's jobs, so another one lists the old objects.
     ...deployment.sites.map(({ name, nodes }) =>
-      check(`The audit of ${name}`, () => auditStock(stock, nodes.at(-1) as Node)),
+      check(`The audit of ${name}`, () => auditStock(stock, nodes[0] as Node, nodes.at(-1))),
     ),
   ]);
   await check('The restore', () => restoreCluster(world, stock));

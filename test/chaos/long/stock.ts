@@ -93,8 +93,8 @@ export async function usedPercentOf({ nodes }: Pick<Site, 'nodes'>): Promise<num
 }
 
 /** Checks everything that the node's site must have. */
-export async function auditStock({ archives, workloads }: Stock, node: Node): Promise<void> {
+export async function auditStock({ archives, workloads }: Stock, node: Node, archiveNode = node): Promise<void> {
   for (const { set, nodes } of workloads) if (nodes.some(({ site }) => site === node.site)) await set.audit(node);
   for (const { past, nodes } of archives)
-    if (nodes.some(({ site }) => site === node.site)) await auditOldObjects(past, node);
+    if (nodes.some(({ site }) => site === node.site)) await auditOldObjects(past, archiveNode);
 }
