@@ -94,5 +94,7 @@ export async function removeVolumeEntry(kv: Kv, id: VolumeId, options: CallOptio
     !isUsed &&
     (await kv.commit({ expect: [unchanged(stored), ...layouts.map(sameEpoch)], delete: [stored.key] }, options))
       .committed;
-  if (!isRemoved) throw new CopysetError('conflict', `Volume ${id} is still in use. Try again.`);
+  // Another job may have removed the volume meanwhile.
+  if (isRemoved || (await readPlacement(kv, options)).volumes.every(({ record }) => record.id !== id)) return;
+  throw new CopysetError('conflict', `Volume ${id} is still in use. Try again.`);
 }
