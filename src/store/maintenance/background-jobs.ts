@@ -221,6 +221,11 @@ function startReclaiming(options: BackgroundOptions, runner: JobRunner): Collect
   const watching = { ...listing, pauseMs: watchPauseMs };
   const advancedAtMs = () => jobs.advancedAtMs('collect');
   runner.every('pass of the collector', { ...watching, advancedAtMs }, (call) => collection.passEnded(call));
+  runner.every(
+    'removal of needless repairs',
+    { on: 'coordinator', withOldCatalog: 'pause', pauseMs: repairPauseMs, stalledAfterMs: dayMs },
+    (call) => storage.collector.dropRepairsOfGarbage(call),
+  );
   runner.every('compaction of volumes', watching, async () => checkCompaction(storage));
   return collection;
 }

@@ -7,7 +7,7 @@
  * when the catalog is an old copy.
  */
 
-import type { CallOptions } from '../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { emptyBytes } from '../../base/bytes.ts';
 import { deadline } from '../../base/clock.ts';
@@ -20,7 +20,7 @@ import { versionIdOf } from '../catalog/stamps.ts';
 import type { KeyRange } from '../catalog/stored.ts';
 import type { Revision } from '../kv/kv.ts';
 import { summarizeHoldings } from '../replica/holdings.ts';
-import { seemsIntact, volumesAway } from '../replica/readability.ts';
+import { maxReportedBlocks, seemsIntact, volumesAway } from '../replica/readability.ts';
 import type { Storage } from '../startup/storage.ts';
 import { type ContentCheck, checkContents } from './check-contents.ts';
 import { findRisk, isAtRisk, type Risk, type RiskOptions } from './data-at-risk.ts';
@@ -111,6 +111,8 @@ function withObject(lost: LostData, found: LostObjectBlocks, distinct: Set<strin
 
 /** How long `status` waits for a search. This is long enough for a small store. */
 const waitMs = 2_000;
+/** The coordinator gathers the reports of all nodes, and then waits for its search too. */
+const askMs = 3 * waitMs;
 /**
  * A search that is repeated only because of new commits must wait, so that such searches take at most a tenth of the
  * time.
@@ -130,30 +132,73 @@ type Progress = {
 
 type Result = Progress & { readonly tookMs: number; readonly validUntilMs: number };
 
+/** What a node knows about the risk. `unreadable` is cut off after `maxReportedBlocks`. */
+export type LossQuestion = Pick<Risk, 'away' | 'isGeneral'> & { readonly unreadable: readonly string[] };
+
+/** `lost` is undefined while the search is running. */
+export type LossAnswer = { readonly lost?: LostData | undefined };
+
+/** Resolves with undefined, or rejects, if the caller has to search by itself. */
+export type AskAboutLoss = (question: LossQuestion, options: CallOptions) => Promise<LossAnswer | undefined>;
+
 /**
  * Caches the result of the last search. If the result is outdated when it is requested, a new search starts. No
  * position is stored, because another process could not tell whether the volumes had returned in between.
+ *
+ * In a site, the nodes ask the coordinator, so that the catalog is read only once. A node searches by itself only for
+ * as long as it gets no answer.
  */
 export class LossSearch {
   readonly #storage: Storage;
   readonly #jobs: Jobs;
+  readonly #askCoordinator: AskAboutLoss | undefined;
+  /** A running search stops when the risk has ended, or the coordinator has taken over. */
+  #isWanted = false;
   #last: Result | undefined;
   #unfinished: Progress | undefined;
   /** The id of a search that has outlasted a caller's wait. Later callers do not wait for it. */
   #slowJob: string | undefined;
 
-  constructor(storage: Storage, jobs: Jobs) {
+  constructor(storage: Storage, jobs: Jobs, askCoordinator?: AskAboutLoss) {
     this.#storage = storage;
     this.#jobs = jobs;
+    this.#askCoordinator = askCoordinator;
   }
 
   /** Returns the lost data, or undefined if the search has not finished yet. */
   async current(options: RiskOptions = {}): Promise<LostData | undefined> {
-    const { kv, clock } = this.#storage.repair;
     const risk = await findRisk(this.#storage, options);
+    const answer = risk.buckets.length > 0 ? await this.#answerOfCoordinator(risk, options) : undefined;
+    if (answer === undefined) return await this.#ownResult(risk, options);
+    this.#isWanted = false;
+    return answer.lost;
+  }
+
+  /** Answers another node, unless that node sees other volumes, or knows of a risk that this one does not. */
+  async answer(question: LossQuestion, options: RiskOptions): Promise<LossAnswer | undefined> {
+    const risk = await findRisk(this.#storage, options);
+    const isKnown =
+      question.away.toSorted().join() === risk.away.toSorted().join() &&
+      question.unreadable.every((block) => risk.unreadable.has(block)) &&
+      (risk.isGeneral || !question.isGeneral);
+    return isKnown ? { lost: await this.#ownResult(risk, options) } : undefined;
+  }
+
+  async #answerOfCoordinator({ away, unreadable, isGeneral }: Risk, call: CallOptions) {
+    if (this.#askCoordinator === undefined) return undefined;
+    const question = { away, unreadable: unreadable.values().take(maxReportedBlocks).toArray(), isGeneral };
+    using limit = deadline(this.#storage.repair.clock, askMs, 'the question to the coordinator', call);
+    const answer = await this.#askCoordinator(question, limit).catch(throwIfBug);
+    throwIfAborted(call.signal);
+    return answer;
+  }
+
+  async #ownResult(risk: Risk, options: RiskOptions): Promise<LostData | undefined> {
+    const { kv, clock } = this.#storage.repair;
     // The part of the repair queue that is still unread may put any partition at risk.
     if (risk.away.length > 0 && (options.holdings?.backlog?.readPercent ?? 100) < 100) return undefined;
-    if (risk.buckets.length === 0) {
+    this.#isWanted = risk.buckets.length > 0;
+    if (!this.#isWanted) {
       this.#unfinished = undefined;
       this.#last = undefined;
       return nothingLost;
@@ -182,20 +227,20 @@ export class LossSearch {
   }
 
   async #search(initial: Risk, job: JobControl): Promise<void> {
-    for (let risk = initial; !(await this.#searchWhileSteady(risk, job)); ) {
+    for (let risk = initial; !(await this.#searchWhileSteady(risk, job)) && this.#isWanted; ) {
       const holdings = await summarizeHoldings(this.#storage, job);
       risk = await findRisk(this.#storage, { signal: job.signal, holdings });
     }
   }
 
-  /** Returns false if a volume has come or gone. The step during which that happened does not count. */
+  /** Returns false if a volume has come or gone, or nobody wants the result. The last step then does not count. */
   async #searchWhileSteady(risk: Risk, job: JobControl): Promise<boolean> {
     const { repair } = this.#storage;
     const startedMs = repair.clock.monotonicMs();
     const progress = await this.#progressFor(risk, job);
     this.#unfinished = progress;
     for await (const { records, next, found } of searchRisk(this.#storage, risk, progress.next, job)) {
-      if (volumesAway(this.#storage).join() !== risk.away.join()) return false;
+      if (!this.#isWanted || volumesAway(this.#storage).join() !== risk.away.join()) return false;
       for (const each of found) progress.lost = withObject(progress.lost, each, progress.distinct);
       progress.next = next;
       job.advance(records);

@@ -13,13 +13,15 @@ export type VirtualNode = Awaited<ReturnType<typeof startNode>>;
 export async function startVirtualNodes(count: number, ...args: readonly string[]) {
   const stack = new AsyncDisposableStack();
   const etcd = stack.adopt(await startEtcd(), (running) => running.stop());
-  const site = stack.use(await ServedSite.create(`etcd://${etcd.endpoint}/copyset`));
+  const catalog = `etcd://${etcd.endpoint}/copyset`;
+  const site = stack.use(await ServedSite.create(catalog));
   const volumes = args.includes('--volumes') ? [] : ['--volumes', '2'];
   const starts = Array.from({ length: count }, (_, at) => startNode(site, `node${at + 1}`, [...volumes, ...args]));
   const nodes = (await Promise.all(starts)) as [VirtualNode, VirtualNode, VirtualNode, ...VirtualNode[]];
   await untilSafe({ nodes });
   return {
     nodes,
+    catalog,
     key: site.key,
     restartNodes: () => Promise.all(nodes.filter(({ isRunning }) => !isRunning).map((node) => node.restart())),
     [Symbol.asyncDispose]: () => stack.disposeAsync(),

@@ -21,7 +21,7 @@ import { firstRecord } from '../../../src/store/catalog/stored.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';
 import { copysetOf } from '../../../src/store/layout/layout.ts';
 import { findDoubtful } from '../../../src/store/maintenance/check-contents.ts';
-import { countLost, LossSearch } from '../../../src/store/maintenance/loss-search.ts';
+import { countLost, type LossAnswer, LossSearch } from '../../../src/store/maintenance/loss-search.ts';
 import { repairAll, repairRound } from '../../../src/store/maintenance/repair.ts';
 import { estimateSizes } from '../../../src/store/replica/partition-sizes.ts';
 import { setOffline } from '../../../src/store/replica/volume-registry.ts';
@@ -131,6 +131,49 @@ test.each(['a restart', 'a failure'])('after %s, the search believes nothing fro
   loseCopyset();
   const search = cause === 'a restart' ? new LossSearch(storage, jobs) : earlier;
   expect(await vi.waitUntil(() => search.current(), patiently)).toMatchObject({ objects: lost.length + 1 });
+});
+
+test('an unreadable block starts a search only if the last collection cannot tell that it is garbage', async () => {
+  const { storage, blocks, holders, counts, jobs, run } = await start();
+  const [garbage, needed] = blocks as [BlockAddress, BlockAddress];
+  await storage.store.delete('models', 'template');
+  await vi.waitUntil(async () => (await storage.collector.collect()).trashed > 0, patiently);
+  const search = new LossSearch(storage, jobs);
+  const lose = async (block: BlockAddress) => {
+    for (const { volume } of holders(block)) await deleteBlock(present(volume, 'a volume'), block);
+    await enqueueRepairs(storage.kv, [{ ...block, volumes: holders(block).map(({ entry }) => entry.id) }], 0);
+    await run(async (job) => void (await repairAll(storage, job)));
+    return await vi.waitUntil(() => search.current(), patiently);
+  };
+  const { pages } = counts;
+  expect(await lose(garbage)).toMatchObject({ objects: 0 });
+  expect(counts.pages).toBe(pages);
+  expect(await lose(needed)).toMatchObject({ objects: 1 });
+});
+
+test.each(['the risk has ended', 'the coordinator answers again'])('a search stops when %s', async (reason) => {
+  const { storage, counts, hooks, jobs } = await start();
+  storage.unreadable.elsewhere = new Set([`3 ${hex8(0)}`]);
+  let answer: LossAnswer | undefined;
+  const search = new LossSearch(storage, jobs, async () => answer);
+  hooks.beforePage = async () => {
+    if (reason === 'the risk has ended') storage.unreadable.elsewhere = new Set();
+    else answer = {};
+    await search.current();
+  };
+  await search.current();
+  await expect.poll(() => jobs.running(), patiently).toEqual([]);
+  expect(counts.pages).toBe(1);
+});
+
+test('the coordinator does not answer a node that knows of another risk', async () => {
+  const { storage, blocks, holders, jobs } = await start();
+  const search = new LossSearch(storage, jobs);
+  const same = { away: [], unreadable: [], isGeneral: false };
+  const away = holders(blocks[0] as BlockAddress).map(({ entry }) => entry.id);
+  for (const other of [{ away }, { unreadable: [`3 ${blocks[0]?.name}`] }, { isGeneral: true }])
+    expect(await search.answer({ ...same, ...other }, {})).toBeUndefined();
+  expect(await search.answer(same, {})).toMatchObject({ lost: { objects: 0 } });
 });
 
 /** Returns the entry of a copy of the object, and the catalog key of its source. */

@@ -8,13 +8,14 @@ import { FaultSchedule } from '../../../base/fault-schedule.ts';
 import { seededRandom } from '../../../base/random.ts';
 import { partsOf } from '../../catalog/records/part.ts';
 import { allTrash } from '../../catalog/records/trash.ts';
-import { countQueuedRepairs, enqueueRepairs } from '../../catalog/repair-queue.ts';
+import { countQueuedRepairs, enqueueRepairs, findRepair } from '../../catalog/repair-queue.ts';
 import { readTrash, trashBlocks } from '../../catalog/trash.ts';
 import { withKvFaults } from '../../kv/faults/faulty-kv.ts';
 import { defaultJournalLimits } from '../../kv/journal/options.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { isAcceptedWhenFull } from '../../kv/limits.ts';
 import { MemoryKv } from '../../kv/memory/memory-kv.ts';
+import type { BlockLocation } from '../../replica/block-store.ts';
 
 const requestDeadlineMs = 60_000;
 const graceMs = 2 * requestDeadlineMs;
@@ -234,5 +235,83 @@ describe('the collector', () => {
       expect((await collectNow()).purged).toBeGreaterThan(0);
       hasEnded = true;
       await Promise.all(clients);
+    }));
+});
+
+describe('between two passes, the collector', () => {
+  const blockOf = (number: number) => storage.context.blocks.seal([content(number)], 3).address;
+  const findGarbage = (...blocks: BlockLocation[]) => storage.collector.findGarbage(blocks, {});
+  const enqueue = (block: BlockLocation) => enqueueRepairs(storage.kv, [{ ...block, volumes: [] }], 0);
+
+  beforeEach(() =>
+    live(async () => {
+      await leaveGarbage();
+      await put('kept', 2);
+      await collect();
+    }),
+  );
+
+  test('tells garbage from blocks that were referenced in the last pass, or have been since', () =>
+    live(async () => {
+      await put('new', 3);
+      const [deleted, kept, added, unknown] = [blockOf(1), blockOf(2), blockOf(3), blockOf(4)];
+      expect(await findGarbage(deleted, kept, added, unknown)).toEqual([deleted, unknown]);
+      await put('again', 1);
+      expect(await findGarbage(deleted, unknown)).toEqual([unknown]);
+    }));
+
+  test('finds no garbage among the blocks of a new manifest, even if that was unreadable before', () =>
+    live(async () => {
+      await storage.store.createBucket('large', { set: { blockBytes: 2 ** 16 } });
+      const body = bodyOf(seededRandom(5).bytes(40 * 2 ** 16));
+      const earlier = new Set((await listBlocks(storage)).map(({ name }) => name));
+      await storage.store.put('large', 'weights', { body, headers: noHeaders });
+      const blocks = (await listBlocks(storage)).filter(({ name }) => !earlier.has(name));
+      const open = storage.registry.all().map((registered) => ({ registered, volume: registered.volume }));
+      for (const { registered } of open) registered.volume = undefined;
+      await expect(findGarbage(...blocks)).rejects.toMatchObject({ code: 'block.unavailable' });
+      for (const { registered, volume } of open) registered.volume = volume;
+      expect(await findGarbage(...blocks)).toEqual([]);
+    }));
+
+  test('gives no answer if the change log has a gap', () =>
+    live(async () => {
+      await put('new', 3);
+      await storage.kv.trim((await storage.kv.status()).revision);
+      await expect(findGarbage(blockOf(3))).rejects.toMatchObject({ code: 'kv.compacted' });
+    }));
+
+  test('drops the repairs of the garbage that it was asked about', () =>
+    live(async () => {
+      for (const number of [1, 2, 3]) await enqueue(blockOf(number));
+      await findGarbage(blockOf(1), blockOf(2));
+      await storage.collector.dropRepairsOfGarbage({});
+      const left = await Promise.all([1, 2, 3].map((number) => findRepair(storage.kv, blockOf(number))));
+      expect(left.map(Boolean)).toEqual([false, true, true]);
+    }));
+
+  test('keeps the repair of a write that commits later', () =>
+    live(async () => {
+      const endWrite = storage.context.writes.begin();
+      await enqueue(blockOf(3));
+      expect(await findGarbage(blockOf(3))).toHaveLength(1);
+      const dropping = storage.collector.dropRepairsOfGarbage({});
+      await sleep(1_000);
+      await put('slow', 3);
+      endWrite();
+      await dropping;
+      expect(await countQueuedRepairs(storage.kv)).toBe(1);
+    }));
+
+  test('keeps the repair of a write that began after the barrier', () =>
+    live(async () => {
+      const endWrite = storage.context.writes.begin();
+      await findGarbage(blockOf(3));
+      const dropping = storage.collector.dropRepairsOfGarbage({});
+      await sleep(1_000);
+      await enqueue(blockOf(3));
+      endWrite();
+      await dropping;
+      expect(await countQueuedRepairs(storage.kv)).toBe(1);
     }));
 });

@@ -13,7 +13,8 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { inBatches } from '../../../base/async/batches.ts';
-import { allDone } from '../../../base/async/promises.ts';
+import { allDone, mapBounded } from '../../../base/async/promises.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isMisdated } from '../../../base/clock.ts';
 import type { CopysetError } from '../../../base/errors.ts';
@@ -22,18 +23,19 @@ import { listBuckets } from '../../catalog/buckets.ts';
 import { absenceCheck, beginReads } from '../../catalog/confirm-reads.ts';
 import { abortStrandedUploads } from '../../catalog/parts.ts';
 import { allParts, partCodec } from '../../catalog/records/part.ts';
-import { type RepairRecord, repairCodec } from '../../catalog/records/repair-entry.ts';
+import { type RepairRecord, repairCodec, repairKey } from '../../catalog/records/repair-entry.ts';
 import { allUploads, uploadCodec, uploadKey } from '../../catalog/records/upload.ts';
 import { dequeueRepair } from '../../catalog/repair-queue.ts';
 import { Stamps } from '../../catalog/stamps.ts';
-import { type Stored, scanRecords } from '../../catalog/stored.ts';
+import { readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
 import { readTrash, type TrashEntry } from '../../catalog/trash.ts';
 import { expireFinishedUploads, removeParts, removeUploadsOf } from '../../catalog/uploads.ts';
 import type { Kv, Revision } from '../../kv/kv.ts';
 import { untilAnswered, withRepeatedCommits, withRetriedReads } from '../../kv/retried-reads.ts';
-import type { BlockStore } from '../../replica/block-store.ts';
+import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
 import type { BlockInventory } from '../../replica/inventory.ts';
 import type { RaiseBarrier, RunningWrites, WriteBarrier } from '../running-writes.ts';
+import { KnownReferences } from './known-references.ts';
 import { LiveSet } from './live-set.ts';
 import { type BucketUsage, Marking } from './mark-phase.ts';
 import { allBlocks, keysOf, type Slice, shareOf } from './slices.ts';
@@ -88,6 +90,7 @@ const finishedUploadsMs = 24 * 60 * 60 * 1000;
 const earlyPartsMs = 24 * 60 * 60 * 1000;
 const maxOrphansPerPass = 100_000;
 const repairsDroppedAtOnce = 64;
+const maxNotedGarbage = 10_000;
 
 export class Collector {
   readonly #catalog: CollectorOptions['kv'];
@@ -104,6 +107,9 @@ export class Collector {
   #usage: ReadonlyMap<BucketId, BucketUsage> | undefined;
   #referenced: ReferencedBytes | undefined;
   #blocks = 0;
+  #known: KnownReferences | undefined;
+  /** Repair asks again about the blocks that do not fit in here. */
+  readonly #foundGarbage = new BoundedMap<string, BlockLocation>(maxNotedGarbage);
 
   constructor(options: CollectorOptions) {
     this.#catalog = options.kv;
@@ -156,9 +162,16 @@ export class Collector {
     const blocks = await inventory.estimateBlocks(slice, call);
     this.#blocks = blocks / shareOf(slice);
     const liveSet = new LiveSet({ slice, blocks, pass: this.#passes++ });
-    const confirmMarks = await beginReads(kv, call);
+    const confirmReads = await beginReads(kv, call);
     const marking = new Marking(parts, liveSet, call);
-    this.#usage = await this.#waitFor(marking, marking.run());
+    const { usage, ...marked } = await this.#waitFor(marking, marking.run());
+    this.#usage = usage;
+    const known = new KnownReferences({ ...parts, kv: this.#catalog }, { ...marked, liveSet, confirmCatalog });
+    // The sweep calls this before its first delete, so the marks are known when anybody meets half-deleted garbage.
+    const confirmMarks = async () => {
+      await confirmReads();
+      if (slice.from === 0) this.#known = known;
+    };
     const markedMs = clock.monotonicMs();
     const deletedBeforeMs = isSpaceNeeded() ? Number.POSITIVE_INFINITY : beganMs - this.#options.graceMs;
     const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
@@ -177,6 +190,32 @@ export class Collector {
     if (hasOldRepairs) await this.#dropStaleRepairs(upTo, rules, call);
     this.#barrier = await this.#newBarrier(call);
     return sweep.counts;
+  }
+
+  /**
+   * See `FindGarbage`. It finds nothing before a pass has met garbage, and nothing outside the first slice. The blocks
+   * that it finds are noted for `dropRepairsOfGarbage`.
+   */
+  async findGarbage(blocks: readonly BlockLocation[], call: CallOptions): Promise<BlockLocation[]> {
+    const garbage = (await this.#known?.findGarbage(blocks, call)) ?? [];
+    for (const block of garbage) this.#foundGarbage.set(`${block.classId} ${block.name}`, block);
+    return garbage;
+  }
+
+  /**
+   * Removes the blocks that `findGarbage` has found from the repair queue, without waiting for the next two passes. A
+   * running write may need its entry, so this waits for those writes, and then checks the references again.
+   */
+  async dropRepairsOfGarbage(call: CallOptions): Promise<void> {
+    const [kv, blocks] = [this.#catalog, [...this.#foundGarbage.values()]];
+    if (blocks.length === 0) return;
+    this.#foundGarbage.clear();
+    const barrier = await this.#newBarrier(call);
+    await barrier.passed(call);
+    await mapBounded((await this.#known?.findGarbage(blocks, call)) ?? [], repairsDroppedAtOnce, async (block) => {
+      const stored = await readRecord(kv, repairCodec, repairKey(block), call);
+      if (stored !== undefined && stored.revision <= barrier.revision) await dequeueRepair(kv, stored, call);
+    });
   }
 
   async #waitFor<T>(obstacle: Pick<WriteBarrier, 'waitingFor'>, work: Promise<T>): Promise<T> {

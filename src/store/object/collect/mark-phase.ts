@@ -44,17 +44,17 @@ import {
   versionCodec,
 } from '../../catalog/records/version.ts';
 import { readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
-import type { Change, Kv, Put, Revision } from '../../kv/kv.ts';
+import type { Change, Kv, KvStatus, Put, Revision } from '../../kv/kv.ts';
 import type { BlockStore } from '../../replica/block-store.ts';
 import { type WalkContext, walkContent } from '../content/manifest.ts';
 import type { LiveSet } from './live-set.ts';
 import { cursorNameOf } from './slices.ts';
 
-const changesPageSize = 500;
+export const changesPageSize = 500;
 /** The scan runs for this long. Then the change log is read, for at most as long. */
 const turnMs = 10_000;
 const recordsPerReport = 500;
-const manifestsAtOnce = 64;
+export const manifestsAtOnce = 64;
 const maxQueuedManifests = 1_000;
 const rememberedManifests = 10_000;
 /** An unreadable manifest is tried again for as long as the scan has already taken, within these limits. */
@@ -66,6 +66,11 @@ export type BucketUsage = { objects: number; bytes: number };
 
 /** An entry of the catalog, and block references that it contains. Some of the records also name their object. */
 type Reference = Stored<Content & { readonly key?: string; readonly bucketId?: BucketId }>;
+
+/** The marks have all references up to `revision`. `usage` has the size of each bucket that has versions. */
+type MarkingResult = Pick<KvStatus, 'revision' | 'incarnation'> & {
+  readonly usage: ReadonlyMap<BucketId, BucketUsage>;
+};
 
 type MarkingParts = {
   readonly kv: Kv;
@@ -105,11 +110,8 @@ export class Marking {
     return object && `the manifest of ${object}, which cannot be read`;
   }
 
-  /**
-   * Marks every block that is referenced when the scan ends. Resolves with the size of each bucket that has versions,
-   * which the scan computes as a by-product.
-   */
-  async run(): Promise<ReadonlyMap<BucketId, BucketUsage>> {
+  /** Marks every block that is referenced when the scan ends. */
+  async run(): Promise<MarkingResult> {
     const [{ kv }, call] = [this.#parts, this.#call];
     const cursor = cursorNameOf(this.#liveSet.slice);
     const logged = await readRecord(kv, logCursorCodec, logCursorKey, call);
@@ -126,7 +128,7 @@ export class Marking {
       // Reads are repeated across a failover, after which the same revisions may stand for other changes.
       if ((await kv.status(call)).incarnation !== incarnation)
         throw new CopysetError('kv.compacted', 'the catalog may have lost changes while it was being scanned');
-      return usage;
+      return { usage, revision: end, incarnation };
     } finally {
       await removeCursor(kv, cursor, call).catch(throwIfBug);
     }
@@ -269,7 +271,7 @@ async function visitRecords(
   return usage;
 }
 
-async function markContent(
+export async function markContent(
   context: WalkContext,
   liveSet: Pick<LiveSet, 'add'>,
   content: Content,

@@ -1,0 +1,64 @@
+/** Only the catalog can tell whether an unreadable block is needed. A site reads it at most once for that. */
+import { randomBytes } from 'node:crypto';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { present } from '../../../src/base/assert.ts';
+import { allTrash } from '../../../src/store/catalog/records/trash.ts';
+import { countQueuedRepairs, enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
+import { readTrash } from '../../../src/store/catalog/trash.ts';
+import { copysetOf } from '../../../src/store/layout/layout.ts';
+import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
+import { sealBlock } from '../../../src/store/volume/stored-form.ts';
+import { layoutAt, waiting } from './operated-site.ts';
+import { startVirtualNodes, type VirtualNode } from './virtual-nodes.ts';
+
+/** Jobs are numbered in the order of their start, and those that have ended can still be followed. */
+async function hasSearched({ admin }: VirtualNode): Promise<boolean> {
+  const exists = (job: string) => Array.fromAsync(admin.followJob({ job })).then(Boolean, () => false);
+  for (let number = 1; number <= 100; number++) if (await exists(`loss-search-${number}`)) return true;
+  return false;
+}
+
+test('garbage without a copy leaves the repair queue long before the next collection, without a search', async () => {
+  await using site = await startVirtualNodes(3);
+  const [{ s3 }] = site.nodes;
+  const kv = await openCatalogAt(site.catalog);
+  onTestFinished(() => kv.close());
+  await s3.createBucket('models');
+  for (const version of [1, 2]) await s3.put('models', 'weights', randomBytes(version * 50_000));
+  await expect.poll(() => readTrash(kv, { ...allTrash, limit: 1 }), waiting).toHaveLength(1);
+
+  // A comparison queues such entries if it lists the holders of a block while the collector deletes it.
+  const layout = await layoutAt(site.catalog);
+  const blocks = Array.from({ length: 30 }, (_, at) => sealBlock([Uint8Array.of(at)], 3, 'blake3').address);
+  const entries = blocks.map((block, at) => ({ ...block, volumes: copysetOf(layout, block.name).slice(at % 3) }));
+  await enqueueRepairs(kv, entries, Date.now());
+  await vi.waitUntil(async () => {
+    await Promise.all(site.nodes.map(({ admin }) => admin.status()));
+    return (await countQueuedRepairs(kv)) === 0;
+  }, waiting);
+  expect(await Promise.all(site.nodes.map(hasSearched))).toEqual([false, false, false]);
+});
+
+test('only the coordinator searches for lost objects, and its successor after it has failed', async () => {
+  await using site = await startVirtualNodes(4);
+  const [first] = site.nodes;
+  expect(await first.command('bucket', 'create', 'models', '--copies', '1')).toMatchObject({ code: 0 });
+  for (let at = 0; at < 40; at++) await first.s3.put('models', `part-${at}`, randomBytes(50_000));
+  const { nodes = [] } = await first.admin.status();
+  const isCoordinator = ({ name }: VirtualNode) => nodes.some((node) => node.name === name && node.isCoordinator);
+  const coordinator = present(site.nodes.find(isCoordinator), 'the coordinator');
+  const [failing, ...others] = site.nodes.filter((node) => node !== coordinator);
+  const lostAt = async ({ admin }: VirtualNode) => (await admin.status()).lost?.objects ?? 0;
+
+  await failing?.kill();
+  await expect.poll(() => lostAt(coordinator), waiting).toBeGreaterThan(0);
+  await expect
+    .poll(async () => (await coordinator.admin.status()).nodes, waiting)
+    .toContainEqual(expect.objectContaining({ state: 'down' }));
+  const lost = await lostAt(coordinator);
+  expect(await Promise.all(others.map(lostAt))).toEqual([lost, lost]);
+  expect(await Promise.all([coordinator, ...others].map(hasSearched))).toEqual([true, false, false]);
+
+  await coordinator.kill();
+  for (const node of others) await expect.poll(() => lostAt(node), waiting).toBeGreaterThan(lost);
+});
