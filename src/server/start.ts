@@ -430,7 +430,6 @@ async function startStorage(
     clock: opened.clock,
     stamps: await continueStamps(catalog.kv, date, { nodeNumber: cluster?.number, timer: systemClock }),
     raiseBarrier: cluster?.raiseBarrier,
-    findGarbage: cluster?.findGarbage,
     keepDeletedMs: options.keepDeletedMs,
     random: systemRandom,
     cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics }),

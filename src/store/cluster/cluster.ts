@@ -14,7 +14,6 @@ import type { NodeState } from '../catalog/nodes.ts';
 import type { DatabaseMembers } from '../kv/members.ts';
 import type { Duties } from '../maintenance/duties.ts';
 import type { AskAboutLoss } from '../maintenance/loss-search.ts';
-import type { FindGarbage } from '../object/collect/known-references.ts';
 import type { RaiseBarrier } from '../object/running-writes.ts';
 import type { RpcHandlers } from '../rpc/rpc.ts';
 import type { Storage } from '../startup/storage.ts';
@@ -26,7 +25,6 @@ import type { JoinedNode } from './join.ts';
 import { defaultNodeLostAfterMs, LostNodes, lostNodesPauseMs } from './lost-nodes.ts';
 import type { Membership } from './membership.ts';
 import {
-  findGarbageCall,
   giveUpCall,
   handOverCall,
   lossCall,
@@ -109,9 +107,6 @@ export class Cluster {
       ...reportCall.handle(() => this.#report()),
       ...newDisksCall.handle(async (request, call) => this.disksOf(this.name).useNew(request, call)),
       ...giveUpCall.handle(async (ids, call) => this.disksOf(this.name).giveUpGone(ids, call)),
-      ...findGarbageCall.handle(
-        async (blocks, call) => (await this.#started?.storage.collector.findGarbage(blocks, call)) ?? [],
-      ),
       ...lossCall.handle(async (question, call) =>
         this.coordinator === this.name ? this.#answerAboutLoss?.(question, call) : undefined,
       ),
@@ -257,13 +252,6 @@ export class Cluster {
   answerReports(report: () => Promise<NodeReport>): void {
     this.#report = report;
   }
-
-  /** Only the coordinator keeps the marks of garbage collection that answer this. */
-  readonly findGarbage: FindGarbage = async (blocks, call) => {
-    const { coordinator = this.name } = this;
-    if (coordinator === this.name) return await this.#whenStarted().storage.collector.findGarbage(blocks, call);
-    return await findGarbageCall.call(this.#connections.connectionTo(coordinator), blocks, call);
-  };
 
   /** The coordinator itself gets no answer. */
   readonly askAboutLoss: AskAboutLoss = async (question, call) => {

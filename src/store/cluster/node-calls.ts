@@ -10,7 +10,6 @@ import type { Absence } from '../../clients/admin/site-status.ts';
 import type { SystemDiskStatus } from '../../clients/admin/system-disk.ts';
 import type { TeamUsage } from '../../clients/admin/teams.ts';
 import type { LossAnswer, LossQuestion } from '../maintenance/loss-search.ts';
-import type { BlockLocation } from '../replica/block-store.ts';
 import type { Shortage } from '../replica/room.ts';
 import { jsonOperation } from '../rpc/rpc.ts';
 
@@ -36,9 +35,6 @@ export const newDisksCall = jsonOperation<NewDisks, readonly Finding[]>('node.ne
  * Asks the callee to give up those of these disks that are gone. Returns the ones that it keeps for their last copies.
  */
 export const giveUpCall = jsonOperation<readonly VolumeId[], readonly VolumeId[]>('node.give-up-disks');
-
-/** Asks the coordinator which of these unreadable blocks have no reference. See `FindGarbage`. */
-export const findGarbageCall = jsonOperation<readonly BlockLocation[], BlockLocation[]>('node.find-garbage');
 
 /** Asks the coordinator for the result of its search. It gives no answer if that search would miss something. */
 export const lossCall = jsonOperation<LossQuestion, LossAnswer | undefined>('node.lost-data');

@@ -224,7 +224,7 @@ function startReclaiming(options: BackgroundOptions, runner: JobRunner): Collect
   runner.every(
     'removal of needless repairs',
     { on: 'coordinator', withOldCatalog: 'pause', pauseMs: repairPauseMs, stalledAfterMs: dayMs },
-    (call) => storage.collector.dropRepairsOfGarbage(call),
+    async (call) => storage.collector.references?.dropRepairs(call),
   );
   runner.every('compaction of volumes', watching, async () => checkCompaction(storage));
   return collection;

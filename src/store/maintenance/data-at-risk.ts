@@ -2,11 +2,13 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { type BlockName, partitionCount, partitionOf } from '../../base/block-name.ts';
+import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { allRepairs } from '../catalog/records/repair-entry.ts';
 import { bucketsByClass } from '../catalog/used-classes.ts';
 import { type ClassLayout, holdersOfPartition } from '../layout/layout.ts';
+import type { BlockLocation } from '../replica/block-store.ts';
 import { domainsAt, type Holdings, mayFail, partitionsInDoubt, whenSettled } from '../replica/core/may-fail.ts';
 import { readHoldings } from '../replica/holdings.ts';
 import { countUnreadable, maxReportedBlocks, volumesAway } from '../replica/readability.ts';
@@ -28,12 +30,18 @@ export type Risk = {
 /** A caller that has just read the holdings passes them, which saves a pass over the repair queue. */
 export type RiskOptions = CallOptions & { readonly holdings?: Holdings };
 
-export async function findRisk(storage: Storage, { holdings: given, signal }: RiskOptions): Promise<Risk> {
+/** The unreadable blocks in `garbage` are no risk. */
+export async function findRisk(
+  storage: Storage,
+  { holdings: given, signal }: RiskOptions,
+  garbage: ReadonlySet<string> = new Set(),
+): Promise<Risk> {
   const { kv } = storage.repair;
   const away = volumesAway(storage);
   const outageOf = (id: VolumeId) => `${id} ${storage.registry.get(id)?.returns ?? 0}`;
-  const unreadable = storage.unreadable.own.union(storage.unreadable.elsewhere);
-  const isGeneral = storage.history?.isOld === true || unreadable.size >= maxReportedBlocks;
+  const reported = storage.unreadable.own.union(storage.unreadable.elsewhere);
+  const unreadable = reported.difference(garbage);
+  const isGeneral = storage.history?.isOld === true || reported.size >= maxReportedBlocks;
   const risk = { away, unreadable, isGeneral, partitions: new Set<number>(), volumes: new Set<string>() };
   if (!isGeneral && away.length === 0 && unreadable.size === 0) return { ...risk, buckets: [] };
   const buckets = await storage.context.buckets.all({ signal });
@@ -50,9 +58,21 @@ export async function findRisk(storage: Storage, { holdings: given, signal }: Ri
     }
     if (causes.size > 0) for (const bucket of byClass.get(layout.classId) ?? []) endangered.add(bucket);
   }
-  for (const [classId, name] of unreadable.values().map((block) => block.split(' ')))
-    risk.partitions.add(partitionKey(Number(classId), partitionOf(name as BlockName)));
+  for (const { classId, name } of unreadable.values().map(parseBlock))
+    risk.partitions.add(partitionKey(classId, partitionOf(name)));
   return { ...risk, buckets: buckets.filter((bucket) => unreadable.size > 0 || endangered.has(bucket)) };
+}
+
+function parseBlock(reported: string): BlockLocation {
+  const [classId, name] = reported.split(' ');
+  return { classId: Number(classId), name: name as BlockName };
+}
+
+/** Returns those of the unreadable blocks that are known to have no reference now. A failure yields none. */
+export async function findGarbage({ collector, unreadable }: Storage, call: CallOptions): Promise<Set<string>> {
+  const blocks = unreadable.own.union(unreadable.elsewhere).values().take(maxReportedBlocks).map(parseBlock);
+  const garbage = await collector.references?.findGarbage(blocks.toArray(), call).catch(throwIfBug);
+  return new Set(garbage?.map(({ classId, name }) => `${classId} ${name}`));
 }
 
 /**

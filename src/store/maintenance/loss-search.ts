@@ -23,7 +23,7 @@ import { summarizeHoldings } from '../replica/holdings.ts';
 import { maxReportedBlocks, seemsIntact, volumesAway } from '../replica/readability.ts';
 import type { Storage } from '../startup/storage.ts';
 import { type ContentCheck, checkContents } from './check-contents.ts';
-import { findRisk, isAtRisk, type Risk, type RiskOptions } from './data-at-risk.ts';
+import { findGarbage, findRisk, isAtRisk, type Risk, type RiskOptions } from './data-at-risk.ts';
 
 /** A lost object, and those of its blocks that have no intact copy. */
 type LostObjectBlocks = { readonly object: LostObject; readonly blocks: readonly string[] };
@@ -111,7 +111,7 @@ function withObject(lost: LostData, found: LostObjectBlocks, distinct: Set<strin
 
 /** How long `status` waits for a search. This is long enough for a small store. */
 const waitMs = 2_000;
-/** The coordinator gathers the reports of all nodes, and then waits for its search too. */
+/** The coordinator gathers the reports of all nodes, checks for garbage, and then waits for its search. */
 const askMs = 3 * waitMs;
 /**
  * A search that is repeated only because of new commits must wait, so that such searches take at most a tenth of the
@@ -154,6 +154,7 @@ export class LossSearch {
   readonly #askCoordinator: AskAboutLoss | undefined;
   /** A running search stops when the risk has ended, or the coordinator has taken over. */
   #isWanted = false;
+  #wasAtRisk = false;
   #last: Result | undefined;
   #unfinished: Progress | undefined;
   /** The id of a search that has outlasted a caller's wait. Later callers do not wait for it. */
@@ -168,7 +169,10 @@ export class LossSearch {
   /** Returns the lost data, or undefined if the search has not finished yet. */
   async current(options: RiskOptions = {}): Promise<LostData | undefined> {
     const risk = await findRisk(this.#storage, options);
-    const answer = risk.buckets.length > 0 ? await this.#answerOfCoordinator(risk, options) : undefined;
+    // The coordinator also learns that a risk has ended, so that it stops its search and forgets the result.
+    const asks = this.#wasAtRisk || risk.buckets.length > 0;
+    this.#wasAtRisk = risk.buckets.length > 0;
+    const answer = asks ? await this.#answerOfCoordinator(risk, options) : undefined;
     if (answer === undefined) return await this.#ownResult(risk, options);
     this.#isWanted = false;
     return answer.lost;
@@ -185,7 +189,8 @@ export class LossSearch {
   }
 
   async #answerOfCoordinator({ away, unreadable, isGeneral }: Risk, call: CallOptions) {
-    if (this.#askCoordinator === undefined) return undefined;
+    // The coordinator does not learn of all blocks if this node's report is cut off.
+    if (this.#askCoordinator === undefined || this.#storage.unreadable.own.size > maxReportedBlocks) return undefined;
     const question = { away, unreadable: unreadable.values().take(maxReportedBlocks).toArray(), isGeneral };
     using limit = deadline(this.#storage.repair.clock, askMs, 'the question to the coordinator', call);
     const answer = await this.#askCoordinator(question, limit).catch(throwIfBug);
@@ -193,8 +198,17 @@ export class LossSearch {
     return answer;
   }
 
-  async #ownResult(risk: Risk, options: RiskOptions): Promise<LostData | undefined> {
+  /** A write may commit a reference to garbage at any time, so this is checked anew for each caller. */
+  async #withoutGarbage(risk: Risk, options: RiskOptions): Promise<Risk> {
+    if (risk.unreadable.size === 0) return risk;
+    using limit = deadline(this.#storage.repair.clock, waitMs, 'the check for garbage', options);
+    const garbage = await findGarbage(this.#storage, limit);
+    return garbage.size === 0 ? risk : await findRisk(this.#storage, options, garbage);
+  }
+
+  async #ownResult(reported: Risk, options: RiskOptions): Promise<LostData | undefined> {
     const { kv, clock } = this.#storage.repair;
+    const risk = await this.#withoutGarbage(reported, options);
     // The part of the repair queue that is still unread may put any partition at risk.
     if (risk.away.length > 0 && (options.holdings?.backlog?.readPercent ?? 100) < 100) return undefined;
     this.#isWanted = risk.buckets.length > 0;

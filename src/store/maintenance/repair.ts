@@ -3,10 +3,10 @@
  * both at once, so that an urgent block never waits for a long move. In a site, every node does its own share.
  */
 
-import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
 import { partitionCount, partitionOf } from '../../base/block-name.ts';
-import { deadline, settlesWithin } from '../../base/clock.ts';
+import { settlesWithin } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
@@ -16,14 +16,12 @@ import { allRepairs } from '../catalog/records/repair-entry.ts';
 import { scanRepairQueue } from '../catalog/repair-queue.ts';
 import type { Revision } from '../kv/kv.ts';
 import { type ClassLayout, planOf } from '../layout/layout.ts';
-import type { BlockLocation } from '../replica/block-store.ts';
 import { lackingVolumes } from '../replica/core/listed-block.ts';
 import type { Holdings } from '../replica/core/may-fail.ts';
 import { wanted } from '../replica/core/wanted.ts';
 import type { InventoryItem } from '../replica/inventory.ts';
 import { hasOwnMoves, movePartitions } from '../replica/move-partitions.ts';
 import { maxShortQueue } from '../replica/queue-summary.ts';
-import { maxReportedBlocks } from '../replica/readability.ts';
 import type { OnUnit } from '../replica/repair-block.ts';
 import {
   ownRepairs,
@@ -106,8 +104,6 @@ export async function hasWork(storage: Storage, signal: AbortSignal): Promise<bo
  * volume has them at all.
  */
 const maxUnreadable = 200_000;
-/** The next pass over the queue, and the report of a loss, wait at most this long for the check for garbage. */
-const findGarbageMs = 20_000;
 /** How often the queue is read again while partitions move. */
 const queuePauseMs = 2_000;
 const minEntriesPerLane = 100;
@@ -174,35 +170,17 @@ async function repeatWhile<T>(
   return work();
 }
 
-/** Makes one pass over the queue, and records which blocks have no readable copy although they may be needed. */
+/** Makes one pass over the queue, and records which blocks have no readable copy. */
 async function repairQueue(storage: Storage, onUnit: OnUnit, options: QueueOptions): Promise<RepairQueueReport> {
-  const found: BlockLocation[] = [];
+  const found = new Set<string>();
   const record: OnUnit = (unit) => {
     const { unreadable } = unit;
-    if (unreadable !== undefined && found.length < maxUnreadable)
-      found.push({ name: unreadable.name, classId: unreadable.classId });
+    if (unreadable !== undefined && found.size < maxUnreadable) found.add(`${unreadable.classId} ${unreadable.name}`);
     return onUnit(unit);
   };
   const report = await processRepairQueue(storage.repair, record, options);
-  storage.unreadable.own = await withoutGarbage(storage, found, options);
+  storage.unreadable.own = found;
   return report;
-}
-
-/** A block for which there is no answer in time counts as needed. The result has the form of `Storage.unreadable`. */
-async function withoutGarbage(storage: Storage, blocks: readonly BlockLocation[], call: CallOptions) {
-  const { collector, findGarbage = collector.findGarbage.bind(collector) } = storage;
-  const idOf = ({ classId, name }: BlockLocation) => `${classId} ${name}`;
-  const needed = new Set(blocks.map(idOf));
-  using limit = deadline(storage.repair.clock, findGarbageMs, 'the check for garbage', call);
-  try {
-    for (let at = 0; at < blocks.length; at += maxReportedBlocks)
-      for (const block of await findGarbage(blocks.slice(at, at + maxReportedBlocks), limit))
-        needed.delete(idOf(block));
-  } catch (error) {
-    throwIfAborted(call.signal);
-    throwIfBug(error);
-  }
-  return needed;
 }
 
 async function countOwnRepairs({ repair }: Storage, options: QueueOptions) {

@@ -17,7 +17,6 @@ import type { Stamps } from '../catalog/stamps.ts';
 import { type Kv, withCommit } from '../kv/kv.ts';
 import { withQueuedReads } from '../kv/large-reads.ts';
 import { Collector, type HistoryGuard } from '../object/collect/collector.ts';
-import type { FindGarbage } from '../object/collect/known-references.ts';
 import { CachedBlocks, type CountRead } from '../object/content/cached-blocks.ts';
 import { ManifestNodes } from '../object/content/manifest.ts';
 import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../object/context.ts';
@@ -79,8 +78,6 @@ export type StorageOptions = {
   readonly keepDeletedMs?: number | undefined;
   /** Only in a site of nodes: raises a barrier for the writes of all nodes. */
   readonly raiseBarrier?: RaiseBarrier | undefined;
-  /** Only in a site of nodes: asks the collector of the coordinator. */
-  readonly findGarbage?: FindGarbage | undefined;
   readonly history?: (HistoryGuard & { track(kv: Kv): Kv }) | undefined;
   /** Called when a corrupt copy was found. */
   readonly onBadCopy: (id: VolumeId, address: BlockAddress, error: CopysetError) => void;
@@ -97,8 +94,6 @@ export type Storage = {
   readonly catalogShares?: CatalogShares | undefined;
   readonly repair: ScrubContext;
   readonly collector: Collector;
-  /** If this is undefined, `collector` answers. */
-  readonly findGarbage?: FindGarbage | undefined;
   readonly history?: Pick<HistoryGuard, 'isOld'> | undefined;
   readonly unreadable: ReplicaState['unreadable'];
   /** What this process has repaired or moved since it started. */
@@ -192,7 +187,6 @@ export function assembleStorage(options: StorageOptions): Storage {
     catalogShares,
     repair,
     collector: new Collector({ ...repair, blocks, writes, raiseBarrier, history }),
-    findGarbage: options.findGarbage,
     history,
     unreadable: { own: new Set(), elsewhere: new Set() },
     repaired: { blocks: 0, bytes: 0 },

@@ -24,6 +24,7 @@ import { findDoubtful } from '../../../src/store/maintenance/check-contents.ts';
 import { countLost, type LossAnswer, LossSearch } from '../../../src/store/maintenance/loss-search.ts';
 import { repairAll, repairRound } from '../../../src/store/maintenance/repair.ts';
 import { estimateSizes } from '../../../src/store/replica/partition-sizes.ts';
+import { maxReportedBlocks } from '../../../src/store/replica/readability.ts';
 import { setOffline } from '../../../src/store/replica/volume-registry.ts';
 import { hasCopies } from '../../../src/store/volume/has-copies.ts';
 import { sealBlock, sealNamed } from '../../../src/store/volume/stored-form.ts';
@@ -136,6 +137,7 @@ test.each(['a restart', 'a failure'])('after %s, the search believes nothing fro
 test('an unreadable block starts a search only if the last collection cannot tell that it is garbage', async () => {
   const { storage, blocks, holders, counts, jobs, run } = await start();
   const [garbage, needed] = blocks as [BlockAddress, BlockAddress];
+  const version = await copyOf(storage.kv, 'template', 'late');
   await storage.store.delete('models', 'template');
   await vi.waitUntil(async () => (await storage.collector.collect()).trashed > 0, patiently);
   const search = new LossSearch(storage, jobs);
@@ -148,7 +150,10 @@ test('an unreadable block starts a search only if the last collection cannot tel
   const { pages } = counts;
   expect(await lose(garbage)).toMatchObject({ objects: 0 });
   expect(counts.pages).toBe(pages);
-  expect(await lose(needed)).toMatchObject({ objects: 1 });
+  // A slow upload commits the block, and repair has not looked at it again.
+  await storage.kv.commit({ put: [version] });
+  expect(await vi.waitUntil(() => search.current(), patiently)).toMatchObject({ objects: 1 });
+  expect(await lose(needed)).toMatchObject({ objects: 2 });
 });
 
 test.each(['the risk has ended', 'the coordinator answers again'])('a search stops when %s', async (reason) => {
@@ -164,6 +169,20 @@ test.each(['the risk has ended', 'the coordinator answers again'])('a search sto
   await search.current();
   await expect.poll(() => jobs.running(), patiently).toEqual([]);
   expect(counts.pages).toBe(1);
+});
+
+test('a node asks the coordinator during a risk and once after it, but not if its report is cut off', async () => {
+  const { storage, jobs } = await start();
+  const asked: number[] = [];
+  const search = new LossSearch(storage, jobs, async ({ unreadable }) => {
+    asked.push(unreadable.length);
+    return {};
+  });
+  for (const length of [0, 1, 0, 0, maxReportedBlocks + 1]) {
+    storage.unreadable.own = new Set(Array.from({ length }, (_, at) => `3 ${hex8(at)}`));
+    await search.current();
+  }
+  expect(asked).toEqual([1, 0]);
 });
 
 test('the coordinator does not answer a node that knows of another risk', async () => {

@@ -3,6 +3,7 @@ import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
 import { listBlocks, noHeaders } from '../../../../test/support/replicated-blocks.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
+import { present } from '../../../base/assert.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
 import { seededRandom } from '../../../base/random.ts';
@@ -24,6 +25,7 @@ let time: SimTime;
 let storage: MemoryStorage;
 let catalog: FaultSchedule;
 let isFull: boolean;
+let isDamaged: boolean;
 
 /** While `isFull`, it accepts the same commits as a catalog on a full disk. */
 function withLimitedSpace(kv: Kv): Kv {
@@ -45,8 +47,13 @@ beforeEach(async () => {
   const clock = time.clock();
   catalog = new FaultSchedule({ seed: 1, maxDelayMs: 10_000 });
   isFull = false;
+  isDamaged = false;
   const memory = withKvFaults(new MemoryKv({ random: seededRandom(1) }), { schedule: catalog, clock });
-  const kv = withLimitedSpace(memory);
+  const confirmReads: Kv['confirmReads'] = async (since, options) => {
+    if (isDamaged) throw new CopysetError('catalog.damaged', 'the members of etcd differ');
+    await memory.confirmReads(since, options);
+  };
+  const kv = withLimitedSpace({ ...memory, confirmReads });
   await live(async () => {
     storage = await startMemoryStorage({ volumes: 3, kv, clock, graceMs, limits: { requestDeadlineMs } });
     await storage.store.createBucket('models');
@@ -240,12 +247,12 @@ describe('the collector', () => {
 
 describe('between two passes, the collector', () => {
   const blockOf = (number: number) => storage.context.blocks.seal([content(number)], 3).address;
-  const findGarbage = (...blocks: BlockLocation[]) => storage.collector.findGarbage(blocks, {});
+  const references = () => present(storage.collector.references, 'the marks');
+  const findGarbage = (...blocks: BlockLocation[]) => references().findGarbage(blocks, {});
   const enqueue = (block: BlockLocation) => enqueueRepairs(storage.kv, [{ ...block, volumes: [] }], 0);
 
   beforeEach(() =>
     live(async () => {
-      await leaveGarbage();
       await put('kept', 2);
       await collect();
     }),
@@ -254,10 +261,10 @@ describe('between two passes, the collector', () => {
   test('tells garbage from blocks that were referenced in the last pass, or have been since', () =>
     live(async () => {
       await put('new', 3);
-      const [deleted, kept, added, unknown] = [blockOf(1), blockOf(2), blockOf(3), blockOf(4)];
-      expect(await findGarbage(deleted, kept, added, unknown)).toEqual([deleted, unknown]);
-      await put('again', 1);
-      expect(await findGarbage(deleted, unknown)).toEqual([unknown]);
+      const [late, kept, added, unknown] = [blockOf(1), blockOf(2), blockOf(3), blockOf(4)];
+      expect(await findGarbage(late, kept, added, unknown)).toEqual([late, unknown]);
+      await put('late', 1);
+      expect(await findGarbage(late, unknown)).toEqual([unknown]);
     }));
 
   test('finds no garbage among the blocks of a new manifest, even if that was unreadable before', () =>
@@ -285,9 +292,20 @@ describe('between two passes, the collector', () => {
     live(async () => {
       for (const number of [1, 2, 3]) await enqueue(blockOf(number));
       await findGarbage(blockOf(1), blockOf(2));
-      await storage.collector.dropRepairsOfGarbage({});
+      await references().dropRepairs({});
       const left = await Promise.all([1, 2, 3].map((number) => findRepair(storage.kv, blockOf(number))));
       expect(left.map(Boolean)).toEqual([false, true, true]);
+    }));
+
+  test('drops nothing, and no longer believes its marks, if the changes that it has read cannot be confirmed', () =>
+    live(async () => {
+      await enqueue(blockOf(3));
+      await findGarbage(blockOf(3));
+      isDamaged = true;
+      await sleep(graceMs);
+      await references().dropRepairs({});
+      isDamaged = false;
+      expect([await countQueuedRepairs(storage.kv), await findGarbage(blockOf(3))]).toEqual([1, []]);
     }));
 
   test('keeps the repair of a write that commits later', () =>
@@ -295,7 +313,7 @@ describe('between two passes, the collector', () => {
       const endWrite = storage.context.writes.begin();
       await enqueue(blockOf(3));
       expect(await findGarbage(blockOf(3))).toHaveLength(1);
-      const dropping = storage.collector.dropRepairsOfGarbage({});
+      const dropping = references().dropRepairs({});
       await sleep(1_000);
       await put('slow', 3);
       endWrite();
@@ -307,7 +325,7 @@ describe('between two passes, the collector', () => {
     live(async () => {
       const endWrite = storage.context.writes.begin();
       await findGarbage(blockOf(3));
-      const dropping = storage.collector.dropRepairsOfGarbage({});
+      const dropping = references().dropRepairs({});
       await sleep(1_000);
       await enqueue(blockOf(3));
       endWrite();

@@ -13,29 +13,28 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { inBatches } from '../../../base/async/batches.ts';
-import { allDone, mapBounded } from '../../../base/async/promises.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
+import { allDone } from '../../../base/async/promises.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isMisdated } from '../../../base/clock.ts';
 import type { CopysetError } from '../../../base/errors.ts';
 import type { BucketId, UploadId, VolumeId } from '../../../base/ids.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
-import { absenceCheck, beginReads } from '../../catalog/confirm-reads.ts';
+import { absenceCheck, beginReads, RecentConfirmation } from '../../catalog/confirm-reads.ts';
 import { abortStrandedUploads } from '../../catalog/parts.ts';
 import { allParts, partCodec } from '../../catalog/records/part.ts';
-import { type RepairRecord, repairCodec, repairKey } from '../../catalog/records/repair-entry.ts';
+import { type RepairRecord, repairCodec } from '../../catalog/records/repair-entry.ts';
 import { allUploads, uploadCodec, uploadKey } from '../../catalog/records/upload.ts';
 import { dequeueRepair } from '../../catalog/repair-queue.ts';
 import { Stamps } from '../../catalog/stamps.ts';
-import { readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
+import { type Stored, scanRecords } from '../../catalog/stored.ts';
 import { readTrash, type TrashEntry } from '../../catalog/trash.ts';
 import { expireFinishedUploads, removeParts, removeUploadsOf } from '../../catalog/uploads.ts';
 import type { Kv, Revision } from '../../kv/kv.ts';
 import { untilAnswered, withRepeatedCommits, withRetriedReads } from '../../kv/retried-reads.ts';
-import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
+import type { BlockStore } from '../../replica/block-store.ts';
 import type { BlockInventory } from '../../replica/inventory.ts';
 import type { RaiseBarrier, RunningWrites, WriteBarrier } from '../running-writes.ts';
-import { KnownReferences } from './known-references.ts';
+import { KnownReferences, type Marks, repairsDroppedAtOnce } from './known-references.ts';
 import { LiveSet } from './live-set.ts';
 import { type BucketUsage, Marking } from './mark-phase.ts';
 import { allBlocks, keysOf, type Slice, shareOf } from './slices.ts';
@@ -89,8 +88,6 @@ const finishedUploadsMs = 24 * 60 * 60 * 1000;
 /** How long a standby keeps the data of a write that the home has not finished, unless the space is needed. */
 const earlyPartsMs = 24 * 60 * 60 * 1000;
 const maxOrphansPerPass = 100_000;
-const repairsDroppedAtOnce = 64;
-const maxNotedGarbage = 10_000;
 
 export class Collector {
   readonly #catalog: CollectorOptions['kv'];
@@ -106,10 +103,8 @@ export class Collector {
 
   #usage: ReadonlyMap<BucketId, BucketUsage> | undefined;
   #referenced: ReferencedBytes | undefined;
+  #references: KnownReferences | undefined;
   #blocks = 0;
-  #known: KnownReferences | undefined;
-  /** Repair asks again about the blocks that do not fit in here. */
-  readonly #foundGarbage = new BoundedMap<string, BlockLocation>(maxNotedGarbage);
 
   constructor(options: CollectorOptions) {
     this.#catalog = options.kv;
@@ -124,6 +119,11 @@ export class Collector {
   /** The sizes that the last complete pass over the first slice measured. Undefined until such a pass has ended. */
   get referenced(): ReferencedBytes | undefined {
     return this.#referenced;
+  }
+
+  /** The marks of the last pass over the first slice; undefined before the first one. */
+  get references(): KnownReferences | undefined {
+    return this.#references;
   }
 
   /** Roughly how many blocks all slices had when the last pass began; 0 before the first one. */
@@ -162,16 +162,12 @@ export class Collector {
     const blocks = await inventory.estimateBlocks(slice, call);
     this.#blocks = blocks / shareOf(slice);
     const liveSet = new LiveSet({ slice, blocks, pass: this.#passes++ });
-    const confirmReads = await beginReads(kv, call);
+    const confirmation = new RecentConfirmation(parts, (await kv.status(call)).revision);
     const marking = new Marking(parts, liveSet, call);
     const { usage, ...marked } = await this.#waitFor(marking, marking.run());
     this.#usage = usage;
-    const known = new KnownReferences({ ...parts, kv: this.#catalog }, { ...marked, liveSet, confirmCatalog });
-    // The sweep calls this before its first delete, so the marks are known when anybody meets half-deleted garbage.
-    const confirmMarks = async () => {
-      await confirmReads();
-      if (slice.from === 0) this.#known = known;
-    };
+    const marks = { ...marked, liveSet, confirmation, confirmCatalog };
+    const confirmMarks = this.#confirmOnce(marks, call);
     const markedMs = clock.monotonicMs();
     const deletedBeforeMs = isSpaceNeeded() ? Number.POSITIVE_INFINITY : beganMs - this.#options.graceMs;
     const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
@@ -181,6 +177,7 @@ export class Collector {
     const sweep = new Sweep(parts, rules, call);
     const answering = inventory.answering();
     await sweep.run();
+    this.#keep(marks);
     for (const [id, error] of sweep.leftOut) onLeftOut?.(id, error);
     if (slice.from === 0) {
       const share = shareOf(slice);
@@ -192,30 +189,19 @@ export class Collector {
     return sweep.counts;
   }
 
-  /**
-   * See `FindGarbage`. It finds nothing before a pass has met garbage, and nothing outside the first slice. The blocks
-   * that it finds are noted for `dropRepairsOfGarbage`.
-   */
-  async findGarbage(blocks: readonly BlockLocation[], call: CallOptions): Promise<BlockLocation[]> {
-    const garbage = (await this.#known?.findGarbage(blocks, call)) ?? [];
-    for (const block of garbage) this.#foundGarbage.set(`${block.classId} ${block.name}`, block);
-    return garbage;
+  /** The sweep confirms before its first delete, so the marks are kept before anybody meets half-deleted garbage. */
+  #confirmOnce(marks: Marks, call: CallOptions): () => Promise<void> {
+    let confirming: Promise<void> | undefined;
+    return () => {
+      confirming ??= marks.confirmation.ensure(call).then(() => this.#keep(marks));
+      return confirming;
+    };
   }
 
-  /**
-   * Removes the blocks that `findGarbage` has found from the repair queue, without waiting for the next two passes. A
-   * running write may need its entry, so this waits for those writes, and then checks the references again.
-   */
-  async dropRepairsOfGarbage(call: CallOptions): Promise<void> {
-    const [kv, blocks] = [this.#catalog, [...this.#foundGarbage.values()]];
-    if (blocks.length === 0) return;
-    this.#foundGarbage.clear();
-    const barrier = await this.#newBarrier(call);
-    await barrier.passed(call);
-    await mapBounded((await this.#known?.findGarbage(blocks, call)) ?? [], repairsDroppedAtOnce, async (block) => {
-      const stored = await readRecord(kv, repairCodec, repairKey(block), call);
-      if (stored !== undefined && stored.revision <= barrier.revision) await dequeueRepair(kv, stored, call);
-    });
+  #keep(marks: Marks): void {
+    if (marks.liveSet.slice.from !== 0 || this.#references?.marks === marks) return;
+    const raiseBarrier: RaiseBarrier = (call = {}) => this.#newBarrier(call);
+    this.#references = new KnownReferences({ ...this.#options, kv: this.#catalog, raiseBarrier }, marks);
   }
 
   async #waitFor<T>(obstacle: Pick<WriteBarrier, 'waitingFor'>, work: Promise<T>): Promise<T> {

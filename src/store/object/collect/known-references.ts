@@ -6,57 +6,112 @@
  * 1. A marked block may have a reference, so it never counts as garbage.
  * 2. For the other blocks, the references in the change log since the end of the mark phase are marked too.
  * 3. A block that is still unmarked has no reference now. A running write may be about to commit one.
+ * 4. When the running writes have ended and the block is still unmarked, it is removed from the repair queue.
  */
-import type { CallOptions } from '../../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
+import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import type { RecentConfirmation } from '../../catalog/confirm-reads.ts';
+import { removeCursor } from '../../catalog/cursors.ts';
+import { repairCodec, repairKey } from '../../catalog/records/repair-entry.ts';
+import { dequeueRepair } from '../../catalog/repair-queue.ts';
+import { readRecord } from '../../catalog/stored.ts';
 import type { Kv, KvStatus, Revision } from '../../kv/kv.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 import type { WalkContext } from '../content/manifest.ts';
+import type { RaiseBarrier } from '../running-writes.ts';
 import type { LiveSet } from './live-set.ts';
 import { changesPageSize, contentsOf, manifestsAtOnce, markContent } from './mark-phase.ts';
 import { isInSlice } from './slices.ts';
 
-/**
- * Resolves with those of the blocks that certainly have no reference. It may leave out any number of them. It rejects
- * if the change log or a manifest cannot be read.
- */
-export type FindGarbage = (blocks: readonly BlockLocation[], options: CallOptions) => Promise<BlockLocation[]>;
-
-/** The result of a mark phase whose reads were confirmed. It has all references up to `revision`. */
-type Marks = Pick<KvStatus, 'revision' | 'incarnation'> & {
+/** The result of a mark phase. It has all references up to `revision`. */
+export type Marks = Pick<KvStatus, 'revision' | 'incarnation'> & {
   readonly liveSet: LiveSet;
+  /** Covers all reads since the pass began. */
+  readonly confirmation: RecentConfirmation;
   /** Rejects if the catalog has been old since the pass began. */
   readonly confirmCatalog: ((options: CallOptions) => Promise<void>) | undefined;
 };
 
-type Parts = WalkContext & { readonly kv: Kv };
+type Parts = WalkContext & { readonly kv: Kv; readonly raiseBarrier: RaiseBarrier };
+
+/** Callers ask again about the blocks that do not fit. */
+const maxSuspects = 10_000;
+export const repairsDroppedAtOnce = 64;
 
 export class KnownReferences {
+  readonly marks: Marks;
   readonly #parts: Parts;
-  readonly #marks: Marks;
   readonly #catchUp = shareNextCall((call) => this.#readChanges(call));
+  /** The unmarked blocks that callers have asked about. */
+  readonly #suspects = new BoundedMap<string, BlockLocation>(maxSuspects);
   /** The changes up to this revision are marked. An aborted call keeps its progress here for the next one. */
   #followed: Revision;
+  /** After a failed confirmation, the marks may lack a change. */
+  #isInDoubt = false;
 
   constructor(parts: Parts, marks: Marks) {
     this.#parts = parts;
-    this.#marks = marks;
+    this.marks = marks;
     this.#followed = marks.revision;
   }
 
-  /** See `FindGarbage`. */
+  /**
+   * Resolves with those of the blocks that have no reference now. It may leave out any number of them, and rejects if
+   * the change log or a manifest cannot be read. Even if the call is aborted, `dropRepairs` examines the blocks.
+   */
   async findGarbage(blocks: readonly BlockLocation[], call: CallOptions): Promise<BlockLocation[]> {
-    const { liveSet } = this.#marks;
-    const isUnmarked = (block: BlockLocation) => isInSlice(liveSet.slice, block.name) && !liveSet.has(block);
-    if (blocks.some(isUnmarked)) await this.#catchUp(call);
-    return blocks.filter(isUnmarked);
+    const suspects = this.#unmarked(blocks);
+    for (const block of suspects) this.#suspects.set(`${block.classId} ${block.name}`, block);
+    if (suspects.length > 0) await this.#catchUp(call);
+    return this.#unmarked(suspects);
+  }
+
+  /** Step 4. A failure is not reported, because the next two passes remove these entries anyway. */
+  async dropRepairs(call: CallOptions): Promise<void> {
+    const suspects = [...this.#suspects.values()];
+    this.#suspects.clear();
+    if (suspects.length > 0) await this.#dropRepairsOf(suspects, call).catch(throwIfBug);
+    throwIfAborted(call.signal);
+  }
+
+  async #dropRepairsOf(suspects: readonly BlockLocation[], call: CallOptions): Promise<void> {
+    const { kv, raiseBarrier } = this.#parts;
+    // The wait for the writes can be long, and `findGarbage` should be quick meanwhile.
+    await this.#catchUp(call);
+    if (this.#unmarked(suspects).length === 0) return;
+    const barrier = await raiseBarrier(call);
+    await barrier.passed(call);
+    // A commit succeeds only when the outcome of earlier ones is settled. This one changes nothing.
+    await removeCursor(kv, 'known references', call);
+    await this.#catchUp(call);
+    await this.#confirm(call);
+    await mapBounded(this.#unmarked(suspects), repairsDroppedAtOnce, async (block) => {
+      const stored = await readRecord(kv, repairCodec, repairKey(block), call);
+      // A newer entry may belong to a write that has not committed yet.
+      if (stored !== undefined && stored.revision <= barrier.revision) await dequeueRepair(kv, stored, call);
+    });
+  }
+
+  async #confirm(call: CallOptions): Promise<void> {
+    try {
+      await this.marks.confirmation.ensure(call);
+    } catch (error) {
+      this.#isInDoubt = true;
+      throw error;
+    }
+  }
+
+  #unmarked(blocks: readonly BlockLocation[]): BlockLocation[] {
+    const { liveSet } = this.marks;
+    return this.#isInDoubt ? [] : blocks.filter((block) => isInSlice(liveSet.slice, block.name) && !liveSet.has(block));
   }
 
   async #readChanges(call: CallOptions): Promise<void> {
     const { kv } = this.#parts;
-    const { liveSet, confirmCatalog } = this.#marks;
+    const { liveSet, confirmCatalog } = this.marks;
     const end = await this.#currentRevision(call);
     while (this.#followed < end) {
       const changes = await kv.changes(this.#followed, changesPageSize, call);
@@ -71,7 +126,7 @@ export class KnownReferences {
   /** Rejects after a failover, because the same revisions may then stand for other changes. */
   async #currentRevision(call: CallOptions): Promise<Revision> {
     const { revision, incarnation } = await this.#parts.kv.status(call);
-    if (incarnation === this.#marks.incarnation && revision >= this.#followed) return revision;
+    if (incarnation === this.marks.incarnation && revision >= this.#followed) return revision;
     throw new CopysetError('kv.compacted', 'the catalog may have lost changes since garbage was last collected');
   }
 }

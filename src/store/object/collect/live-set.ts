@@ -1,11 +1,16 @@
 /** The set of referenced blocks that one pass of garbage collection has found in its slice. */
 import { assert } from '../../../base/assert.ts';
+import { MiB } from '../../../base/units.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 import { allBlocks, isInSlice, type Slice } from './slices.ts';
 
-/** This gives a false positive rate of about 1 in 200. */
-const bitsPerBlock = 12;
-const probes = 5;
+/**
+ * The false positive rate is about 1 in 300 for the smaller size, and 1 in 200,000 for the larger one. A false positive
+ * can cost a search for lost objects (known-references.ts), so the larger size is used while it is affordable.
+ */
+const bitsPerBlock = { min: 12, max: 32 };
+const affordableBits = 8 * 128 * MiB;
+const probes = 8;
 
 type LiveSetOptions = {
   /** The expected number of blocks in the slice. */
@@ -15,7 +20,7 @@ type LiveSetOptions = {
 };
 
 /**
- * A Bloom filter, which takes 75 MB for 50 million blocks. A marked block is never missed. A false positive survives
+ * A Bloom filter, which takes 4 MB for a million blocks. A marked block is never missed. A false positive survives
  * only until a later pass, because each pass uses a different filter size.
  */
 export class LiveSet {
@@ -25,7 +30,9 @@ export class LiveSet {
 
   constructor({ blocks, pass, slice = allBlocks }: LiveSetOptions) {
     this.slice = slice;
-    this.#bits = bitsPerBlock * Math.ceil(blocks) + 2 ** 16 + (pass % 1000);
+    const count = Math.ceil(blocks);
+    const bits = Math.max(bitsPerBlock.min * count, Math.min(bitsPerBlock.max * count, affordableBits));
+    this.#bits = bits + 2 ** 16 + (pass % 1000);
     this.#words = new Uint32Array(Math.ceil(this.#bits / 32));
   }
 

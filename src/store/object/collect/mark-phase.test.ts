@@ -12,8 +12,8 @@ const blocks = Array.from({ length: 40_000 }, (_, at) => ({ name: nameBlock([utf
 const marked = blocks.slice(0, 20_000);
 const unmarked = blocks.slice(20_000);
 
-function mark(pass: number): LiveSet {
-  const liveSet = new LiveSet({ blocks: marked.length, pass });
+function mark(pass: number, expected = marked.length): LiveSet {
+  const liveSet = new LiveSet({ blocks: expected, pass });
   for (const block of marked) liveSet.add(block);
   return liveSet;
 }
@@ -21,13 +21,14 @@ function mark(pass: number): LiveSet {
 test('finds every marked block and few others', () => {
   const liveSet = mark(1);
   expect(marked.every((block) => liveSet.has(block))).toBe(true);
-  expect(unmarked.filter((block) => liveSet.has(block)).length).toBeLessThan(unmarked.length / 100);
+  expect(unmarked.filter((block) => liveSet.has(block)).length).toBeLessThan(unmarked.length / 10_000);
   const inOtherClass = marked.map((block) => ({ ...block, classId: 2 }));
   expect(inOtherClass.filter((block) => liveSet.has(block)).length).toBeLessThan(marked.length / 100);
 });
 
 test('a false positive does not repeat in the next passes', () => {
-  const passes = [mark(1), mark(2), mark(3)];
+  const passes = [1, 2, 3].map((pass) => mark(pass, marked.length / 4));
+  expect(unmarked.some((block) => passes[0]?.has(block))).toBe(true);
   expect(unmarked.filter((block) => passes.every((liveSet) => liveSet.has(block)))).toEqual([]);
 });
 

@@ -82,7 +82,6 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
     clock,
     stamps: await continueStamps(catalog.kv, dated?.date ?? process, { nodeNumber: cluster.number }),
     raiseBarrier: cluster.raiseBarrier,
-    findGarbage: cluster.findGarbage,
     keepDeletedMs: 0,
     random,
     cache: new MemoryCache({ capacityBytes: 0 }),
