@@ -91,6 +91,7 @@ async function measureServers({ deployment }: World) {
     revision: valuesAt(sparedNode, 'copyset_catalog_revision')[0],
     freeEast: freePercent('east'),
     freeWest: freePercent('west'),
+    stored: sum(valuesAt('east', 'copyset_volume_live_bytes')) / MiB,
     filled: await usedPercentOf({ nodes: running }),
     systemDisk: ((blocks - bfree) * bsize) / MiB,
   };
