@@ -1,7 +1,6 @@
 /** Implements the store's own operations of the admin API (src/clients/admin/contract.ts). Features add the others. */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { shareNextCall } from '../../base/async/shared-call.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl, JobRequest } from '../../base/jobs/jobs.ts';
 import { type CacheTierStatus, describeTierTrouble } from '../../clients/admin/cache-tiers.ts';
@@ -82,7 +81,7 @@ export function createAdminService(parts: ServiceParts) {
   const { storage, jobs } = parts;
   const follow = (request: JobRequest, work: (job: JobControl) => Promise<void>, options: CallOptions = {}) =>
     jobs.follow(jobs.start(request, work), options);
-  const losses = shareLossSearch(parts);
+  const losses = new LossSearch(storage, jobs, parts.cluster?.findGarbage);
   const space = new StoredSpace(storage.repair);
   const summaries = { passes: summaryOfPasses(storage.context), uploads: summaryOfParts(storage.context) };
   parts.cluster?.answerReports(async () => ({
@@ -140,21 +139,6 @@ export function createAdminService(parts: ServiceParts) {
       ),
     rebuildCatalog: (input, options) => parts.catalog.rebuildCatalog(input, options),
   } satisfies Partial<AdminService>;
-}
-
-/** Returns the search of this node. While the node is the coordinator, its search also answers the others. */
-function shareLossSearch(parts: ServiceParts): LossSearch {
-  const { storage, jobs, cluster } = parts;
-  const losses = new LossSearch(storage, jobs, cluster?.askAboutLoss);
-  const look = shareNextCall(async (call) => {
-    await cluster?.refresh(call);
-    await gatherReports(parts, call);
-    return summarizeHoldings(storage, call);
-  });
-  cluster?.answerAboutLoss(async (question, { signal }) =>
-    losses.answer(question, { signal, holdings: await look({ signal }) }),
-  );
-  return losses;
 }
 
 /** These measurements are expensive, so they keep their results from one status to the next. */

@@ -8,7 +8,7 @@ import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { runForTeam, serverTeam } from '../../base/async/current-team.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { Kv, Revision } from '../kv/kv.ts';
+import type { Kv } from '../kv/kv.ts';
 
 /**
  * Call this before the first read, and the returned function after the last one. Further calls of that function get
@@ -59,13 +59,10 @@ const maxRetryMs = 1_000;
 export class RecentConfirmation {
   readonly #kv: Kv;
   readonly #clock: Clock;
-  readonly #since: Revision | undefined;
   #last: Promise<void> = Promise.resolve();
   #expiresMs = Number.NEGATIVE_INFINITY;
 
-  /** With `since`, each confirmation also covers the reads since that revision, for a job that cannot repeat them. */
-  constructor({ kv, clock }: { readonly kv: Kv; readonly clock: Clock }, since?: Revision) {
-    this.#since = since;
+  constructor({ kv, clock }: { readonly kv: Kv; readonly clock: Clock }) {
     this.#kv = kv;
     this.#clock = clock;
   }
@@ -80,8 +77,8 @@ export class RecentConfirmation {
     this.#expiresMs = Number.POSITIVE_INFINITY;
     let maxReuseMs = Number.POSITIVE_INFINITY;
     try {
-      const options = { signal: call.signal };
-      await this.#kv.confirmReads(this.#since ?? (await this.#kv.status(options)).revision, options);
+      const confirm = await beginReads(this.#kv, call);
+      await confirm();
     } catch (error) {
       if (!isCopysetError(error, 'catalog.damaged')) maxReuseMs = call.signal?.aborted === true ? 0 : maxRetryMs;
       throw error;

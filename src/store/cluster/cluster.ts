@@ -13,7 +13,7 @@ import type { Absence, Backend } from '../../clients/admin/site-status.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { DatabaseMembers } from '../kv/members.ts';
 import type { Duties } from '../maintenance/duties.ts';
-import type { AskAboutLoss } from '../maintenance/loss-search.ts';
+import type { FindGarbage } from '../object/collect/known-references.ts';
 import type { RaiseBarrier } from '../object/running-writes.ts';
 import type { RpcHandlers } from '../rpc/rpc.ts';
 import type { Storage } from '../startup/storage.ts';
@@ -25,9 +25,9 @@ import type { JoinedNode } from './join.ts';
 import { defaultNodeLostAfterMs, LostNodes, lostNodesPauseMs } from './lost-nodes.ts';
 import type { Membership } from './membership.ts';
 import {
+  findGarbageCall,
   giveUpCall,
   handOverCall,
-  lossCall,
   type NewDisks,
   type NodeReport,
   newDisksCall,
@@ -82,7 +82,6 @@ export class Cluster {
   #lostNodes: LostNodes | undefined;
   #report = async () => startingReport;
   #diskWork: DiskWork | undefined;
-  #answerAboutLoss: AskAboutLoss | undefined;
   readonly #copiedVolumes = new CopiedVolumes();
   #survey: Promise<DatabaseMembers> | undefined;
   /** Since when another node has reached more nodes than this one, on the monotonic clock. */
@@ -107,8 +106,8 @@ export class Cluster {
       ...reportCall.handle(() => this.#report()),
       ...newDisksCall.handle(async (request, call) => this.disksOf(this.name).useNew(request, call)),
       ...giveUpCall.handle(async (ids, call) => this.disksOf(this.name).giveUpGone(ids, call)),
-      ...lossCall.handle(async (question, call) =>
-        this.coordinator === this.name ? this.#answerAboutLoss?.(question, call) : undefined,
+      ...findGarbageCall.handle(
+        async (blocks, call) => (await this.#started?.storage.collector.findGarbage(blocks, call)) ?? [],
       ),
       ...notifyCall.handle(async (_, call) => void (await membership.refresh(call))),
       ...pingCall.handle(async (_, call) => {
@@ -253,16 +252,12 @@ export class Cluster {
     this.#report = report;
   }
 
-  /** The coordinator itself gets no answer. */
-  readonly askAboutLoss: AskAboutLoss = async (question, call) => {
+  /** Asks the coordinator, because it has the marks of garbage collection. */
+  readonly findGarbage: FindGarbage = async (blocks, call) => {
     const { coordinator = this.name } = this;
-    if (coordinator === this.name) return undefined;
-    return await lossCall.call(this.#connections.connectionTo(coordinator), question, call);
+    if (coordinator === this.name) return await this.#whenStarted().storage.collector.findGarbage(blocks, call);
+    return await findGarbageCall.call(this.#connections.connectionTo(coordinator), blocks, call);
   };
-
-  answerAboutLoss(answer: AskAboutLoss): void {
-    this.#answerAboutLoss = answer;
-  }
 
   answerDiskWork(work: DiskWork): void {
     this.#diskWork = work;

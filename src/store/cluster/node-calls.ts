@@ -9,7 +9,7 @@ import type { Observations } from '../../clients/admin/early-warnings.ts';
 import type { Absence } from '../../clients/admin/site-status.ts';
 import type { SystemDiskStatus } from '../../clients/admin/system-disk.ts';
 import type { TeamUsage } from '../../clients/admin/teams.ts';
-import type { LossAnswer, LossQuestion } from '../maintenance/loss-search.ts';
+import type { BlockLocation } from '../replica/block-store.ts';
 import type { Shortage } from '../replica/room.ts';
 import { jsonOperation } from '../rpc/rpc.ts';
 
@@ -36,8 +36,8 @@ export const newDisksCall = jsonOperation<NewDisks, readonly Finding[]>('node.ne
  */
 export const giveUpCall = jsonOperation<readonly VolumeId[], readonly VolumeId[]>('node.give-up-disks');
 
-/** Asks the coordinator for the result of its search. It gives no answer if that search would miss something. */
-export const lossCall = jsonOperation<LossQuestion, LossAnswer | undefined>('node.lost-data');
+/** Asks the coordinator which of these blocks have no reference. See `FindGarbage`. */
+export const findGarbageCall = jsonOperation<readonly BlockLocation[], BlockLocation[]>('node.find-garbage');
 
 /** A volume that a data directory has recorded, but that the catalog does not list. */
 export type UnlistedVolume = { readonly id: VolumeId; readonly path: string; readonly node?: string | undefined };

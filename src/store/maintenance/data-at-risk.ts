@@ -8,6 +8,7 @@ import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { allRepairs } from '../catalog/records/repair-entry.ts';
 import { bucketsByClass } from '../catalog/used-classes.ts';
 import { type ClassLayout, holdersOfPartition } from '../layout/layout.ts';
+import type { FindGarbage } from '../object/collect/known-references.ts';
 import type { BlockLocation } from '../replica/block-store.ts';
 import { domainsAt, type Holdings, mayFail, partitionsInDoubt, whenSettled } from '../replica/core/may-fail.ts';
 import { readHoldings } from '../replica/holdings.ts';
@@ -25,23 +26,19 @@ export type Risk = {
   readonly unreadable: ReadonlySet<string>;
   /** Any block may be lost, because the catalog is an old copy or the reports of unreadable blocks are cut off. */
   readonly isGeneral: boolean;
+  /** Whether the unavailable volumes would require a search even if no block were unreadable. */
+  readonly isDueToOutage?: boolean;
 };
 
 /** A caller that has just read the holdings passes them, which saves a pass over the repair queue. */
 export type RiskOptions = CallOptions & { readonly holdings?: Holdings };
 
-/** The unreadable blocks in `garbage` are no risk. */
-export async function findRisk(
-  storage: Storage,
-  { holdings: given, signal }: RiskOptions,
-  garbage: ReadonlySet<string> = new Set(),
-): Promise<Risk> {
+export async function findRisk(storage: Storage, { holdings: given, signal }: RiskOptions): Promise<Risk> {
   const { kv } = storage.repair;
   const away = volumesAway(storage);
   const outageOf = (id: VolumeId) => `${id} ${storage.registry.get(id)?.returns ?? 0}`;
-  const reported = storage.unreadable.own.union(storage.unreadable.elsewhere);
-  const unreadable = reported.difference(garbage);
-  const isGeneral = storage.history?.isOld === true || reported.size >= maxReportedBlocks;
+  const unreadable = storage.unreadable.own.union(storage.unreadable.elsewhere);
+  const isGeneral = storage.history?.isOld === true || unreadable.size >= maxReportedBlocks;
   const risk = { away, unreadable, isGeneral, partitions: new Set<number>(), volumes: new Set<string>() };
   if (!isGeneral && away.length === 0 && unreadable.size === 0) return { ...risk, buckets: [] };
   const buckets = await storage.context.buckets.all({ signal });
@@ -60,7 +57,8 @@ export async function findRisk(
   }
   for (const { classId, name } of unreadable.values().map(parseBlock))
     risk.partitions.add(partitionKey(classId, partitionOf(name)));
-  return { ...risk, buckets: buckets.filter((bucket) => unreadable.size > 0 || endangered.has(bucket)) };
+  const searched = buckets.filter((bucket) => unreadable.size > 0 || endangered.has(bucket));
+  return { ...risk, buckets: searched, isDueToOutage: away.length > 0 && endangered.size > 0 };
 }
 
 function parseBlock(reported: string): BlockLocation {
@@ -68,11 +66,14 @@ function parseBlock(reported: string): BlockLocation {
   return { classId: Number(classId), name: name as BlockName };
 }
 
-/** Returns those of the unreadable blocks that are known to have no reference now. A failure yields none. */
-export async function findGarbage({ collector, unreadable }: Storage, call: CallOptions): Promise<Set<string>> {
-  const blocks = unreadable.own.union(unreadable.elsewhere).values().take(maxReportedBlocks).map(parseBlock);
-  const garbage = await collector.references?.findGarbage(blocks.toArray(), call).catch(throwIfBug);
-  return new Set(garbage?.map(({ classId, name }) => `${classId} ${name}`));
+/** Whether the risk consists only of unreadable blocks that have no reference now. After a failure, it does not. */
+export async function isOnlyGarbage(risk: Risk, findGarbage: FindGarbage, call: CallOptions): Promise<boolean> {
+  const { unreadable, isGeneral, isDueToOutage } = risk;
+  if (unreadable.size === 0) return false;
+  // The question is asked in any case, because it also removes the garbage from the repair queue.
+  const blocks = unreadable.values().take(maxReportedBlocks).map(parseBlock).toArray();
+  const garbage = await findGarbage(blocks, call).catch(throwIfBug);
+  return garbage?.length === unreadable.size && !isGeneral && !isDueToOutage;
 }
 
 /**

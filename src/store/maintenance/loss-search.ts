@@ -7,7 +7,7 @@
  * when the catalog is an old copy.
  */
 
-import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { emptyBytes } from '../../base/bytes.ts';
 import { deadline } from '../../base/clock.ts';
@@ -19,11 +19,12 @@ import { bucketOfVersion, versionCodec, versionsIn } from '../catalog/records/ve
 import { versionIdOf } from '../catalog/stamps.ts';
 import type { KeyRange } from '../catalog/stored.ts';
 import type { Revision } from '../kv/kv.ts';
+import type { FindGarbage } from '../object/collect/known-references.ts';
 import { summarizeHoldings } from '../replica/holdings.ts';
-import { maxReportedBlocks, seemsIntact, volumesAway } from '../replica/readability.ts';
+import { seemsIntact, volumesAway } from '../replica/readability.ts';
 import type { Storage } from '../startup/storage.ts';
 import { type ContentCheck, checkContents } from './check-contents.ts';
-import { findGarbage, findRisk, isAtRisk, type Risk, type RiskOptions } from './data-at-risk.ts';
+import { findRisk, isAtRisk, isOnlyGarbage, type Risk, type RiskOptions } from './data-at-risk.ts';
 
 /** A lost object, and those of its blocks that have no intact copy. */
 type LostObjectBlocks = { readonly object: LostObject; readonly blocks: readonly string[] };
@@ -111,8 +112,6 @@ function withObject(lost: LostData, found: LostObjectBlocks, distinct: Set<strin
 
 /** How long `status` waits for a search. This is long enough for a small store. */
 const waitMs = 2_000;
-/** The coordinator gathers the reports of all nodes, checks for garbage, and then waits for its search. */
-const askMs = 3 * waitMs;
 /**
  * A search that is repeated only because of new commits must wait, so that such searches take at most a tenth of the
  * time.
@@ -132,87 +131,35 @@ type Progress = {
 
 type Result = Progress & { readonly tookMs: number; readonly validUntilMs: number };
 
-/** What a node knows about the risk. `unreadable` is cut off after `maxReportedBlocks`. */
-export type LossQuestion = Pick<Risk, 'away' | 'isGeneral'> & { readonly unreadable: readonly string[] };
-
-/** `lost` is undefined while the search is running. */
-export type LossAnswer = { readonly lost?: LostData | undefined };
-
-/** Resolves with undefined, or rejects, if the caller has to search by itself. */
-export type AskAboutLoss = (question: LossQuestion, options: CallOptions) => Promise<LossAnswer | undefined>;
-
 /**
  * Caches the result of the last search. If the result is outdated when it is requested, a new search starts. No
  * position is stored, because another process could not tell whether the volumes had returned in between.
- *
- * In a site, the nodes ask the coordinator, so that the catalog is read only once. A node searches by itself only for
- * as long as it gets no answer.
  */
 export class LossSearch {
   readonly #storage: Storage;
   readonly #jobs: Jobs;
-  readonly #askCoordinator: AskAboutLoss | undefined;
-  /** A running search stops when the risk has ended, or the coordinator has taken over. */
-  #isWanted = false;
-  #wasAtRisk = false;
+  readonly #findGarbage: FindGarbage;
+  /** A running search stops when a caller finds that the risk has ended. */
+  #isAtRisk = false;
   #last: Result | undefined;
   #unfinished: Progress | undefined;
   /** The id of a search that has outlasted a caller's wait. Later callers do not wait for it. */
   #slowJob: string | undefined;
 
-  constructor(storage: Storage, jobs: Jobs, askCoordinator?: AskAboutLoss) {
+  constructor(storage: Storage, jobs: Jobs, findGarbage = storage.collector.findGarbage) {
     this.#storage = storage;
     this.#jobs = jobs;
-    this.#askCoordinator = askCoordinator;
+    this.#findGarbage = findGarbage;
   }
 
   /** Returns the lost data, or undefined if the search has not finished yet. */
   async current(options: RiskOptions = {}): Promise<LostData | undefined> {
-    const risk = await findRisk(this.#storage, options);
-    // The coordinator also learns that a risk has ended, so that it stops its search and forgets the result.
-    const asks = this.#wasAtRisk || risk.buckets.length > 0;
-    this.#wasAtRisk = risk.buckets.length > 0;
-    const answer = asks ? await this.#answerOfCoordinator(risk, options) : undefined;
-    if (answer === undefined) return await this.#ownResult(risk, options);
-    this.#isWanted = false;
-    return answer.lost;
-  }
-
-  /** Answers another node, unless that node sees other volumes, or knows of a risk that this one does not. */
-  async answer(question: LossQuestion, options: RiskOptions): Promise<LossAnswer | undefined> {
-    const risk = await findRisk(this.#storage, options);
-    const isKnown =
-      question.away.toSorted().join() === risk.away.toSorted().join() &&
-      question.unreadable.every((block) => risk.unreadable.has(block)) &&
-      (risk.isGeneral || !question.isGeneral);
-    return isKnown ? { lost: await this.#ownResult(risk, options) } : undefined;
-  }
-
-  async #answerOfCoordinator({ away, unreadable, isGeneral }: Risk, call: CallOptions) {
-    // The coordinator does not learn of all blocks if this node's report is cut off.
-    if (this.#askCoordinator === undefined || this.#storage.unreadable.own.size > maxReportedBlocks) return undefined;
-    const question = { away, unreadable: unreadable.values().take(maxReportedBlocks).toArray(), isGeneral };
-    using limit = deadline(this.#storage.repair.clock, askMs, 'the question to the coordinator', call);
-    const answer = await this.#askCoordinator(question, limit).catch(throwIfBug);
-    throwIfAborted(call.signal);
-    return answer;
-  }
-
-  /** A write may commit a reference to garbage at any time, so this is checked anew for each caller. */
-  async #withoutGarbage(risk: Risk, options: RiskOptions): Promise<Risk> {
-    if (risk.unreadable.size === 0) return risk;
-    using limit = deadline(this.#storage.repair.clock, waitMs, 'the check for garbage', options);
-    const garbage = await findGarbage(this.#storage, limit);
-    return garbage.size === 0 ? risk : await findRisk(this.#storage, options, garbage);
-  }
-
-  async #ownResult(reported: Risk, options: RiskOptions): Promise<LostData | undefined> {
     const { kv, clock } = this.#storage.repair;
-    const risk = await this.#withoutGarbage(reported, options);
+    const risk = await findRisk(this.#storage, options);
     // The part of the repair queue that is still unread may put any partition at risk.
     if (risk.away.length > 0 && (options.holdings?.backlog?.readPercent ?? 100) < 100) return undefined;
-    this.#isWanted = risk.buckets.length > 0;
-    if (!this.#isWanted) {
+    this.#isAtRisk = risk.buckets.length > 0 && !(await this.#isOnlyGarbage(risk, options));
+    if (!this.#isAtRisk) {
       this.#unfinished = undefined;
       this.#last = undefined;
       return nothingLost;
@@ -231,6 +178,12 @@ export class LossSearch {
     return result.revision === revision || ageMs < minShownAgeMs ? result.lost : { ...result.lost, ageMs };
   }
 
+  /** A write may commit a reference to garbage at any time, so this is asked anew for each caller. */
+  async #isOnlyGarbage(risk: Risk, call: CallOptions): Promise<boolean> {
+    using limit = deadline(this.#storage.repair.clock, waitMs, 'the check for garbage', call);
+    return await isOnlyGarbage(risk, this.#findGarbage, limit);
+  }
+
   #isFresh(risk: Risk, revision: Revision): boolean {
     const last = this.#last;
     if (last === undefined || !covers(last, risk)) return false;
@@ -241,20 +194,20 @@ export class LossSearch {
   }
 
   async #search(initial: Risk, job: JobControl): Promise<void> {
-    for (let risk = initial; !(await this.#searchWhileSteady(risk, job)) && this.#isWanted; ) {
+    for (let risk = initial; !(await this.#searchWhileSteady(risk, job)) && this.#isAtRisk; ) {
       const holdings = await summarizeHoldings(this.#storage, job);
       risk = await findRisk(this.#storage, { signal: job.signal, holdings });
     }
   }
 
-  /** Returns false if a volume has come or gone, or nobody wants the result. The last step then does not count. */
+  /** Returns false if a volume has come or gone, or the risk has ended. The last step then does not count. */
   async #searchWhileSteady(risk: Risk, job: JobControl): Promise<boolean> {
     const { repair } = this.#storage;
     const startedMs = repair.clock.monotonicMs();
     const progress = await this.#progressFor(risk, job);
     this.#unfinished = progress;
     for await (const { records, next, found } of searchRisk(this.#storage, risk, progress.next, job)) {
-      if (!this.#isWanted || volumesAway(this.#storage).join() !== risk.away.join()) return false;
+      if (!this.#isAtRisk || volumesAway(this.#storage).join() !== risk.away.join()) return false;
       for (const each of found) progress.lost = withObject(progress.lost, each, progress.distinct);
       progress.next = next;
       job.advance(records);

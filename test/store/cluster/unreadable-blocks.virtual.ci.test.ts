@@ -1,7 +1,6 @@
-/** Only the catalog can tell whether an unreadable block is needed. A site reads it at most once for that. */
+/** Only the catalog can tell whether an unreadable block is needed. For garbage, no node should have to scan it. */
 import { randomBytes } from 'node:crypto';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { present } from '../../../src/base/assert.ts';
 import { allTrash } from '../../../src/store/catalog/records/trash.ts';
 import { countQueuedRepairs, enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { readTrash } from '../../../src/store/catalog/trash.ts';
@@ -37,28 +36,4 @@ test('garbage without a copy leaves the repair queue long before the next collec
     return (await countQueuedRepairs(kv)) === 0;
   }, waiting);
   expect(await Promise.all(site.nodes.map(hasSearched))).toEqual([false, false, false]);
-});
-
-test('only the coordinator searches for lost objects, and its successor after it has failed', async () => {
-  await using site = await startVirtualNodes(4);
-  const [first] = site.nodes;
-  expect(await first.command('bucket', 'create', 'models', '--copies', '1')).toMatchObject({ code: 0 });
-  for (let at = 0; at < 40; at++) await first.s3.put('models', `part-${at}`, randomBytes(50_000));
-  const { nodes = [] } = await first.admin.status();
-  const isCoordinator = ({ name }: VirtualNode) => nodes.some((node) => node.name === name && node.isCoordinator);
-  const coordinator = present(site.nodes.find(isCoordinator), 'the coordinator');
-  const [failing, ...others] = site.nodes.filter((node) => node !== coordinator);
-  const lostAt = async ({ admin }: VirtualNode) => (await admin.status()).lost?.objects ?? 0;
-
-  await failing?.kill();
-  await expect.poll(() => lostAt(coordinator), waiting).toBeGreaterThan(0);
-  await expect
-    .poll(async () => (await coordinator.admin.status()).nodes, waiting)
-    .toContainEqual(expect.objectContaining({ state: 'down' }));
-  const lost = await lostAt(coordinator);
-  expect(await Promise.all(others.map(lostAt))).toEqual([lost, lost]);
-  expect(await Promise.all([coordinator, ...others].map(hasSearched))).toEqual([true, false, false]);
-
-  await coordinator.kill();
-  for (const node of others) await expect.poll(() => lostAt(node), waiting).toBeGreaterThan(lost);
 });

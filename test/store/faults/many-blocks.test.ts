@@ -21,10 +21,9 @@ import { firstRecord } from '../../../src/store/catalog/stored.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';
 import { copysetOf } from '../../../src/store/layout/layout.ts';
 import { findDoubtful } from '../../../src/store/maintenance/check-contents.ts';
-import { countLost, type LossAnswer, LossSearch } from '../../../src/store/maintenance/loss-search.ts';
+import { countLost, LossSearch } from '../../../src/store/maintenance/loss-search.ts';
 import { repairAll, repairRound } from '../../../src/store/maintenance/repair.ts';
 import { estimateSizes } from '../../../src/store/replica/partition-sizes.ts';
-import { maxReportedBlocks } from '../../../src/store/replica/readability.ts';
 import { setOffline } from '../../../src/store/replica/volume-registry.ts';
 import { hasCopies } from '../../../src/store/volume/has-copies.ts';
 import { sealBlock, sealNamed } from '../../../src/store/volume/stored-form.ts';
@@ -156,43 +155,25 @@ test('an unreadable block starts a search only if the last collection cannot tel
   expect(await lose(needed)).toMatchObject({ objects: 2 });
 });
 
-test.each(['the risk has ended', 'the coordinator answers again'])('a search stops when %s', async (reason) => {
+test('garbage does not hide the objects of volumes that are away', async () => {
+  const { storage, jobs, loseCopyset } = await start();
+  const lost = loseCopyset();
+  storage.unreadable.elsewhere = new Set([`3 ${hex8(0)}`]);
+  const search = new LossSearch(storage, jobs, async (blocks) => [...blocks]);
+  expect(await vi.waitUntil(() => search.current(), patiently)).toMatchObject({ objects: lost.length });
+});
+
+test('a search stops when the risk has ended', async () => {
   const { storage, counts, hooks, jobs } = await start();
   storage.unreadable.elsewhere = new Set([`3 ${hex8(0)}`]);
-  let answer: LossAnswer | undefined;
-  const search = new LossSearch(storage, jobs, async () => answer);
+  const search = new LossSearch(storage, jobs);
   hooks.beforePage = async () => {
-    if (reason === 'the risk has ended') storage.unreadable.elsewhere = new Set();
-    else answer = {};
+    storage.unreadable.elsewhere = new Set();
     await search.current();
   };
   await search.current();
   await expect.poll(() => jobs.running(), patiently).toEqual([]);
   expect(counts.pages).toBe(1);
-});
-
-test('a node asks the coordinator during a risk and once after it, but not if its report is cut off', async () => {
-  const { storage, jobs } = await start();
-  const asked: number[] = [];
-  const search = new LossSearch(storage, jobs, async ({ unreadable }) => {
-    asked.push(unreadable.length);
-    return {};
-  });
-  for (const length of [0, 1, 0, 0, maxReportedBlocks + 1]) {
-    storage.unreadable.own = new Set(Array.from({ length }, (_, at) => `3 ${hex8(at)}`));
-    await search.current();
-  }
-  expect(asked).toEqual([1, 0]);
-});
-
-test('the coordinator does not answer a node that knows of another risk', async () => {
-  const { storage, blocks, holders, jobs } = await start();
-  const search = new LossSearch(storage, jobs);
-  const same = { away: [], unreadable: [], isGeneral: false };
-  const away = holders(blocks[0] as BlockAddress).map(({ entry }) => entry.id);
-  for (const other of [{ away }, { unreadable: [`3 ${blocks[0]?.name}`] }, { isGeneral: true }])
-    expect(await search.answer({ ...same, ...other }, {})).toBeUndefined();
-  expect(await search.answer(same, {})).toMatchObject({ lost: { objects: 0 } });
 });
 
 /** Returns the entry of a copy of the object, and the catalog key of its source. */

@@ -253,6 +253,7 @@ describe('between two passes, the collector', () => {
 
   beforeEach(() =>
     live(async () => {
+      await leaveGarbage();
       await put('kept', 2);
       await collect();
     }),
@@ -302,10 +303,17 @@ describe('between two passes, the collector', () => {
       await enqueue(blockOf(3));
       await findGarbage(blockOf(3));
       isDamaged = true;
-      await sleep(graceMs);
       await references().dropRepairs({});
       isDamaged = false;
       expect([await countQueuedRepairs(storage.kv), await findGarbage(blockOf(3))]).toEqual([1, []]);
+    }));
+
+  test('does not keep the marks of a pass that has confirmed nothing', () =>
+    live(async () => {
+      await collectNow();
+      const confirmed = references();
+      await collectNow();
+      expect(references()).toBe(confirmed);
     }));
 
   test('keeps the repair of a write that commits later', () =>

@@ -19,7 +19,7 @@ import { isMisdated } from '../../../base/clock.ts';
 import type { CopysetError } from '../../../base/errors.ts';
 import type { BucketId, UploadId, VolumeId } from '../../../base/ids.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
-import { absenceCheck, beginReads, RecentConfirmation } from '../../catalog/confirm-reads.ts';
+import { absenceCheck, beginReads } from '../../catalog/confirm-reads.ts';
 import { abortStrandedUploads } from '../../catalog/parts.ts';
 import { allParts, partCodec } from '../../catalog/records/part.ts';
 import { type RepairRecord, repairCodec } from '../../catalog/records/repair-entry.ts';
@@ -34,7 +34,7 @@ import { untilAnswered, withRepeatedCommits, withRetriedReads } from '../../kv/r
 import type { BlockStore } from '../../replica/block-store.ts';
 import type { BlockInventory } from '../../replica/inventory.ts';
 import type { RaiseBarrier, RunningWrites, WriteBarrier } from '../running-writes.ts';
-import { KnownReferences, type Marks, repairsDroppedAtOnce } from './known-references.ts';
+import { type FindGarbage, KnownReferences, type Marks, repairsDroppedAtOnce } from './known-references.ts';
 import { LiveSet } from './live-set.ts';
 import { type BucketUsage, Marking } from './mark-phase.ts';
 import { allBlocks, keysOf, type Slice, shareOf } from './slices.ts';
@@ -121,10 +121,12 @@ export class Collector {
     return this.#referenced;
   }
 
-  /** The marks of the last pass over the first slice; undefined before the first one. */
+  /** The marks of the last pass over the first slice that found garbage; undefined before such a pass. */
   get references(): KnownReferences | undefined {
     return this.#references;
   }
+
+  readonly findGarbage: FindGarbage = async (blocks, call) => (await this.#references?.findGarbage(blocks, call)) ?? [];
 
   /** Roughly how many blocks all slices had when the last pass began; 0 before the first one. */
   get blocks(): number {
@@ -162,12 +164,11 @@ export class Collector {
     const blocks = await inventory.estimateBlocks(slice, call);
     this.#blocks = blocks / shareOf(slice);
     const liveSet = new LiveSet({ slice, blocks, pass: this.#passes++ });
-    const confirmation = new RecentConfirmation(parts, (await kv.status(call)).revision);
+    const { revision: readSince } = await kv.status(call);
     const marking = new Marking(parts, liveSet, call);
     const { usage, ...marked } = await this.#waitFor(marking, marking.run());
     this.#usage = usage;
-    const marks = { ...marked, liveSet, confirmation, confirmCatalog };
-    const confirmMarks = this.#confirmOnce(marks, call);
+    const confirmMarks = this.#confirmOnce({ ...marked, liveSet, readSince, confirmCatalog }, call);
     const markedMs = clock.monotonicMs();
     const deletedBeforeMs = isSpaceNeeded() ? Number.POSITIVE_INFINITY : beganMs - this.#options.graceMs;
     const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
@@ -177,7 +178,6 @@ export class Collector {
     const sweep = new Sweep(parts, rules, call);
     const answering = inventory.answering();
     await sweep.run();
-    this.#keep(marks);
     for (const [id, error] of sweep.leftOut) onLeftOut?.(id, error);
     if (slice.from === 0) {
       const share = shareOf(slice);
@@ -189,19 +189,22 @@ export class Collector {
     return sweep.counts;
   }
 
-  /** The sweep confirms before its first delete, so the marks are kept before anybody meets half-deleted garbage. */
+  /**
+   * Returns a function that confirms the marks once, and then keeps them. The sweep calls it before its first delete,
+   * so they are there before anybody meets half-deleted garbage.
+   */
   #confirmOnce(marks: Marks, call: CallOptions): () => Promise<void> {
+    const raiseBarrier: RaiseBarrier = (options = {}) => this.#newBarrier(options);
+    const confirm = async () => {
+      await this.#options.kv.confirmReads(marks.readSince, call);
+      if (marks.liveSet.slice.from === 0)
+        this.#references = new KnownReferences({ ...this.#options, kv: this.#catalog, raiseBarrier }, marks);
+    };
     let confirming: Promise<void> | undefined;
     return () => {
-      confirming ??= marks.confirmation.ensure(call).then(() => this.#keep(marks));
+      confirming ??= confirm();
       return confirming;
     };
-  }
-
-  #keep(marks: Marks): void {
-    if (marks.liveSet.slice.from !== 0 || this.#references?.marks === marks) return;
-    const raiseBarrier: RaiseBarrier = (call = {}) => this.#newBarrier(call);
-    this.#references = new KnownReferences({ ...this.#options, kv: this.#catalog, raiseBarrier }, marks);
   }
 
   async #waitFor<T>(obstacle: Pick<WriteBarrier, 'waitingFor'>, work: Promise<T>): Promise<T> {

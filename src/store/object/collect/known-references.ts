@@ -12,8 +12,8 @@ import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
+import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
-import type { RecentConfirmation } from '../../catalog/confirm-reads.ts';
 import { removeCursor } from '../../catalog/cursors.ts';
 import { repairCodec, repairKey } from '../../catalog/records/repair-entry.ts';
 import { dequeueRepair } from '../../catalog/repair-queue.ts';
@@ -26,24 +26,30 @@ import type { LiveSet } from './live-set.ts';
 import { changesPageSize, contentsOf, manifestsAtOnce, markContent } from './mark-phase.ts';
 import { isInSlice } from './slices.ts';
 
-/** The result of a mark phase. It has all references up to `revision`. */
+/**
+ * Resolves with those of the blocks that have no reference now. It may leave out any number of them, and rejects if the
+ * change log or a manifest cannot be read.
+ */
+export type FindGarbage = (blocks: readonly BlockLocation[], options: CallOptions) => Promise<BlockLocation[]>;
+
+/** The result of a mark phase whose reads were confirmed. It has all references up to `revision`. */
 export type Marks = Pick<KvStatus, 'revision' | 'incarnation'> & {
   readonly liveSet: LiveSet;
-  /** Covers all reads since the pass began. */
-  readonly confirmation: RecentConfirmation;
+  /** The revision before the first read of the mark phase. */
+  readonly readSince: Revision;
   /** Rejects if the catalog has been old since the pass began. */
   readonly confirmCatalog: ((options: CallOptions) => Promise<void>) | undefined;
 };
 
-type Parts = WalkContext & { readonly kv: Kv; readonly raiseBarrier: RaiseBarrier };
+type Parts = WalkContext & { readonly kv: Kv; readonly clock: Clock; readonly raiseBarrier: RaiseBarrier };
 
 /** Callers ask again about the blocks that do not fit. */
 const maxSuspects = 10_000;
 export const repairsDroppedAtOnce = 64;
 
 export class KnownReferences {
-  readonly marks: Marks;
   readonly #parts: Parts;
+  readonly #marks: Marks;
   readonly #catchUp = shareNextCall((call) => this.#readChanges(call));
   /** The unmarked blocks that callers have asked about. */
   readonly #suspects = new BoundedMap<string, BlockLocation>(maxSuspects);
@@ -54,14 +60,11 @@ export class KnownReferences {
 
   constructor(parts: Parts, marks: Marks) {
     this.#parts = parts;
-    this.marks = marks;
+    this.#marks = marks;
     this.#followed = marks.revision;
   }
 
-  /**
-   * Resolves with those of the blocks that have no reference now. It may leave out any number of them, and rejects if
-   * the change log or a manifest cannot be read. Even if the call is aborted, `dropRepairs` examines the blocks.
-   */
+  /** See `FindGarbage`. Even if the call is aborted, `dropRepairs` examines the blocks. */
   async findGarbage(blocks: readonly BlockLocation[], call: CallOptions): Promise<BlockLocation[]> {
     const suspects = this.#unmarked(blocks);
     for (const block of suspects) this.#suspects.set(`${block.classId} ${block.name}`, block);
@@ -78,7 +81,7 @@ export class KnownReferences {
   }
 
   async #dropRepairsOf(suspects: readonly BlockLocation[], call: CallOptions): Promise<void> {
-    const { kv, raiseBarrier } = this.#parts;
+    const { kv, raiseBarrier, clock } = this.#parts;
     // The wait for the writes can be long, and `findGarbage` should be quick meanwhile.
     await this.#catchUp(call);
     if (this.#unmarked(suspects).length === 0) return;
@@ -87,17 +90,21 @@ export class KnownReferences {
     // A commit succeeds only when the outcome of earlier ones is settled. This one changes nothing.
     await removeCursor(kv, 'known references', call);
     await this.#catchUp(call);
+    const read = (block: BlockLocation) => readRecord(kv, repairCodec, repairKey(block), call);
+    const entries = await mapBounded(this.#unmarked(suspects), repairsDroppedAtOnce, read);
+    // A newer entry may belong to a write that has not committed yet.
+    const stale = entries.flatMap((entry) => (entry !== undefined && entry.revision <= barrier.revision ? entry : []));
+    if (stale.length === 0) return;
+    const beganMs = clock.monotonicMs();
     await this.#confirm(call);
-    await mapBounded(this.#unmarked(suspects), repairsDroppedAtOnce, async (block) => {
-      const stored = await readRecord(kv, repairCodec, repairKey(block), call);
-      // A newer entry may belong to a write that has not committed yet.
-      if (stored !== undefined && stored.revision <= barrier.revision) await dequeueRepair(kv, stored, call);
-    });
+    await mapBounded(stale, repairsDroppedAtOnce, (entry) => dequeueRepair(kv, entry, call));
+    // A confirmation reads the whole catalog, so confirmations may take at most half of the time.
+    await clock.sleep(clock.monotonicMs() - beganMs, call);
   }
 
   async #confirm(call: CallOptions): Promise<void> {
     try {
-      await this.marks.confirmation.ensure(call);
+      await this.#parts.kv.confirmReads(this.#marks.readSince, call);
     } catch (error) {
       this.#isInDoubt = true;
       throw error;
@@ -105,13 +112,13 @@ export class KnownReferences {
   }
 
   #unmarked(blocks: readonly BlockLocation[]): BlockLocation[] {
-    const { liveSet } = this.marks;
+    const { liveSet } = this.#marks;
     return this.#isInDoubt ? [] : blocks.filter((block) => isInSlice(liveSet.slice, block.name) && !liveSet.has(block));
   }
 
   async #readChanges(call: CallOptions): Promise<void> {
     const { kv } = this.#parts;
-    const { liveSet, confirmCatalog } = this.marks;
+    const { liveSet, confirmCatalog } = this.#marks;
     const end = await this.#currentRevision(call);
     while (this.#followed < end) {
       const changes = await kv.changes(this.#followed, changesPageSize, call);
@@ -126,7 +133,7 @@ export class KnownReferences {
   /** Rejects after a failover, because the same revisions may then stand for other changes. */
   async #currentRevision(call: CallOptions): Promise<Revision> {
     const { revision, incarnation } = await this.#parts.kv.status(call);
-    if (incarnation === this.marks.incarnation && revision >= this.#followed) return revision;
+    if (incarnation === this.#marks.incarnation && revision >= this.#followed) return revision;
     throw new CopysetError('kv.compacted', 'the catalog may have lost changes since garbage was last collected');
   }
 }
