@@ -180,6 +180,8 @@ export class LossSearch {
 
   /** A write may commit a reference to garbage at any time, so this is asked anew for each caller. */
   async #isOnlyGarbage(risk: Risk, call: CallOptions): Promise<boolean> {
+    // The report of a known loss must not wait for another node.
+    if (this.#last !== undefined && this.#last.lost.objects > 0) return false;
     using limit = deadline(this.#storage.repair.clock, waitMs, 'the check for garbage', call);
     return await isOnlyGarbage(risk, this.#findGarbage, limit);
   }
