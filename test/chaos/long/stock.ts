@@ -1,10 +1,8 @@
 /** The data with which the long run begins. */
-import { readFile, statfs, writeFile } from 'node:fs/promises';
+import { statfs } from 'node:fs/promises';
 import type { Random } from '../../../src/base/random.ts';
 import { MiB } from '../../../src/base/units.ts';
-import { until } from '../../support/until.ts';
 import { ageStore, auditOldObjects, type Past } from '../aged/aged-store.ts';
-import { configFile } from '../backends/backend.ts';
 import { command, ignoreUnavailable } from '../checks/deferred.ts';
 import { insist } from '../checks/reader.ts';
 import { OwnBucket } from '../clients/own-bucket.ts';
@@ -27,8 +25,6 @@ const fullPercent = 70;
  * therefore shrink for the first hours although nothing leaks. So every segment begins with more garbage than that.
  */
 const keysPerOverwrite = 10;
-/** Backups and copies of the catalog would read the old objects again and again while those are added. */
-const withoutUpkeep = { 'backup-schedule': 'off', 'catalog-copy-period': '0s', 'collect-period': '1h' };
 /** Each node of the cluster keeps a copy of the catalog on one of its data disks. */
 const copyBytesPerObject = 160;
 const smallSizes = [...Array<number>(10).fill(200), 5_000, 30_000];
@@ -84,10 +80,7 @@ export async function createStock(world: World, random: Random): Promise<Stock> 
     await replicate(bucket.name);
   }
   const large = { name: 'aged-local', count: agedObjects - 2 * count, code };
-  await restart(east, { ...deployment.plan.options, ...withoutUpkeep });
   archives.push({ past: await ageStore(world, large, random), nodes: east.nodes });
-  await restart(east, { ...deployment.plan.options });
-  timeline.say('The cluster runs with its usual options again.');
   // On two slow cores, twice this load left too little time for repairs and garbage collection.
   const workloads = [
     { set: small, nodes: east.nodes, pauseMs: 330 },
@@ -96,18 +89,6 @@ export async function createStock(world: World, random: Random): Promise<Stock> 
     { set: westBulk, nodes: west.nodes, pauseMs: 40_000 },
   ];
   return { archives, workloads };
-}
-
-/** Changes these options on all nodes of the site. */
-async function restart({ name, nodes }: Site, options: object): Promise<void> {
-  await Promise.all(nodes.map(({ host }) => host.kill()));
-  for (const { host } of nodes) {
-    const path = host.outerPath(configFile);
-    await writeFile(path, JSON.stringify({ ...JSON.parse(await readFile(path, 'utf8')), ...options }));
-    host.boot();
-  }
-  for (const node of nodes)
-    await until(`site ${name} to be ready`, () => node.isReady(), { withinMs: 600_000, pollMs: 1_000 });
 }
 
 /** How full the site's data disks are according to their file systems. */
