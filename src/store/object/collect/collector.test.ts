@@ -26,6 +26,7 @@ let storage: MemoryStorage;
 let catalog: FaultSchedule;
 let isFull: boolean;
 let isDamaged: boolean;
+let isRolledBack: boolean;
 
 /** While `isFull`, it accepts the same commits as a catalog on a full disk. */
 function withLimitedSpace(kv: Kv): Kv {
@@ -48,12 +49,17 @@ beforeEach(async () => {
   catalog = new FaultSchedule({ seed: 1, maxDelayMs: 10_000 });
   isFull = false;
   isDamaged = false;
+  isRolledBack = false;
   const memory = withKvFaults(new MemoryKv({ random: seededRandom(1) }), { schedule: catalog, clock });
   const confirmReads: Kv['confirmReads'] = async (since, options) => {
     if (isDamaged) throw new CopysetError('catalog.damaged', 'the members of etcd differ');
     await memory.confirmReads(since, options);
   };
-  const kv = withLimitedSpace({ ...memory, confirmReads });
+  const status: Kv['status'] = async (call) => ({
+    ...(await memory.status(call)),
+    ...(isRolledBack && { revision: 1 }),
+  });
+  const kv = withLimitedSpace({ ...memory, confirmReads, status });
   await live(async () => {
     storage = await startMemoryStorage({ volumes: 3, kv, clock, graceMs, limits: { requestDeadlineMs } });
     await storage.store.createBucket('models');
@@ -306,6 +312,14 @@ describe('between two passes, the collector', () => {
       await references().dropRepairs({});
       isDamaged = false;
       expect([await countQueuedRepairs(storage.kv), await findGarbage(blockOf(3))]).toEqual([1, []]);
+    }));
+
+  test('no longer believes its marks after the revision of the catalog has gone back', () =>
+    live(async () => {
+      isRolledBack = true;
+      await references().dropRepairs({});
+      isRolledBack = false;
+      expect(await findGarbage(blockOf(3))).toEqual([]);
     }));
 
   test('does not keep the marks of a pass that has confirmed nothing', () =>

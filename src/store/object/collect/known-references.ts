@@ -55,7 +55,7 @@ export class KnownReferences {
   readonly #suspects = new BoundedMap<string, BlockLocation>(maxSuspects);
   /** The changes up to this revision are marked. An aborted call keeps its progress here for the next one. */
   #followed: Revision;
-  /** After a failed confirmation, the marks may lack a change. */
+  /** After a failed confirmation or a rollback of the catalog, the marks may lack a change. */
   #isInDoubt = false;
 
   constructor(parts: Parts, marks: Marks) {
@@ -76,7 +76,8 @@ export class KnownReferences {
   async dropRepairs(call: CallOptions): Promise<void> {
     const suspects = [...this.#suspects.values()];
     this.#suspects.clear();
-    if (suspects.length > 0) await this.#dropRepairsOf(suspects, call).catch(throwIfBug);
+    // A rollback is visible only until the revisions have caught up again, so every round looks for one.
+    await (suspects.length > 0 ? this.#dropRepairsOf(suspects, call) : this.#currentRevision(call)).catch(throwIfBug);
     throwIfAborted(call.signal);
   }
 
@@ -130,10 +131,12 @@ export class KnownReferences {
     await confirmCatalog?.(call);
   }
 
-  /** Rejects after a failover, because the same revisions may then stand for other changes. */
+  /** Rejects after a failover or a rollback, because the same revisions may then stand for other changes. */
   async #currentRevision(call: CallOptions): Promise<Revision> {
+    const followed = this.#followed;
     const { revision, incarnation } = await this.#parts.kv.status(call);
-    if (incarnation === this.#marks.incarnation && revision >= this.#followed) return revision;
+    if (incarnation === this.#marks.incarnation && revision >= followed) return revision;
+    this.#isInDoubt = true;
     throw new CopysetError('kv.compacted', 'the catalog may have lost changes since garbage was last collected');
   }
 }
