@@ -84,6 +84,8 @@ async function measureServers({ deployment }: World) {
   const { blocks, bfree, bsize } = await statfs(host.outerPath(systemDisk));
   // A disk that is being examined cannot be unmounted after a loss of power.
   const running = deployment.site('east').nodes.filter((node) => node.host.state === 'running');
+  const liveBytes = valuesAt('east', 'copyset_volume_live_bytes');
+  const isComplete = liveBytes.length === deployment.site('east').plan.nodes.flat().length;
   return {
     memory: Number(valuesAt(sparedNode, 'process_resident_memory_bytes')[0]) / MiB,
     descriptors: valuesAt(sparedNode, 'process_open_fds')[0],
@@ -91,7 +93,7 @@ async function measureServers({ deployment }: World) {
     revision: valuesAt(sparedNode, 'copyset_catalog_revision')[0],
     freeEast: freePercent('east'),
     freeWest: freePercent('west'),
-    stored: sum(valuesAt('east', 'copyset_volume_live_bytes')) / MiB,
+    stored: isComplete ? sum(liveBytes) / MiB : undefined,
     filled: await usedPercentOf({ nodes: running }),
     systemDisk: ((blocks - bfree) * bsize) / MiB,
   };
