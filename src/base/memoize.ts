@@ -27,6 +27,15 @@ export function memoize<K extends object, V extends object | string>(make: (key:
   return (key) => Memo.of(key);
 }
 
+/** Returns a function whose first call starts `work`. All calls get that result, even if it is a failure. */
+export function once<T>(work: () => Promise<T>): () => Promise<T> {
+  let result: Promise<T> | undefined;
+  return () => {
+    result ??= work();
+    return result;
+  };
+}
+
 /** Returns the map's value for the key. If the key is missing, creates a value and adds it to the map. */
 export function getOrCreate<K, V>(map: Map<K, V>, key: K, create: () => NoInfer<V>): V {
   const known = map.get(key);

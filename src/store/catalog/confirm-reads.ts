@@ -8,6 +8,7 @@ import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { runForTeam, serverTeam } from '../../base/async/current-team.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import { once } from '../../base/memoize.ts';
 import type { Kv } from '../kv/kv.ts';
 
 /**
@@ -17,11 +18,7 @@ import type { Kv } from '../kv/kv.ts';
 export async function beginReads(kv: Kv, call: CallOptions): Promise<() => Promise<void>> {
   const options = { signal: call.signal };
   const { revision } = await kv.status(options);
-  let confirming: Promise<void> | undefined;
-  return () => {
-    confirming ??= kv.confirmReads(revision, options);
-    return confirming;
-  };
+  return once(() => kv.confirmReads(revision, options));
 }
 
 export async function readConfirmed<T>(kv: Kv, read: () => Promise<T>, call: CallOptions): Promise<T> {

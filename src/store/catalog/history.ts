@@ -10,6 +10,7 @@ import {
   newestMarkKey,
   writerMarkKey,
 } from './records/history-mark.ts';
+import { allTrash } from './records/trash.ts';
 import { absent, asRead, readRecord, scanRecords, unchanged } from './stored.ts';
 
 /** The records whose loss matters. An idle store still writes others, such as heartbeats and volume positions. */
@@ -30,9 +31,11 @@ const lastingPrefixes = new Set(lastingKinds.map((kind) => keyPrefixes[kind].cha
 const maxMissingMarks = 100;
 
 /** Whether a catalog without this commit counts as old. */
-export function needsMark({ put, delete: deletes }: Commit): boolean {
+export function needsMark({ put = [], delete: deletes = [] }: Commit): boolean {
   const isLasting = (key: Uint8Array) => lastingPrefixes.has(key[0] ?? 0);
-  return put?.some(({ key }) => isLasting(key)) === true || deletes?.some(isLasting) === true;
+  // If a block returned to the trash, it could be deleted although a running write has stored it again.
+  const isTrash = (key: Uint8Array) => key[0] === allTrash.from[0];
+  return put.some(({ key }) => isLasting(key)) || deletes.some((key) => isLasting(key) || isTrash(key));
 }
 
 export async function readNewestMark(kv: Kv, options: CallOptions = {}): Promise<HistoryMark | undefined> {

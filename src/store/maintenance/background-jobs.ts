@@ -224,7 +224,7 @@ function startReclaiming(options: BackgroundOptions, runner: JobRunner): Collect
   runner.every(
     'removal of needless repairs',
     { on: 'coordinator', withOldCatalog: 'pause', pauseMs: repairPauseMs, stalledAfterMs: dayMs },
-    async (call) => storage.collector.references?.dropRepairs(call),
+    async (call) => storage.collector.knownReferences?.dropRepairs(call),
   );
   runner.every('compaction of volumes', watching, async () => checkCompaction(storage));
   return collection;

@@ -86,6 +86,10 @@ export class CatalogHistory implements HistoryGuard {
     return this.#missing.length > 0 || this.#unmarked !== undefined;
   }
 
+  get alarms(): number {
+    return this.#alarms;
+  }
+
   /** Returns the volume with a guard against deletes. Every volume that this process opens must pass through here. */
   watch(volume: Volume): Volume {
     if (volume.markFile === undefined) return volume;

@@ -66,11 +66,11 @@ function parseBlock(reported: string): BlockLocation {
   return { classId: Number(classId), name: name as BlockName };
 }
 
-/** Whether the risk consists only of unreadable blocks that have no reference now. After a failure, it does not. */
+/** Whether the only blocks at risk are unreadable ones without a reference. Returns false if `findGarbage` fails. */
 export async function isOnlyGarbage(risk: Risk, findGarbage: FindGarbage, call: CallOptions): Promise<boolean> {
   const { unreadable, isGeneral, isDueToOutage } = risk;
   if (unreadable.size === 0) return false;
-  // The question is asked in any case, because it also removes the garbage from the repair queue.
+  // `findGarbage` is called even during an outage, because that also gets the garbage out of the repair queue.
   const blocks = unreadable.values().take(maxReportedBlocks).map(parseBlock).toArray();
   const garbage = await findGarbage(blocks, call).catch(throwIfBug);
   return garbage?.length === unreadable.size && !isGeneral && !isDueToOutage;

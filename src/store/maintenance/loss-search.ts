@@ -178,7 +178,7 @@ export class LossSearch {
     return result.revision === revision || ageMs < minShownAgeMs ? result.lost : { ...result.lost, ageMs };
   }
 
-  /** A write may commit a reference to garbage at any time, so this is asked anew for each caller. */
+  /** A write may commit a reference to garbage at any time, so the answer is never cached. */
   async #isOnlyGarbage(risk: Risk, call: CallOptions): Promise<boolean> {
     // The report of a known loss must not wait for another node.
     if (this.#last !== undefined && this.#last.lost.objects > 0) return false;

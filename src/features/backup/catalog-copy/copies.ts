@@ -46,7 +46,7 @@ import { chooseDiskHolders, chooseEngineHolders, copyUrl, maxCopies, prepareCopy
 export type CatalogCopiesOptions = {
   readonly source: Source;
   readonly registry: VolumeRegistry;
-  readonly history: HistoryGuard;
+  readonly history: Pick<HistoryGuard, 'isOld' | 'guardPass'>;
   readonly isCoordinator: () => boolean;
   readonly rootSecret: () => string;
   readonly usesDisks: boolean;

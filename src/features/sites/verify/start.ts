@@ -1,6 +1,7 @@
 /** Connects verification to a site. Most of its code is loaded only when it first runs. */
 
 import { present } from '../../../base/assert.ts';
+import { once } from '../../../base/memoize.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
 import type { ProgressOptions } from '../long-calls.ts';
 import type { SiteParts } from '../parts.ts';
@@ -16,14 +17,6 @@ export const loadVerification = once(async () => ({
   ...(await import('./verify.ts')),
   ...(await import('./serve.ts')),
 }));
-
-function once<T>(load: () => Promise<T>): () => Promise<T> {
-  let loading: Promise<T> | undefined;
-  return () => {
-    loading ??= load();
-    return loading;
-  };
-}
 
 export function verificationMethods(parts: SiteParts): PeerMethod[] {
   return methodNames.map((name) => ({

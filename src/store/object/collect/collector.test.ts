@@ -7,6 +7,7 @@ import { present } from '../../../base/assert.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
 import { seededRandom } from '../../../base/random.ts';
+import { openCursor } from '../../catalog/cursors.ts';
 import { partsOf } from '../../catalog/records/part.ts';
 import { allTrash } from '../../catalog/records/trash.ts';
 import { countQueuedRepairs, enqueueRepairs, findRepair } from '../../catalog/repair-queue.ts';
@@ -26,7 +27,7 @@ let storage: MemoryStorage;
 let catalog: FaultSchedule;
 let isFull: boolean;
 let isDamaged: boolean;
-let isRolledBack: boolean;
+let database: MemoryKv;
 
 /** While `isFull`, it accepts the same commits as a catalog on a full disk. */
 function withLimitedSpace(kv: Kv): Kv {
@@ -49,17 +50,13 @@ beforeEach(async () => {
   catalog = new FaultSchedule({ seed: 1, maxDelayMs: 10_000 });
   isFull = false;
   isDamaged = false;
-  isRolledBack = false;
-  const memory = withKvFaults(new MemoryKv({ random: seededRandom(1) }), { schedule: catalog, clock });
+  database = new MemoryKv({ random: seededRandom(1) });
+  const memory = withKvFaults(database, { schedule: catalog, clock });
   const confirmReads: Kv['confirmReads'] = async (since, options) => {
     if (isDamaged) throw new CopysetError('catalog.damaged', 'the members of etcd differ');
     await memory.confirmReads(since, options);
   };
-  const status: Kv['status'] = async (call) => ({
-    ...(await memory.status(call)),
-    ...(isRolledBack && { revision: 1 }),
-  });
-  const kv = withLimitedSpace({ ...memory, confirmReads, status });
+  const kv = withLimitedSpace({ ...memory, confirmReads });
   await live(async () => {
     storage = await startMemoryStorage({ volumes: 3, kv, clock, graceMs, limits: { requestDeadlineMs } });
     await storage.store.createBucket('models');
@@ -243,7 +240,8 @@ describe('the collector', () => {
         }
       };
       const clients = Array.from({ length: 5 }, writing);
-      catalog.force('changes', 'delay');
+      // The first two reads of the log come before and after the scan.
+      for (const nth of [1, 2]) catalog.force('changes', 'delay', nth);
       await collectNow();
       expect((await collectNow()).purged).toBeGreaterThan(0);
       hasEnded = true;
@@ -253,7 +251,7 @@ describe('the collector', () => {
 
 describe('between two passes, the collector', () => {
   const blockOf = (number: number) => storage.context.blocks.seal([content(number)], 3).address;
-  const references = () => present(storage.collector.references, 'the marks');
+  const references = () => present(storage.collector.knownReferences, 'the marks');
   const findGarbage = (...blocks: BlockLocation[]) => references().findGarbage(blocks, {});
   const enqueue = (block: BlockLocation) => enqueueRepairs(storage.kv, [{ ...block, volumes: [] }], 0);
 
@@ -314,13 +312,18 @@ describe('between two passes, the collector', () => {
       expect([await countQueuedRepairs(storage.kv), await findGarbage(blockOf(3))]).toEqual([1, []]);
     }));
 
-  test('no longer believes its marks after the revision of the catalog has gone back', () =>
+  test.each([0, 20])('gives no answer after a rollback of the catalog and %i more commits', (commits) =>
     live(async () => {
-      isRolledBack = true;
-      await references().dropRepairs({});
-      isRolledBack = false;
+      const { revision } = await database.status();
+      for (let count = 0; count < 10; count++) await openCursor(database, 'before');
+      expect(await findGarbage(blockOf(3))).toHaveLength(1);
+      database.file.rollbackTo(revision);
+      await put('new', 3);
+      for (let count = 0; count < commits; count++) await openCursor(database, 'after');
+      await expect(findGarbage(blockOf(3))).rejects.toMatchObject({ code: 'kv.compacted' });
       expect(await findGarbage(blockOf(3))).toEqual([]);
-    }));
+    }),
+  );
 
   test('does not keep the marks of a pass that has confirmed nothing', () =>
     live(async () => {

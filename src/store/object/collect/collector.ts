@@ -18,6 +18,7 @@ import type { Clock } from '../../../base/clock.ts';
 import { isMisdated } from '../../../base/clock.ts';
 import type { CopysetError } from '../../../base/errors.ts';
 import type { BucketId, UploadId, VolumeId } from '../../../base/ids.ts';
+import { once } from '../../../base/memoize.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import { absenceCheck, beginReads } from '../../catalog/confirm-reads.ts';
 import { abortStrandedUploads } from '../../catalog/parts.ts';
@@ -44,6 +45,8 @@ import { Sweep, type SweepRules } from './sweep.ts';
 export type HistoryGuard = {
   /** Whether the catalog was old at the last check. */
   readonly isOld: boolean;
+  /** Increases with each check that finds the catalog old. */
+  readonly alarms: number;
   /** Rejects if the catalog is old. The returned function rejects if it has been old at any time since. */
   guardPass(options: CallOptions): Promise<(options: CallOptions) => Promise<void>>;
 };
@@ -99,11 +102,13 @@ export class Collector {
    * That holds in any slice.
    */
   #barrier: WriteBarrier | undefined;
+  /** The value of `history.alarms` when the last pass began. */
+  #alarms: number | undefined;
   #waitsFor: Pick<WriteBarrier, 'waitingFor'> | undefined;
 
   #usage: ReadonlyMap<BucketId, BucketUsage> | undefined;
   #referenced: ReferencedBytes | undefined;
-  #references: KnownReferences | undefined;
+  #knownReferences: KnownReferences | undefined;
   #blocks = 0;
 
   constructor(options: CollectorOptions) {
@@ -122,11 +127,13 @@ export class Collector {
   }
 
   /** The marks of the last pass over the first slice that found garbage; undefined before such a pass. */
-  get references(): KnownReferences | undefined {
-    return this.#references;
+  get knownReferences(): KnownReferences | undefined {
+    return this.#knownReferences;
   }
 
-  readonly findGarbage: FindGarbage = async (blocks, call) => (await this.#references?.findGarbage(blocks, call)) ?? [];
+  /** Asks `knownReferences`. Without them, no block counts as garbage. */
+  readonly findGarbage: FindGarbage = async (blocks, call) =>
+    (await this.#knownReferences?.findGarbage(blocks, call)) ?? [];
 
   /** Roughly how many blocks all slices had when the last pass began; 0 before the first one. */
   get blocks(): number {
@@ -144,13 +151,16 @@ export class Collector {
    */
   async collect(options: CollectOptions = {}): Promise<CollectionReport> {
     const { signal, slice = allBlocks, isSpaceNeeded = () => false, onLeftOut, onProgress } = options;
-    const { inventory, clock, writes } = this.#options;
+    const { inventory, clock, writes, history } = this.#options;
     const kv = withRetriedReads(this.#catalog, clock);
     this.#options = { ...this.#options, kv };
     // The two phases commit only cursors, and changes of the trash that have expectations.
     const parts = { ...this.#options, kv: withRepeatedCommits(kv, clock), onProgress };
     const call = { signal };
-    const confirmCatalog = await this.#options.history?.guardPass(call);
+    const confirmCatalog = await history?.guardPass(call);
+    // An old catalog may have blocks in its trash that running writes have protected since the last barrier.
+    if (history?.alarms !== this.#alarms) this.#barrier = undefined;
+    this.#alarms = history?.alarms;
     const barrier = this.#barrier ?? (await this.#newBarrier(call));
     // If this pass fails, the next one needs a barrier that covers what this one has put into the trash.
     this.#barrier = undefined;
@@ -168,7 +178,7 @@ export class Collector {
     const marking = new Marking(parts, liveSet, call);
     const { usage, ...marked } = await this.#waitFor(marking, marking.run());
     this.#usage = usage;
-    const confirmMarks = this.#confirmOnce({ ...marked, liveSet, readSince, confirmCatalog }, call);
+    const confirmMarks = once(() => this.#confirmAndKeep({ ...marked, liveSet, readSince, confirmCatalog }, call));
     const markedMs = clock.monotonicMs();
     const deletedBeforeMs = isSpaceNeeded() ? Number.POSITIVE_INFINITY : beganMs - this.#options.graceMs;
     const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
@@ -189,22 +199,12 @@ export class Collector {
     return sweep.counts;
   }
 
-  /**
-   * Returns a function that confirms the marks once, and then keeps them. The sweep calls it before its first delete,
-   * so they are there before anybody meets half-deleted garbage.
-   */
-  #confirmOnce(marks: Marks, call: CallOptions): () => Promise<void> {
+  /** The sweep calls this before its first delete, so the marks are there before anybody meets half-deleted garbage. */
+  async #confirmAndKeep(marks: Marks, call: CallOptions): Promise<void> {
+    await this.#options.kv.confirmReads(marks.readSince, call);
+    if (marks.liveSet.slice.from !== 0) return;
     const raiseBarrier: RaiseBarrier = (options = {}) => this.#newBarrier(options);
-    const confirm = async () => {
-      await this.#options.kv.confirmReads(marks.readSince, call);
-      if (marks.liveSet.slice.from === 0)
-        this.#references = new KnownReferences({ ...this.#options, kv: this.#catalog, raiseBarrier }, marks);
-    };
-    let confirming: Promise<void> | undefined;
-    return () => {
-      confirming ??= confirm();
-      return confirming;
-    };
+    this.#knownReferences = new KnownReferences({ ...this.#options, kv: this.#catalog, raiseBarrier }, marks);
   }
 
   async #waitFor<T>(obstacle: Pick<WriteBarrier, 'waitingFor'>, work: Promise<T>): Promise<T> {

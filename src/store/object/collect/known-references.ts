@@ -13,17 +13,18 @@ import { mapBounded } from '../../../base/async/promises.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { removeCursor } from '../../catalog/cursors.ts';
 import { repairCodec, repairKey } from '../../catalog/records/repair-entry.ts';
 import { dequeueRepair } from '../../catalog/repair-queue.ts';
 import { readRecord } from '../../catalog/stored.ts';
-import type { Kv, KvStatus, Revision } from '../../kv/kv.ts';
+import type { Change, Kv, KvStatus, Revision } from '../../kv/kv.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 import type { WalkContext } from '../content/manifest.ts';
 import type { RaiseBarrier } from '../running-writes.ts';
+import { changesAfter, lostChanges } from './follow-log.ts';
 import type { LiveSet } from './live-set.ts';
-import { changesPageSize, contentsOf, manifestsAtOnce, markContent } from './mark-phase.ts';
+import { contentsOf, manifestsAtOnce, markContent } from './mark-phase.ts';
 import { isInSlice } from './slices.ts';
 
 /**
@@ -32,8 +33,9 @@ import { isInSlice } from './slices.ts';
  */
 export type FindGarbage = (blocks: readonly BlockLocation[], options: CallOptions) => Promise<BlockLocation[]>;
 
-/** The result of a mark phase whose reads were confirmed. It has all references up to `revision`. */
-export type Marks = Pick<KvStatus, 'revision' | 'incarnation'> & {
+/** The result of a mark phase whose reads were confirmed. It has all references up to `lastChange`. */
+export type Marks = Pick<KvStatus, 'incarnation'> & {
+  readonly lastChange: Change;
   readonly liveSet: LiveSet;
   /** The revision before the first read of the mark phase. */
   readonly readSince: Revision;
@@ -50,18 +52,23 @@ export const repairsDroppedAtOnce = 64;
 export class KnownReferences {
   readonly #parts: Parts;
   readonly #marks: Marks;
-  readonly #catchUp = shareNextCall((call) => this.#readChanges(call));
+  readonly #catchUp = shareNextCall((call) =>
+    this.#readChanges(call).catch((error: unknown) => {
+      this.#isInDoubt ||= isCopysetError(error, 'kv.compacted');
+      throw error;
+    }),
+  );
   /** The unmarked blocks that callers have asked about. */
   readonly #suspects = new BoundedMap<string, BlockLocation>(maxSuspects);
-  /** The changes up to this revision are marked. An aborted call keeps its progress here for the next one. */
-  #followed: Revision;
-  /** After a failed confirmation or a rollback of the catalog, the marks may lack a change. */
+  /** The changes up to this one are marked. An aborted call keeps its progress here for the next call. */
+  #lastChange: Change;
+  /** After a failed confirmation, a gap in the log or a rollback, the marks may lack a change. */
   #isInDoubt = false;
 
   constructor(parts: Parts, marks: Marks) {
     this.#parts = parts;
     this.#marks = marks;
-    this.#followed = marks.revision;
+    this.#lastChange = marks.lastChange;
   }
 
   /** See `FindGarbage`. Even if the call is aborted, `dropRepairs` examines the blocks. */
@@ -76,8 +83,7 @@ export class KnownReferences {
   async dropRepairs(call: CallOptions): Promise<void> {
     const suspects = [...this.#suspects.values()];
     this.#suspects.clear();
-    // A rollback is visible only until the revisions have caught up again, so every round looks for one.
-    await (suspects.length > 0 ? this.#dropRepairsOf(suspects, call) : this.#currentRevision(call)).catch(throwIfBug);
+    if (suspects.length > 0) await this.#dropRepairsOf(suspects, call).catch(throwIfBug);
     throwIfAborted(call.signal);
   }
 
@@ -119,24 +125,17 @@ export class KnownReferences {
 
   async #readChanges(call: CallOptions): Promise<void> {
     const { kv } = this.#parts;
-    const { liveSet, confirmCatalog } = this.#marks;
-    const end = await this.#currentRevision(call);
-    while (this.#followed < end) {
-      const changes = await kv.changes(this.#followed, changesPageSize, call);
+    const { liveSet, incarnation, confirmCatalog } = this.#marks;
+    const { revision: end } = await kv.status(call);
+    do {
+      const changes = await changesAfter(kv, this.#lastChange, end, call);
+      const last = changes.at(-1);
+      if (last === undefined) break;
       const contents = changes.flatMap(contentsOf);
       await mapBounded(contents, manifestsAtOnce, (content) => markContent(this.#parts, liveSet, content, call));
-      this.#followed = changes.at(-1)?.revision ?? end;
-    }
-    await this.#currentRevision(call);
+      this.#lastChange = last;
+    } while (this.#lastChange.revision < end);
+    if ((await kv.status(call)).incarnation !== incarnation) throw lostChanges();
     await confirmCatalog?.(call);
-  }
-
-  /** Rejects after a failover or a rollback, because the same revisions may then stand for other changes. */
-  async #currentRevision(call: CallOptions): Promise<Revision> {
-    const followed = this.#followed;
-    const { revision, incarnation } = await this.#parts.kv.status(call);
-    if (incarnation === this.#marks.incarnation && revision >= followed) return revision;
-    this.#isInDoubt = true;
-    throw new CopysetError('kv.compacted', 'the catalog may have lost changes since garbage was last collected');
   }
 }

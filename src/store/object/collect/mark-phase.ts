@@ -47,10 +47,10 @@ import { readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
 import type { Change, Kv, KvStatus, Put, Revision } from '../../kv/kv.ts';
 import type { BlockStore } from '../../replica/block-store.ts';
 import { type WalkContext, walkContent } from '../content/manifest.ts';
+import { changesAfter, confirmChange, lostChanges } from './follow-log.ts';
 import type { LiveSet } from './live-set.ts';
 import { cursorNameOf } from './slices.ts';
 
-export const changesPageSize = 500;
 /** The scan runs for this long. Then the change log is read, for at most as long. */
 const turnMs = 10_000;
 const recordsPerReport = 500;
@@ -67,8 +67,9 @@ export type BucketUsage = { objects: number; bytes: number };
 /** An entry of the catalog, and block references that it contains. Some of the records also name their object. */
 type Reference = Stored<Content & { readonly key?: string; readonly bucketId?: BucketId }>;
 
-/** The marks have all references up to `revision`. `usage` has the size of each bucket that has versions. */
-type MarkingResult = Pick<KvStatus, 'revision' | 'incarnation'> & {
+/** The marks have all references up to `lastChange`. `usage` has the size of each bucket that has versions. */
+type MarkingResult = Pick<KvStatus, 'incarnation'> & {
+  readonly lastChange: Change;
   readonly usage: ReadonlyMap<BucketId, BucketUsage>;
 };
 
@@ -93,6 +94,7 @@ export class Marking {
   readonly #marked = new BoundedMap<string, true>(rememberedManifests);
   /** The changes up to this revision are marked or queued. */
   #followed: Revision = 0;
+  #lastChange: Change = { revision: 0, puts: [], deletes: [] };
   #followAtMs: number;
   #visited = 0;
 
@@ -119,16 +121,19 @@ export class Marking {
     // Changes that were trimmed will never be logged, so no replica asks for their blocks.
     const from = logged && Math.max(logged.record.revision, trimmedTo);
     try {
-      this.#followed = await openCursor(kv, cursor, { ...call, from });
+      const opened = await openCursor(kv, cursor, { ...call, from });
+      // The cursor's own commit is in the log, so even an idle store has a first change.
+      await this.#takeChanges(await kv.changes(from ?? opened - 1, 1, call));
       const usage = await this.#scan();
       // Stop at a fixed revision, because a busy store never runs out of changes.
       const { revision: end } = await kv.status(call);
       while (this.#followed < end) await this.#follow(end);
       await this.#readManifests();
+      // After a rollback, `end` can be so low that the loop above has read nothing.
+      await confirmChange(kv, this.#lastChange, call);
       // Reads are repeated across a failover, after which the same revisions may stand for other changes.
-      if ((await kv.status(call)).incarnation !== incarnation)
-        throw new CopysetError('kv.compacted', 'the catalog may have lost changes while it was being scanned');
-      return { usage, revision: end, incarnation };
+      if ((await kv.status(call)).incarnation !== incarnation) throw lostChanges();
+      return { usage, lastChange: this.#lastChange, incarnation };
     } finally {
       await removeCursor(kv, cursor, call).catch(throwIfBug);
     }
@@ -176,14 +181,23 @@ export class Marking {
     const { kv, clock, onProgress } = this.#parts;
     onProgress?.(0);
     for (const untilMs = clock.monotonicMs() + turnMs; this.#followed < end && clock.monotonicMs() < untilMs; ) {
-      const changes = await kv.changes(this.#followed, changesPageSize, this.#call);
-      for (const reference of changes.flatMap(({ puts }) => puts.flatMap(referencesOf)))
-        if (this.#take(reference)) await this.#readManifests();
-      this.#followed = changes.at(-1)?.revision ?? end;
+      const changes = await changesAfter(kv, this.#lastChange, end, this.#call);
+      if (changes.length > 0) await this.#takeChanges(changes);
+      else this.#followed = end;
     }
     if (clock.monotonicMs() < this.#followAtMs) return;
+    const from = this.#lastChange.revision - 1;
     // A cursor that could not be moved only keeps more of the log.
-    await openCursor(kv, cursorNameOf(this.#liveSet.slice), { ...this.#call, from: this.#followed }).catch(throwIfBug);
+    await openCursor(kv, cursorNameOf(this.#liveSet.slice), { ...this.#call, from }).catch(throwIfBug);
+  }
+
+  async #takeChanges(changes: readonly Change[]): Promise<void> {
+    const last = changes.at(-1);
+    if (last === undefined) throw lostChanges();
+    for (const reference of changes.flatMap(({ puts }) => puts.flatMap(referencesOf)))
+      if (this.#take(reference)) await this.#readManifests();
+    this.#lastChange = last;
+    this.#followed = last.revision;
   }
 
   #readManifests(): Promise<void> {

@@ -338,7 +338,8 @@ describe('the change log', () => {
         delayScan(() => trimChanges(storage.kv, 0), allKept);
       });
       await collect();
-      expect((await storage.kv.status()).trimmedTo).toBeGreaterThanOrEqual(written);
+      // The collector keeps the last change that it has read.
+      expect((await storage.kv.status()).trimmedTo).toBeGreaterThanOrEqual(written - 1);
       const sizes = (await Array.fromAsync(storage.repair.inventory.scan(allBlocks))).map((item) => item.storedBytes);
       expect(storage.collector.referenced?.byClass.get(3)).toBe(sizes.reduce((sum, bytes) => sum + bytes));
     }));
