@@ -2,7 +2,7 @@
  * Recognizes a catalog that was restored from an old copy. Such a catalog does not know the newer objects, so garbage
  * collection would delete their blocks. Nothing in the catalog reveals the restore, but the volumes do:
  *
- * 1. Soon after a process has changed objects or settings, it adds a *mark* to the catalog.
+ * 1. Soon after a process has changed objects or settings, or emptied the trash, it adds a *mark* to the catalog.
  * 2. Every process copies the newest mark to the volumes that it has open.
  * 3. A catalog is old if it lacks the mark of a volume or of this process, or if its revision has gone back.
  * 4. The process that notices this records the missing mark in the catalog. From then on, no process deletes a block or

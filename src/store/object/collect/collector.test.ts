@@ -160,7 +160,7 @@ describe('the collector', () => {
       await leaveGarbage();
       await collect();
       await sleep(graceMs);
-      catalog.force('changes', 'delay');
+      catalog.force('changes', 'delay', 2);
       const collecting = collect();
       await put('new', 1);
       expect((await collecting).purged).toBe(0);
