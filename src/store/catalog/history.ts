@@ -68,13 +68,13 @@ export async function addMark(
   return (await kv.commit({ expect, put, isEssential: true }, options)).committed;
 }
 
-/** Reads the first marks that were recorded as missing, and the revision of the catalog. */
+/** Reads the first marks that were recorded as missing, together with the state of the database; see `RangeResult`. */
 export async function readMissingMarks(
   kv: Kv,
   options: CallOptions = {},
-): Promise<{ readonly marks: readonly HistoryMark[]; readonly revision: Revision }> {
-  const { entries, revision } = await kv.range({ ...allMissingMarks, limit: maxMissingMarks }, options);
-  return { marks: entries.map(({ value }) => markCodec.decode(value)), revision };
+): Promise<{ readonly marks: readonly HistoryMark[]; readonly revision: Revision; readonly restarts: number }> {
+  const { entries, revision, restarts = 0 } = await kv.range({ ...allMissingMarks, limit: maxMissingMarks }, options);
+  return { marks: entries.map(({ value }) => markCodec.decode(value)), revision, restarts };
 }
 
 /** The record that stops all nodes from deleting blocks. */

@@ -15,6 +15,7 @@
 import { assert } from '../../base/assert.ts';
 import { anySignal, type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
+import { successor } from '../../base/bytes.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -269,9 +270,13 @@ export class Membership {
    */
   async #pass(barrier: Revision): Promise<void> {
     const call = { signal: this.#stop.signal };
+    const { restarts } = this.#state;
     this.#isPassing = true;
     try {
       await this.writes?.snapshot().ended(call);
+      // A restart may have lost this barrier, and a later one may then have a lower revision.
+      const now = await this.#options.kv.range({ from: barrierKey, to: successor(barrierKey), limit: 1 }, call);
+      if (now.restarts !== restarts) return;
       await this.lease.rewrite({ passed: barrier }, call);
     } catch (error) {
       throwIfBug(error); // The next round tries again.

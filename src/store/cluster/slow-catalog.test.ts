@@ -7,8 +7,9 @@ import { silentLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
 import { defaultLeaseMs as leaseMs } from '../catalog/lease.ts';
 import { barrierKey, nodeKeys, settingsKey } from '../catalog/records/lease.ts';
-import { type Entry, withCommit } from '../kv/kv.ts';
+import { type Entry, type Kv, withCommit } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
+import { RunningWrites } from '../object/running-writes.ts';
 import { joinCluster } from './join.ts';
 
 const key = utf8('x');
@@ -18,21 +19,24 @@ function newSite() {
   const time = new SimTime();
   const [clock, random] = [time.clock(), seededRandom(1)];
   const kv = new MemoryKv({ random });
+  const server = { restarts: 0 };
+  const range: Kv['range'] = async (query, call) => ({ ...(await kv.range(query, call)), ...server });
   const join = async (name: string) => {
     const state = { stalledToMs: 0, timeouts: 0, lapses: 0 };
-    const database = withCommit(kv, async (commit) => {
+    const delaying = withCommit(kv, async (commit) => {
       const timesOut = state.timeouts-- > 0;
       await clock.sleep(timesOut ? 2_000 : Math.max(5, state.stalledToMs - time.nowMs));
       if (timesOut) throw new CopysetError('kv.unknown_outcome', 'no answer');
       return kv.commit(commit);
     });
+    const database = { ...delaying, range };
     const identity = { name, process: newId<ProcessId>(random), endpoint: name, report: {} };
     const onLapse = () => void state.lapses++;
     const joining = joinCluster({ ...identity, database, clock, random, log: silentLog, leaseMs, onLapse });
     return Object.assign(state, await run(joining));
   };
   const run = <T>(work: Promise<T>) => time.run(work, 60_000, 'the test');
-  return { time, kv, join, run, pass: (ms: number) => run(clock.sleep(ms)) };
+  return { time, kv, server, join, run, pass: (ms: number) => run(clock.sleep(ms)) };
 }
 
 test('one heartbeat that times out causes no lapse', async () => {
@@ -89,6 +93,28 @@ test('a node passes a barrier again if the database has lost its record of that'
   await run(barrier.passed());
   await kv.commit({ put: [lease] });
   await expect(run(barrier.passed())).resolves.toBeUndefined();
+});
+
+test('a node does not report a barrier as passed that a restart of the database has lost', async () => {
+  const { time, kv, server, join, run, pass } = newSite();
+  const { membership } = await join('a');
+  const writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
+  membership.writes = writes;
+  const endFirstWrite = writes.begin();
+  const { revision } = await kv.status();
+  await pass(10_000);
+  const lost = await run(membership.raiseBarrier());
+  await run(membership.refresh());
+  const endSecondWrite = writes.begin();
+  kv.file.rollbackTo(revision);
+  server.restarts += 1;
+  endFirstWrite();
+  const barrier = await run(membership.raiseBarrier());
+  expect(barrier.revision).toBeLessThan(lost.revision);
+  await pass(10_000);
+  expect(barrier.waitingFor()).toBe('running writes on a');
+  endSecondWrite();
+  await run(barrier.passed());
 });
 
 test('a node doubts what it has cached if the database has lost a change of the settings', async () => {

@@ -144,6 +144,11 @@ export type RangeResult = {
    * to this revision, or the incarnation has changed.
    */
   readonly doubtedTo?: Revision;
+  /**
+   * How often this client has found, up to this read, that the whole database may have been restarted or replaced.
+   * It can then lack its last commits without any other sign. Absent means 0.
+   */
+  readonly restarts?: number;
 };
 
 /** The effect of one revision. `deletes` contains only keys that existed. */

@@ -9,7 +9,8 @@
  *    changes the mark of a volume. So the current catalog still works, and the evidence survives restarts.
  * 5. If the operator accepts the old catalog, the missing marks become part of its history.
  *
- * A volume issues no delete token before its own mark was found in the catalog. See docs/decisions/old-catalogs.md.
+ * A volume issues no delete token before its own mark was found in the catalog. The last second of commits has no mark
+ * yet, so the checks also count the restarts of the database. See docs/decisions/old-catalogs.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
@@ -70,7 +71,10 @@ export class CatalogHistory implements HistoryGuard {
   /** Stands for lost commits that had no mark yet, until it is recorded as missing. */
   #unmarked: HistoryMark | undefined;
   #missing: readonly HistoryMark[] = [];
+  /** The number of checks that have found the catalog old. */
   #alarms = 0;
+  /** The restarts of the database up to the last check. */
+  #restarts = 0;
 
   /** Create this before the volumes are opened. */
   constructor(options: HistoryOptions) {
@@ -86,8 +90,8 @@ export class CatalogHistory implements HistoryGuard {
     return this.#missing.length > 0 || this.#unmarked !== undefined;
   }
 
-  get alarms(): number {
-    return this.#alarms;
+  get possibleLosses(): number {
+    return this.#alarms + this.#restarts;
   }
 
   /** Returns the volume with a guard against deletes. Every volume that this process opens must pass through here. */
@@ -203,6 +207,7 @@ export class CatalogHistory implements HistoryGuard {
     const volumes = [...this.#volumes].filter(({ isRead }) => isRead);
     const seen = newestOfEachWriter([this.#own, ...volumes.map(({ mark }) => mark)]);
     const recorded = await readMissingMarks(kv, call);
+    this.#restarts = recorded.restarts;
     this.#compareRevision(recorded.revision, floor);
     const unmarked = this.#unmarked;
     const found = unmarked === undefined ? [] : [unmarked];

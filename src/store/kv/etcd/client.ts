@@ -39,6 +39,9 @@ export class EtcdClient {
   readonly #referee: Referee;
   readonly #route: Route;
   readonly #nextVerification = shareNextCall((call) => this.verify(call));
+  /** The monotonic time at which the newest transaction that has been answered was sent. */
+  #lastAnsweredCallMs: number | undefined;
+  #restarts = 0;
 
   constructor(options: SurveyOptions) {
     if (options.endpoints.length === 0) throw new CopysetError('request.invalid', 'no etcd endpoint is given');
@@ -56,6 +59,11 @@ export class EtcdClient {
 
   get doubtedTo(): Revision {
     return this.#exclusions.doubtedTo;
+  }
+
+  /** See `RangeResult`. */
+  get restarts(): number {
+    return this.#restarts;
   }
 
   /** Sends the reads in one call. The result of a read is `catalog.damaged` if no usable member has it intact. */
@@ -190,9 +198,21 @@ export class EtcdClient {
   }
 
   async #transact(member: Member, transaction: Transaction, options: CallOptions): Promise<Answer> {
+    const sentMs = this.options.clock.monotonicMs();
     const answer = await this.#route.watch(member, this.#exclusions.transact(member, transaction, options));
+    this.#countRestart(member, sentMs);
     if (this.#exclusions.mayUse(member.id)) this.#referee.reviewIfDue(member);
     return answer;
+  }
+
+  /**
+   * If the member was already connected before the previous answered call, it has been running ever since, so the whole
+   * cluster cannot have been stopped in between. A newer connection may lead to a restored cluster with the same ids.
+   */
+  #countRestart({ endpoint }: Member, sentMs: number): void {
+    const previousMs = this.#lastAnsweredCallMs ?? sentMs;
+    if (endpoint.connectedAtMs > previousMs) this.#restarts += 1;
+    this.#lastAnsweredCallMs = Math.max(previousMs, sentMs);
   }
 
   /** Returns whether the member's answer may be used, and if so, notes that it was. */

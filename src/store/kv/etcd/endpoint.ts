@@ -110,6 +110,7 @@ export class Endpoint {
   #tls: EtcdTls | undefined;
   #rereadAtMs = 0;
   #connections = 0;
+  #connectedAtMs = 0;
   #token: Promise<string> | undefined;
 
   constructor(address: string, options: EndpointOptions) {
@@ -123,6 +124,11 @@ export class Endpoint {
   /** How often a connection was established. Each new connection may lead to another process. */
   get connections(): number {
     return this.#connections;
+  }
+
+  /** The monotonic time at which the latest connection was established. */
+  get connectedAtMs(): number {
+    return this.#connectedAtMs;
   }
 
   get isConnected(): boolean {
@@ -212,7 +218,10 @@ export class Endpoint {
   #countConnections(channel = this.#channel.getChannel()): void {
     const state = channel.getConnectivityState(false);
     if (state === connectivityState.SHUTDOWN) return;
-    if (state === connectivityState.READY) this.#connections++;
+    if (state === connectivityState.READY) {
+      this.#connections++;
+      this.#connectedAtMs = this.#options.clock.monotonicMs();
+    }
     channel.watchConnectivityState(state, Number.POSITIVE_INFINITY, () => this.#countConnections(channel));
   }
 

@@ -170,8 +170,8 @@ export class EtcdKv implements Kv {
       const read = (window: Read) => this.#read(window, options, isAlone);
       const source = { space: this.#space, windows: this.#windows, read, isUrgent: query.isUrgent === true };
       const page = await readRange(source, { key: this.#space.inside(from), rangeEnd }, limit, options);
-      const { doubtedTo } = this.#client;
-      return doubtedTo > 0 ? { ...page, doubtedTo } : page;
+      const { doubtedTo, restarts } = this.#client;
+      return { ...page, ...(doubtedTo > 0 && { doubtedTo }), ...(restarts > 0 && { restarts }) };
     });
   }
 

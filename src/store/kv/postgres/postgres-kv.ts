@@ -114,6 +114,7 @@ export class PostgresKv implements Kv {
   /** Whether another primary has taken over since the last range was returned. */
   #hasFailedOver = false;
   #doubtedTo: Revision = 0;
+  #restarts = 0;
   #indexFile: number | undefined;
   #hasFailedVerification = false;
   #session: Promise<Session> | undefined;
@@ -155,7 +156,8 @@ export class PostgresKv implements Kv {
       // The value must change with each failover, even if the revision has gone back.
       if (this.#hasFailedOver) this.#doubtedTo = Math.max(page.revision, this.#doubtedTo + 1);
       this.#hasFailedOver = false;
-      return this.#doubtedTo > 0 ? { ...page, doubtedTo: this.#doubtedTo } : page;
+      const [doubtedTo, restarts] = [this.#doubtedTo, this.#restarts];
+      return { ...page, ...(doubtedTo > 0 && { doubtedTo }), ...(restarts > 0 && { restarts }) };
     });
   }
 
@@ -329,6 +331,7 @@ export class PostgresKv implements Kv {
         this.#doubtEarlierReads();
         this.#hasFailedOver = true;
       }
+      if (this.#latest !== undefined && opened.instance !== this.#latest.instance) this.#restarts += 1;
       this.#latest = opened;
       return opened;
     });

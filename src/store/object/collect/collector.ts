@@ -16,7 +16,7 @@ import { inBatches } from '../../../base/async/batches.ts';
 import { allDone } from '../../../base/async/promises.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isMisdated } from '../../../base/clock.ts';
-import type { CopysetError } from '../../../base/errors.ts';
+import { CopysetError } from '../../../base/errors.ts';
 import type { BucketId, UploadId, VolumeId } from '../../../base/ids.ts';
 import { once } from '../../../base/memoize.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
@@ -45,9 +45,9 @@ import { Sweep, type SweepRules } from './sweep.ts';
 export type HistoryGuard = {
   /** Whether the catalog was old at the last check. */
   readonly isOld: boolean;
-  /** Increases with each check that finds the catalog old. */
-  readonly alarms: number;
-  /** Rejects if the catalog is old. The returned function rejects if it has been old at any time since. */
+  /** Increases with each check that finds the catalog old, or finds that its database may have restarted. */
+  readonly possibleLosses: number;
+  /** Rejects if the catalog is old. The returned function checks again, and rejects if it has been old since. */
   guardPass(options: CallOptions): Promise<(options: CallOptions) => Promise<void>>;
 };
 
@@ -102,8 +102,8 @@ export class Collector {
    * That holds in any slice.
    */
   #barrier: WriteBarrier | undefined;
-  /** The value of `history.alarms` when the last pass began. */
-  #alarms: number | undefined;
+  /** The value of `history.possibleLosses` when the last pass began. */
+  #possibleLosses: number | undefined;
   #waitsFor: Pick<WriteBarrier, 'waitingFor'> | undefined;
 
   #usage: ReadonlyMap<BucketId, BucketUsage> | undefined;
@@ -157,10 +157,7 @@ export class Collector {
     // The two phases commit only cursors, and changes of the trash that have expectations.
     const parts = { ...this.#options, kv: withRepeatedCommits(kv, clock), onProgress };
     const call = { signal };
-    const confirmCatalog = await history?.guardPass(call);
-    // An old catalog may have blocks in its trash that running writes have protected since the last barrier.
-    if (history?.alarms !== this.#alarms) this.#barrier = undefined;
-    this.#alarms = history?.alarms;
+    const confirmCatalog = history && (await this.#guardPass(history, call));
     const barrier = this.#barrier ?? (await this.#newBarrier(call));
     // If this pass fails, the next one needs a barrier that covers what this one has put into the trash.
     this.#barrier = undefined;
@@ -197,6 +194,23 @@ export class Collector {
     if (hasOldRepairs) await this.#dropStaleRepairs(upTo, rules, call);
     this.#barrier = await this.#newBarrier(call);
     return sweep.counts;
+  }
+
+  /**
+   * A database that loses commits can return blocks to the trash that running writes have protected, and gives the lost
+   * revisions to other changes. Neither a barrier nor marks may outlast that. The returned function rejects if it may
+   * have happened since this call.
+   */
+  async #guardPass(history: HistoryGuard, call: CallOptions): Promise<(options: CallOptions) => Promise<void>> {
+    const refuseOld = await history.guardPass(call);
+    const { possibleLosses } = history;
+    if (possibleLosses !== this.#possibleLosses) this.#barrier = undefined;
+    this.#possibleLosses = possibleLosses;
+    return async (options) => {
+      await refuseOld(options);
+      if (history.possibleLosses === possibleLosses) return;
+      throw new CopysetError('conflict', "the catalog's database may have restarted and lost its last changes");
+    };
   }
 
   /** The sweep calls this before its first delete, so the marks are there before anybody meets half-deleted garbage. */

@@ -41,7 +41,7 @@ async function readFrom(kv: Kv, known: Change, limit: number, call: CallOptions)
 }
 
 export function lostChanges(): CopysetError {
-  return new CopysetError('kv.compacted', 'the catalog may have lost changes while it was being scanned');
+  return new CopysetError('kv.compacted', 'the catalog may have lost changes that garbage collection has already read');
 }
 
 /** A driver may return the puts and deletes of a change in any order. */

@@ -39,7 +39,7 @@ export type Marks = Pick<KvStatus, 'incarnation'> & {
   readonly liveSet: LiveSet;
   /** The revision before the first read of the mark phase. */
   readonly readSince: Revision;
-  /** Rejects if the catalog has been old since the pass began. */
+  /** Rejects if the catalog has been old, or its database has restarted, since the pass began. */
   readonly confirmCatalog: ((options: CallOptions) => Promise<void>) | undefined;
 };
 
@@ -54,7 +54,7 @@ export class KnownReferences {
   readonly #marks: Marks;
   readonly #catchUp = shareNextCall((call) =>
     this.#readChanges(call).catch((error: unknown) => {
-      this.#isInDoubt ||= isCopysetError(error, 'kv.compacted');
+      this.#isInDoubt ||= isCopysetError(error, 'kv.compacted', 'conflict');
       throw error;
     }),
   );
@@ -62,7 +62,7 @@ export class KnownReferences {
   readonly #suspects = new BoundedMap<string, BlockLocation>(maxSuspects);
   /** The changes up to this one are marked. An aborted call keeps its progress here for the next call. */
   #lastChange: Change;
-  /** After a failed confirmation, a gap in the log or a rollback, the marks may lack a change. */
+  /** After a failed confirmation, a gap in the log or a possible rollback, the marks may lack a change. */
   #isInDoubt = false;
 
   constructor(parts: Parts, marks: Marks) {
@@ -112,6 +112,7 @@ export class KnownReferences {
   async #confirm(call: CallOptions): Promise<void> {
     try {
       await this.#parts.kv.confirmReads(this.#marks.readSince, call);
+      await this.#marks.confirmCatalog?.(call);
     } catch (error) {
       this.#isInDoubt = true;
       throw error;
