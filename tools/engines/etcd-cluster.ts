@@ -16,6 +16,8 @@ export type EtcdMember = {
   /** Its `--data-dir`. */
   readonly folder: string;
   kill(): Promise<void>;
+  /** SIGSTOP makes it hang, SIGCONT continues it. */
+  signal(signal: NodeJS.Signals): void;
   /** Starts the member again, with its own data. */
   start(): Promise<void>;
   /** Removes the member through another one, and adds it again without data. */
@@ -101,7 +103,8 @@ function memberAt({ name, host, endpoint, peerUrl }: Place, cluster: string, dat
     await whenAccepted(() => member('add', name, `--peer-urls=${peerUrl}`));
     await launch(`--data-dir=${data}`, `--listen-peer-urls=${peerUrl}`, '--initial-cluster-state=existing');
   };
-  return { host, endpoint, folder: data, kill: stop, start, replace, restoreAlone };
+  const signal = (name: NodeJS.Signals) => void child?.kill(name);
+  return { host, endpoint, folder: data, kill: stop, signal, start, replace, restoreAlone };
 }
 
 /** etcd refuses to change its members while it elects a leader. */

@@ -59,3 +59,18 @@ test('the repair entry of a block is forgotten with it, but not that of a protec
   await forgetBlocks(kv, seen);
   expect(await countQueuedRepairs(kv)).toBe(1);
 });
+
+test('a repair entry stays if the catalog is in doubt, or if it is queued after the confirmation', async () => {
+  await trashBlocks(kv, [block, other], 100);
+  const enqueue = (...queued: (typeof block)[]) =>
+    enqueueRepairs(
+      kv,
+      queued.map((one) => ({ ...one, volumes: [] })),
+      1,
+    );
+  await enqueue(block);
+  const refuse = () => Promise.reject(new Error('in doubt'));
+  await expect(forgetBlocks(kv, await inTrash(), { confirmCatalog: refuse })).rejects.toThrow('in doubt');
+  await forgetBlocks(kv, await inTrash(), { confirmCatalog: () => enqueue(block, other) });
+  expect(await countQueuedRepairs(kv)).toBe(2);
+});

@@ -6,7 +6,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex, successor } from '../../base/bytes.ts';
 import type { Kv, Revision } from '../kv/kv.ts';
-import { repairKey } from './records/repair-entry.ts';
+import { repairCodec, repairKey } from './records/repair-entry.ts';
 import {
   allTrash,
   blockOfTrashKey,
@@ -22,6 +22,9 @@ export type TrashEntry = Stored<TrashRecord> & {
   /** The commit that put the block into the trash. */
   readonly revision: Revision;
 };
+
+/** Rejects if the catalog may have lost commits since the pass of garbage collection began. */
+export type ConfirmCatalog = (options: CallOptions) => Promise<void>;
 
 /** Takes the block out of the trash, if it is there. Call this before the first write of a block to any volume. */
 export async function protectBlock(kv: Kv, block: TrashedBlock, options: CallOptions = {}): Promise<void> {
@@ -72,9 +75,19 @@ export async function restoreBlocks(kv: Kv, trash: readonly TrashEntry[], option
 
 /**
  * Removes entries of blocks whose copies were deleted, and their entries in the repair queue. A block that was
- * protected meanwhile keeps its repair entry, since that entry belongs to the write that protected the block.
+ * protected meanwhile keeps its repair entry, since that entry belongs to the write that protected the block. Lost
+ * commits can hide such a protection, so `confirmCatalog` is called after the repair entries have been read.
  */
-export async function forgetBlocks(kv: Kv, trash: readonly TrashEntry[], options: CallOptions = {}): Promise<number> {
-  const changes = trash.map((entry) => ({ expect: [unchanged(entry)], delete: [entry.key, repairKey(entry.block)] }));
+export async function forgetBlocks(
+  kv: Kv,
+  trash: readonly TrashEntry[],
+  { confirmCatalog, ...options }: CallOptions & { readonly confirmCatalog?: ConfirmCatalog | undefined } = {},
+): Promise<number> {
+  const repairs = await Promise.all(trash.map(({ block }) => readRecord(kv, repairCodec, repairKey(block), options)));
+  if (repairs.some((repair) => repair !== undefined)) await confirmCatalog?.(options);
+  const changes = trash.map((entry, at) => {
+    const records = [entry, repairs[at]].filter((record) => record !== undefined);
+    return { expect: records.map(unchanged), delete: records.map(({ key }) => key) };
+  });
   return (await commitEach(kv, changes, options)).length;
 }

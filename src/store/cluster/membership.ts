@@ -172,7 +172,9 @@ export class Membership {
     const result = await this.lease.commit({ put, isEssential: true }, options);
     if (!result.committed) throw new CopysetError('bug', 'a commit without expectations has failed');
     const { revision } = result;
-    const hasPassed = ({ lease }: NodeState) => (lease.passed ?? 0) >= revision;
+    const passedBy = ({ lease }: NodeState) => lease.passed ?? 0;
+    // A node that is ahead of the newest barrier has passed one that the database has lost.
+    const hasPassed = (node: NodeState) => passedBy(node) >= revision && passedBy(node) <= this.#state.barrier;
     const isDone = (node: NodeState) => {
       if (this.#state.barrier >= revision) return hasPassed(node);
       throw new CopysetError('conflict', "The catalog's database has lost recent changes; run the job again");
@@ -230,7 +232,7 @@ export class Membership {
     for (const listener of this.#roundListeners) listener();
     // The catalog says which barrier this node has passed, because a failover of the database can lose that commit.
     const passed = state.nodes.find(({ name }) => name === this.name)?.lease.passed ?? 0;
-    if (state.barrier > passed && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
+    if (state.barrier !== passed && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
     for (const node of silent) if (node.name !== this.name) await this.#expel(node, call);
     const settings = state.settings?.revision ?? 0;
     const isDoubted = state.doubtedTo !== this.#doubtedTo || settings < this.#seen;

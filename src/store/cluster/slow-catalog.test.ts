@@ -109,11 +109,25 @@ test('a node does not report a barrier as passed that a restart of the database 
   kv.file.rollbackTo(revision);
   server.restarts += 1;
   endFirstWrite();
+  while ((await kv.status()).revision < lost.revision - 1) await kv.commit({ put: [{ key, value: key }] });
   const barrier = await run(membership.raiseBarrier());
-  expect(barrier.revision).toBeLessThan(lost.revision);
+  expect(barrier.revision).toBe(lost.revision);
   await pass(10_000);
   expect(barrier.waitingFor()).toBe('running writes on a');
   endSecondWrite();
+  await run(barrier.passed());
+});
+
+test('a late report of a lost barrier does not count for an earlier revision', async () => {
+  const { time, join, run, pass } = newSite();
+  const { membership } = await join('a');
+  membership.writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
+  const endWrite = membership.writes.begin();
+  await run(membership.lease.rewrite({ passed: 1_000 }));
+  const barrier = await run(membership.raiseBarrier());
+  await pass(10_000);
+  expect(barrier.waitingFor()).toBe('running writes on a');
+  endWrite();
   await run(barrier.passed());
 });
 

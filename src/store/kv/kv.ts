@@ -145,7 +145,7 @@ export type RangeResult = {
    */
   readonly doubtedTo?: Revision;
   /**
-   * How often this client has found, up to this read, that the whole database may have been restarted or replaced.
+   * How often this client has found, up to this read, that the database may have been restarted or replaced.
    * It can then lack its last commits without any other sign. Absent means 0.
    */
   readonly restarts?: number;

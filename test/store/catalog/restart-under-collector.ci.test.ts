@@ -25,6 +25,8 @@ type Database = {
   /** The folders with all data of the database. */
   readonly folders: readonly string[];
   connect(): Promise<Kv>;
+  /** Runs the action while nothing writes to the folders. */
+  whileStill(action: () => Promise<void>): Promise<void>;
   stop(): Promise<unknown>;
   start(): Promise<unknown>;
 };
@@ -33,13 +35,15 @@ async function startPostgres(stack: AsyncDisposableStack): Promise<Database> {
   const options = { directory: await temporaryFolder(stack), settings: ['fsync=off'] };
   let server = await startLocalPostgres(options);
   stack.defer(() => server.stop());
+  const start = async () => {
+    server = await startLocalPostgres({ ...options, port: server.port });
+  };
   return {
     folders: [join(options.directory, 'data')],
     connect: () => openPostgresKv({ url: server.url }),
+    whileStill: (action) => server.stop().then(action).then(start),
     stop: () => server.stop(),
-    start: async () => {
-      server = await startLocalPostgres({ ...options, port: server.port });
-    },
+    start,
   };
 }
 
@@ -48,6 +52,11 @@ async function startEtcd(stack: AsyncDisposableStack): Promise<Database> {
   return {
     folders: members.map(({ folder }) => folder),
     connect: () => openEtcdKv({ endpoints: members.map(({ endpoint }) => endpoint), prefix: utf8('store/') }),
+    whileStill: async (action) => {
+      for (const member of members) member.signal('SIGSTOP');
+      await action();
+      for (const member of members) member.signal('SIGCONT');
+    },
     stop: () => Promise.all(members.map((member) => member.kill())),
     start: () => Promise.all(members.map((member) => member.start())),
   };
@@ -59,12 +68,12 @@ async function temporaryFolder(stack: AsyncDisposableStack): Promise<string> {
   return folder;
 }
 
-/** Copies the stopped database, and returns the function that restarts it from that copy. */
+/** Copies the database, and returns the function that restarts it from that copy. */
 async function save(database: Database, stack: AsyncDisposableStack): Promise<() => Promise<void>> {
   const copies = await temporaryFolder(stack);
-  await database.stop();
-  for (const [at, folder] of database.folders.entries()) await run('cp', ['-a', folder, join(copies, `${at}`)]);
-  await database.start();
+  await database.whileStill(async () => {
+    for (const [at, folder] of database.folders.entries()) await run('cp', ['-a', folder, join(copies, `${at}`)]);
+  });
   return async () => {
     await database.stop();
     for (const [at, folder] of database.folders.entries()) {
@@ -137,23 +146,3 @@ describe.each([
     await expect.poll(() => collector.findGarbage(blocks, {})).toEqual([]);
   });
 });
-
-const missingCluster = whyNoEtcdCluster();
-
-test.skipIf(missingCluster !== undefined)(
-  `restarting the members of etcd one by one does not count as a restart${missingCluster ? `: ${missingCluster}` : ''}`,
-  async () => {
-    await using stack = new AsyncDisposableStack();
-    const { members } = stack.use(await startEtcdCluster());
-    const kv = await openEtcdKv({ endpoints: members.map(({ endpoint }) => endpoint), prefix: utf8('store/') });
-    stack.defer(() => kv.close());
-    const read = () => untilAnswered(() => kv.range({ from: utf8('a'), limit: 1 }), clock);
-    for (const member of members) {
-      await expect.poll(async () => (await kv.members()).members.map(({ state }) => state)).toEqual(['up', 'up', 'up']);
-      await read();
-      await member.kill();
-      expect((await read()).restarts).toBeUndefined();
-      await member.start();
-    }
-  },
-);

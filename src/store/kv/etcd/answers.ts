@@ -32,8 +32,11 @@ export type Page = { records: EtcdRecord[]; more: boolean; count: number };
 /** The ids are hexadecimal. A nested transaction has no header. */
 export type Header = { cluster: string; member: string; revision: Revision };
 
-/** `pages` has the answers to the reads and `nested` those to the nested transactions, both in the request's order. */
-export type Answer = Header & { succeeded: boolean; pages: Page[]; nested: Answer[] };
+/**
+ * `pages` has the answers to the reads and `nested` those to the nested transactions, both in the request's order.
+ * `term` is Raft's number of the leader's period of office.
+ */
+export type Answer = Header & { term: number; succeeded: boolean; pages: Page[]; nested: Answer[] };
 
 type WatchEvent = { isDelete: boolean; record: EtcdRecord | undefined };
 
@@ -43,7 +46,7 @@ export type WatchAnswer = Omit<WatchResponse, 'events'> & { readonly events: Ite
 const fields = {
   event: { type: 1, kv: 2 },
   watchResponse: { events: 11 },
-  header: { cluster: 1, member: 2, revision: 3 },
+  header: { cluster: 1, member: 2, revision: 3, term: 4 },
   keyValue: { key: 1, createRevision: 2, modRevision: 3, version: 4, value: 5 },
   rangeResponse: { kvs: 2, more: 3, count: 4 },
   responseOp: { responseRange: 1, responseTxn: 4 },
@@ -103,7 +106,7 @@ function endOfMessage(reader: BinaryReader): number {
 }
 
 function readAnswer(reader: BinaryReader, end: number): Answer {
-  const answer: Answer = { cluster: '', member: '', revision: 0, succeeded: false, pages: [], nested: [] };
+  const answer: Answer = { cluster: '', member: '', revision: 0, term: 0, succeeded: false, pages: [], nested: [] };
   while (reader.pos < end) {
     const tag = reader.uint32();
     if (tag >>> 3 === fields.txnResponse.header) readHeader(reader, answer);
@@ -114,12 +117,13 @@ function readAnswer(reader: BinaryReader, end: number): Answer {
   return answer;
 }
 
-function readHeader(reader: BinaryReader, into: Header): void {
+function readHeader(reader: BinaryReader, into: Answer): void {
   for (const end = endOfMessage(reader); reader.pos < end; ) {
     const tag = reader.uint32();
     if (tag >>> 3 === fields.header.cluster) into.cluster = BigInt(reader.uint64()).toString(16);
     else if (tag >>> 3 === fields.header.member) into.member = BigInt(reader.uint64()).toString(16);
     else if (tag >>> 3 === fields.header.revision) into.revision = Number(reader.int64());
+    else if (tag >>> 3 === fields.header.term) into.term = Number(reader.uint64());
     else reader.skip(tag & 7);
   }
 }

@@ -39,8 +39,8 @@ export class EtcdClient {
   readonly #referee: Referee;
   readonly #route: Route;
   readonly #nextVerification = shareNextCall((call) => this.verify(call));
-  /** The monotonic time at which the newest transaction that has been answered was sent. */
-  #lastAnsweredCallMs: number | undefined;
+  /** The term of the latest answer, and the monotonic time at which its transaction was sent. */
+  #lastAnswer: { readonly term: number; readonly sentMs: number } | undefined;
   #restarts = 0;
 
   constructor(options: SurveyOptions) {
@@ -200,19 +200,21 @@ export class EtcdClient {
   async #transact(member: Member, transaction: Transaction, options: CallOptions): Promise<Answer> {
     const sentMs = this.options.clock.monotonicMs();
     const answer = await this.#route.watch(member, this.#exclusions.transact(member, transaction, options));
-    this.#countRestart(member, sentMs);
+    this.#countRestart(member, answer.term, sentMs);
     if (this.#exclusions.mayUse(member.id)) this.#referee.reviewIfDue(member);
     return answer;
   }
 
   /**
-   * If the member was already connected before the previous answered call, it has been running ever since, so the whole
-   * cluster cannot have been stopped in between. A newer connection may lead to a restored cluster with the same ids.
+   * A leader has all commits, so they can get lost only in an election, and only if most members have been restarted.
+   * An idle connection can look alive after its machine has lost power, so the one that answers must be old as well.
    */
-  #countRestart({ endpoint }: Member, sentMs: number): void {
-    const previousMs = this.#lastAnsweredCallMs ?? sentMs;
-    if (endpoint.connectedAtMs > previousMs) this.#restarts += 1;
-    this.#lastAnsweredCallMs = Math.max(previousMs, sentMs);
+  #countRestart({ endpoint }: Member, term: number, sentMs: number): void {
+    const previous = this.#lastAnswer;
+    this.#lastAnswer = { term, sentMs };
+    if (previous === undefined || previous.term === term) return;
+    if (!endpoint.isConnectedSince(previous.sentMs) || !this.#survey.isMajorityConnectedSince(previous.sentMs))
+      this.#restarts += 1;
   }
 
   /** Returns whether the member's answer may be used, and if so, notes that it was. */

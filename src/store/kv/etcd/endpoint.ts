@@ -92,6 +92,8 @@ const channelOptions = {
   'grpc.max_send_message_length': -1,
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5_000,
+  // An unused connection stays open, because it shows that its member has not restarted.
+  'grpc.client_idle_timeout_ms': 2 ** 31 - 1,
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 2_000,
   // A pod keeps its name but gets a new address. By default, gRPC would not look it up again for 30 s.
@@ -126,13 +128,13 @@ export class Endpoint {
     return this.#connections;
   }
 
-  /** The monotonic time at which the latest connection was established. */
-  get connectedAtMs(): number {
-    return this.#connectedAtMs;
-  }
-
   get isConnected(): boolean {
     return this.#channel.getChannel().getConnectivityState(false) === connectivityState.READY;
+  }
+
+  /** Whether one connection has lasted since this time of the monotonic clock. */
+  isConnectedSince(sinceMs: number): boolean {
+    return this.isConnected && this.#connectedAtMs <= sinceMs;
   }
 
   /** Sends a call. If the token has expired, logs in again and repeats the call once. */

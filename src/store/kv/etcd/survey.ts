@@ -53,6 +53,8 @@ export class Survey {
   readonly #options: SurveyOptions;
   readonly #onDamage: (member: Member) => Promise<void>;
   readonly #endpoints = new Map<string, Endpoint>();
+  /** The id of the member that has last answered at each endpoint. */
+  readonly #ids = new Map<Endpoint, string>();
   /** The store's cluster as it was last seen. */
   #own: Answer | undefined;
   #isClosed = false;
@@ -74,6 +76,13 @@ export class Survey {
   get addresses(): readonly string[] {
     const voters = this.#options.managed?.voters() ?? [];
     return voters.length > 0 ? voters : this.#options.endpoints;
+  }
+
+  /** Whether the connections to most voters have lasted since this time of the monotonic clock. */
+  isMajorityConnectedSince(sinceMs: number): boolean {
+    const connected = [...this.#ids].flatMap(([endpoint, id]) => (endpoint.isConnectedSince(sinceMs) ? id : []));
+    const { voters } = this;
+    return 2 * voters.filter(({ id }) => connected.includes(id)).length > voters.length;
   }
 
   #endpoint(address: string): Endpoint {
@@ -234,6 +243,7 @@ export class Survey {
     const endpoint = this.#endpoint(address);
     const { header, members } = await endpoint.call(generated(Cluster.method.memberList), {});
     const connection = endpoint.connections;
+    this.#ids.set(endpoint, (header?.memberId ?? 0n).toString(16));
     if (members.filter(({ isLearner }) => !isLearner).length === 1)
       await this.#options.managed?.checkSoleVoter?.(endpoint);
     const addressesOf = (urls: readonly string[]) => urls.map((url) => url.replace(/^\w+:\/\/|\/$/g, ''));

@@ -6,6 +6,7 @@ import { startPostgresPair, whyNoPostgres } from '../../../../tools/engines/post
 import { utf8 } from '../../../base/bytes.ts';
 import { settlesWithin, systemClock } from '../../../base/clock.ts';
 import { numberOf, put, refused } from '../conformance/support.conformance.ts';
+import { untilAnswered } from '../retried-reads.ts';
 import { openPostgresKv, type PostgresKv, type PostgresKvOptions } from './postgres-kv.ts';
 
 const missing = whyNoPostgres();
@@ -151,3 +152,22 @@ describe.skipIf(missing !== undefined)('two primaries of PostgreSQL', () => {
     await reading;
   });
 });
+
+test.skipIf(missing !== undefined)(
+  'a crashed backend counts as a restart, but a lost connection does not',
+  async () => {
+    const { pair, old: kv } = await start();
+    const countRestarts = async () =>
+      (await untilAnswered(() => kv.range({ from: key, limit: 1 }), systemClock)).restarts ?? 0;
+    const backends = "pg_stat_activity WHERE application_name = 'copyset'";
+    await runSql(pair.primary.url, `SELECT pg_terminate_backend(pid, 10000) FROM ${backends}`);
+    expect(await countRestarts()).toBe(0);
+
+    const client = new pg.Client(pair.primary.url);
+    await client.connect();
+    const { rows } = await client.query(`SELECT pid FROM ${backends}`);
+    await client.end();
+    process.kill(rows[0].pid, 'SIGKILL');
+    await expect.poll(countRestarts).toBe(1);
+  },
+);

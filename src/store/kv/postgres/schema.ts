@@ -23,8 +23,12 @@ export function namesIn(name: string) {
 /** An SQL expression for the timeline of a primary, which changes with every promotion. */
 export const currentTimeline = 'substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)';
 
-/** An SQL expression that tells running servers apart: the time of the start, in microseconds. */
-export const currentInstance = 'extract(epoch FROM pg_postmaster_start_time())::text';
+/**
+ * An SQL expression that tells running servers apart, and changes with every restart. The recovery from a crashed
+ * backend keeps the time of the start, but resets the statistics.
+ */
+export const currentInstance = `concat(extract(epoch FROM pg_postmaster_start_time()), ' ',
+  (SELECT extract(epoch FROM stats_reset) FROM pg_catalog.pg_stat_bgwriter))`;
 
 /** An SQL expression for the checksum of a row of the log. PostgreSQL 15 has no function for a CRC. */
 export const changeChecksum = 'substr(sha256(change), 1, 4)';

@@ -28,7 +28,7 @@ import { allUploads, uploadCodec, uploadKey } from '../../catalog/records/upload
 import { dequeueRepair } from '../../catalog/repair-queue.ts';
 import { Stamps } from '../../catalog/stamps.ts';
 import { type Stored, scanRecords } from '../../catalog/stored.ts';
-import { readTrash, type TrashEntry } from '../../catalog/trash.ts';
+import { type ConfirmCatalog, readTrash, type TrashEntry } from '../../catalog/trash.ts';
 import { expireFinishedUploads, removeParts, removeUploadsOf } from '../../catalog/uploads.ts';
 import type { Kv, Revision } from '../../kv/kv.ts';
 import { untilAnswered, withRepeatedCommits, withRetriedReads } from '../../kv/retried-reads.ts';
@@ -154,10 +154,10 @@ export class Collector {
     const { inventory, clock, writes, history } = this.#options;
     const kv = withRetriedReads(this.#catalog, clock);
     this.#options = { ...this.#options, kv };
-    // The two phases commit only cursors, and changes of the trash that have expectations.
-    const parts = { ...this.#options, kv: withRepeatedCommits(kv, clock), onProgress };
     const call = { signal };
     const confirmCatalog = history && (await this.#guardPass(history, call));
+    // The two phases commit only cursors, and changes of the trash that have expectations.
+    const parts = { ...this.#options, kv: withRepeatedCommits(kv, clock), onProgress, confirmCatalog };
     const barrier = this.#barrier ?? (await this.#newBarrier(call));
     // If this pass fails, the next one needs a barrier that covers what this one has put into the trash.
     this.#barrier = undefined;
@@ -201,7 +201,7 @@ export class Collector {
    * revisions to other changes. Neither a barrier nor marks may outlast that. The returned function rejects if it may
    * have happened since this call.
    */
-  async #guardPass(history: HistoryGuard, call: CallOptions): Promise<(options: CallOptions) => Promise<void>> {
+  async #guardPass(history: HistoryGuard, call: CallOptions): Promise<ConfirmCatalog> {
     const refuseOld = await history.guardPass(call);
     const { possibleLosses } = history;
     if (possibleLosses !== this.#possibleLosses) this.#barrier = undefined;

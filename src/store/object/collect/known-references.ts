@@ -18,6 +18,7 @@ import { removeCursor } from '../../catalog/cursors.ts';
 import { repairCodec, repairKey } from '../../catalog/records/repair-entry.ts';
 import { dequeueRepair } from '../../catalog/repair-queue.ts';
 import { readRecord } from '../../catalog/stored.ts';
+import type { ConfirmCatalog } from '../../catalog/trash.ts';
 import type { Change, Kv, KvStatus, Revision } from '../../kv/kv.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 import type { WalkContext } from '../content/manifest.ts';
@@ -39,8 +40,7 @@ export type Marks = Pick<KvStatus, 'incarnation'> & {
   readonly liveSet: LiveSet;
   /** The revision before the first read of the mark phase. */
   readonly readSince: Revision;
-  /** Rejects if the catalog has been old, or its database has restarted, since the pass began. */
-  readonly confirmCatalog: ((options: CallOptions) => Promise<void>) | undefined;
+  readonly confirmCatalog: ConfirmCatalog | undefined;
 };
 
 type Parts = WalkContext & { readonly kv: Kv; readonly clock: Clock; readonly raiseBarrier: RaiseBarrier };

@@ -44,6 +44,7 @@ import {
   versionCodec,
 } from '../../catalog/records/version.ts';
 import { readRecord, type Stored, scanRecords } from '../../catalog/stored.ts';
+import type { ConfirmCatalog } from '../../catalog/trash.ts';
 import type { Change, Kv, KvStatus, Put, Revision } from '../../kv/kv.ts';
 import type { BlockStore } from '../../replica/block-store.ts';
 import { type WalkContext, walkContent } from '../content/manifest.ts';
@@ -78,6 +79,8 @@ type MarkingParts = {
   readonly blocks: BlockStore;
   readonly clock: Clock;
   readonly onProgress?: ((records: number) => void) | undefined;
+  /** The sweep calls this too. The scan calls it only to avoid hours of work whose result would be refused. */
+  readonly confirmCatalog?: ConfirmCatalog | undefined;
 };
 
 /** One run of the mark phase. */
@@ -170,7 +173,8 @@ export class Marking {
   }
 
   async #catchUp(): Promise<void> {
-    const { kv, clock } = this.#parts;
+    const { kv, clock, confirmCatalog } = this.#parts;
+    await confirmCatalog?.(this.#call);
     await this.#follow((await kv.status(this.#call)).revision);
     await this.#readManifests();
     this.#followAtMs = clock.monotonicMs() + turnMs;

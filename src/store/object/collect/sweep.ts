@@ -20,7 +20,14 @@ import { type CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
 import { trashKey } from '../../catalog/records/trash.ts';
 import type { KeyRange } from '../../catalog/stored.ts';
-import { forgetBlocks, readTrash, restoreBlocks, type TrashEntry, trashBlocks } from '../../catalog/trash.ts';
+import {
+  type ConfirmCatalog,
+  forgetBlocks,
+  readTrash,
+  restoreBlocks,
+  type TrashEntry,
+  trashBlocks,
+} from '../../catalog/trash.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
 import type { BlockInventory, InventoryItem } from '../../replica/inventory.ts';
@@ -51,7 +58,7 @@ export type SweepRules = {
    * because the next pass would restore such blocks anyway.
    */
   readonly writtenBeforeMs: number;
-  readonly confirmCatalog: ((options: CallOptions) => Promise<void>) | undefined;
+  readonly confirmCatalog: ConfirmCatalog | undefined;
   /** Rejects if damage to the catalog may have hidden a reference from the mark phase. Only its first call is slow. */
   readonly confirmMarks: () => Promise<void>;
 };
@@ -165,7 +172,7 @@ export class Sweep {
     );
     const givenUpMs = clock.wallMs() - tierTimeoutMs;
     const done = expired.filter(({ record }, at) => isGone[at] || record.sinceMs < givenUpMs);
-    const purged = await forgetBlocks(kv, done, call);
+    const purged = await forgetBlocks(kv, done, { ...call, confirmCatalog });
     this.counts.rescued += rescued;
     this.counts.purged += purged;
   }
