@@ -172,18 +172,15 @@ export class Membership {
     const result = await this.lease.commit({ put, isEssential: true }, options);
     if (!result.committed) throw new CopysetError('bug', 'a commit without expectations has failed');
     const { revision } = result;
-    const passedBy = ({ lease }: NodeState) => lease.passed ?? 0;
-    // A node that is ahead of the newest barrier has passed one that the database has lost.
-    const hasPassed = (node: NodeState) => passedBy(node) >= revision && passedBy(node) <= this.#state.barrier;
     const isDone = (node: NodeState) => {
-      if (this.#state.barrier >= revision) return hasPassed(node);
+      if (this.#state.barrier >= revision) return hasPassed(node, revision);
       throw new CopysetError('conflict', "The catalog's database has lost recent changes; run the job again");
     };
     return {
       revision,
       passed: (call = {}) => this.#waitForAll(isDone, call),
       waitingFor: () => {
-        const names = this.nodes.filter((node) => node.isLive && !hasPassed(node)).map(({ name }) => name);
+        const names = this.nodes.filter((node) => node.isLive && !hasPassed(node, revision)).map(({ name }) => name);
         return names.length === 0 ? undefined : `running writes on ${names.join(', ')}`;
       },
     };
@@ -231,8 +228,8 @@ export class Membership {
     this.#formerOwners = byVolume(others.filter(({ isLive }) => !isLive).reverse());
     for (const listener of this.#roundListeners) listener();
     // The catalog says which barrier this node has passed, because a failover of the database can lose that commit.
-    const passed = state.nodes.find(({ name }) => name === this.name)?.lease.passed ?? 0;
-    if (state.barrier !== passed && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
+    const isBehind = state.nodes.some((node) => node.name === this.name && !hasPassed(node, state.barrier));
+    if (isBehind && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
     for (const node of silent) if (node.name !== this.name) await this.#expel(node, call);
     const settings = state.settings?.revision ?? 0;
     const isDoubted = state.doubtedTo !== this.#doubtedTo || settings < this.#seen;
@@ -286,6 +283,11 @@ export class Membership {
       this.#isPassing = false;
     }
   }
+}
+
+/** A report that is older than the barrier is about another barrier, which the database has lost. */
+function hasPassed({ lease, entries }: NodeState, barrier: Revision): boolean {
+  return (lease.passed ?? 0) >= barrier && entries.lease.revision > barrier;
 }
 
 /** If several nodes list a volume, the last one counts. */

@@ -123,9 +123,12 @@ test('a late report of a lost barrier does not count for an earlier revision', a
   const { membership } = await join('a');
   membership.writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
   const endWrite = membership.writes.begin();
-  await run(membership.lease.rewrite({ passed: 1_000 }));
+  await run(membership.lease.rewrite({ passed: 10 }));
   const barrier = await run(membership.raiseBarrier());
   await pass(10_000);
+  const later = await run(membership.raiseBarrier());
+  expect([barrier.revision < 10, later.revision > 10]).toEqual([true, true]);
+  await pass(1_000);
   expect(barrier.waitingFor()).toBe('running writes on a');
   endWrite();
   await run(barrier.passed());

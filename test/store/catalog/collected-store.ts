@@ -6,6 +6,7 @@ import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { silentLog as log } from '../../../src/base/observe/log.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { allKept } from '../../../src/store/catalog/records/kept.ts';
+import { allRepairs } from '../../../src/store/catalog/records/repair-entry.ts';
 import { allTrash } from '../../../src/store/catalog/records/trash.ts';
 import { readTrash, trashBlocks } from '../../../src/store/catalog/trash.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';
@@ -23,6 +24,8 @@ type Hooks = {
   afterVersions?: () => Promise<unknown>;
   /** Runs in the sweep phase, when the marks are confirmed and nothing has been deleted yet. */
   beforeDeletes?: () => Promise<unknown>;
+  /** Runs in the sweep phase, after the deletes, before each read of a block's repair entry. */
+  afterDeletes?: () => Promise<unknown>;
 };
 
 export async function startCollectedStore(database: Kv) {
@@ -42,7 +45,11 @@ export async function startCollectedStore(database: Kv) {
     await kv.confirmReads(since, call);
     await hooks.beforeDeletes?.();
   };
-  const collector = new Collector({ ...repair, kv: { ...kv, range, confirmReads }, blocks, writes, history });
+  const get: Kv['get'] = async (key, call) => {
+    if (key[0] === allRepairs.from[0]) await hooks.afterDeletes?.();
+    return kv.get(key, call);
+  };
+  const collector = new Collector({ ...repair, kv: { ...kv, get, range, confirmReads }, blocks, writes, history });
   const put = (key: string, body = bodyOf(content)) => store.put('models', key, { body, headers: noHeaders });
 
   /** Leaves the blocks of the content in the trash. */

@@ -9,7 +9,9 @@ import { describe, expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { systemClock as clock } from '../../../src/base/clock.ts';
+import { once } from '../../../src/base/memoize.ts';
 import { openCursor } from '../../../src/store/catalog/cursors.ts';
+import { countQueuedRepairs, enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { openEtcdKv } from '../../../src/store/kv/etcd/etcd-kv.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';
 import { openPostgresKv } from '../../../src/store/kv/postgres/postgres-kv.ts';
@@ -130,6 +132,18 @@ describe.each([
     await expect(purge()).rejects.toThrow('may have restarted');
     await present(finishPut, 'the PUT')();
     await expectObject('again');
+  });
+
+  engineTest(`a repair that is queued during the deletes stays in the queue${skipped}`, async () => {
+    await using stack = new AsyncDisposableStack();
+    const { storage, hooks, purge, rollBack } = await startWithTrash(await start(stack), stack);
+    const repairs = (await listBlocks(storage)).map((block) => ({ ...block, volumes: [] }));
+    hooks.afterDeletes = once(async () => {
+      await rollBack();
+      await untilAnswered(() => enqueueRepairs(storage.kv, repairs, 0), clock);
+    });
+    await expect(purge()).rejects.toThrow('may have restarted');
+    expect(await countQueuedRepairs(storage.kv)).toBe(repairs.length);
   });
 
   engineTest(`the marks of an earlier pass no longer say which blocks are garbage${skipped}`, async () => {

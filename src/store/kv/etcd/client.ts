@@ -23,6 +23,7 @@ import { type Damage, Exclusions } from './exclusions.ts';
 import { Cluster, KV } from './generated/rpc_pb.js';
 import { type Member, refuseOtherConnection, transact } from './member.ts';
 import { Referee } from './referee.ts';
+import { Restarts } from './restarts.ts';
 import { Route } from './route.ts';
 import { pageTimeoutMs } from './scan.ts';
 import { Sources } from './sources.ts';
@@ -38,10 +39,8 @@ export class EtcdClient {
   readonly #exclusions: Exclusions;
   readonly #referee: Referee;
   readonly #route: Route;
+  readonly #restarts: Restarts;
   readonly #nextVerification = shareNextCall((call) => this.verify(call));
-  /** The term of the latest answer, and the monotonic time at which its transaction was sent. */
-  #lastAnswer: { readonly term: number; readonly sentMs: number } | undefined;
-  #restarts = 0;
 
   constructor(options: SurveyOptions) {
     if (options.endpoints.length === 0) throw new CopysetError('request.invalid', 'no etcd endpoint is given');
@@ -50,6 +49,7 @@ export class EtcdClient {
     this.#exclusions = new Exclusions(options.space, this.#survey);
     this.#referee = new Referee(options, this.#survey, this.#exclusions);
     this.#route = new Route(options, this.#survey, this.#exclusions, this.#referee);
+    this.#restarts = new Restarts(this.#survey);
   }
 
   /** The `host:port` of each member that calls may go to now. */
@@ -63,7 +63,7 @@ export class EtcdClient {
 
   /** See `RangeResult`. */
   get restarts(): number {
-    return this.#restarts;
+    return this.#restarts.count;
   }
 
   /** Sends the reads in one call. The result of a read is `catalog.damaged` if no usable member has it intact. */
@@ -200,21 +200,9 @@ export class EtcdClient {
   async #transact(member: Member, transaction: Transaction, options: CallOptions): Promise<Answer> {
     const sentMs = this.options.clock.monotonicMs();
     const answer = await this.#route.watch(member, this.#exclusions.transact(member, transaction, options));
-    this.#countRestart(member, answer.term, sentMs);
+    this.#restarts.noteAnswer(member.endpoint, { term: answer.term, sentMs });
     if (this.#exclusions.mayUse(member.id)) this.#referee.reviewIfDue(member);
     return answer;
-  }
-
-  /**
-   * A leader has all commits, so they can get lost only in an election, and only if most members have been restarted.
-   * An idle connection can look alive after its machine has lost power, so the one that answers must be old as well.
-   */
-  #countRestart({ endpoint }: Member, term: number, sentMs: number): void {
-    const previous = this.#lastAnswer;
-    this.#lastAnswer = { term, sentMs };
-    if (previous === undefined || previous.term === term) return;
-    if (!endpoint.isConnectedSince(previous.sentMs) || !this.#survey.isMajorityConnectedSince(previous.sentMs))
-      this.#restarts += 1;
   }
 
   /** Returns whether the member's answer may be used, and if so, notes that it was. */

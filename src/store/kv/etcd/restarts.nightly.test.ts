@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { TcpProxy } from '../../../../test/support/tcp-proxy.ts';
 import { type EtcdMember, startEtcdCluster, whyNoEtcdCluster } from '../../../../tools/engines/etcd-cluster.ts';
+import { present } from '../../../base/assert.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { untilAnswered } from '../retried-reads.ts';
@@ -11,58 +12,53 @@ const missing = whyNoEtcdCluster();
 const skipped = missing === undefined ? '' : `, skipped: ${missing}`;
 const clusterTest = test.skipIf(missing !== undefined);
 
-/** Opens a client that is connected to all members. */
+/** Opens a client that is connected to all members. `skipMs` advances its monotonic clock. */
 async function connect(stack: AsyncDisposableStack, endpoints: readonly string[]) {
-  const kv = stack.adopt(await openEtcdKv({ endpoints, prefix: utf8('store/') }), (opened) => opened.close());
+  const time = { skipMs: 0 };
+  const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + time.skipMs };
+  const kv = stack.adopt(await openEtcdKv({ endpoints, prefix: utf8('store/'), clock }), (opened) => opened.close());
   await expect.poll(async () => (await kv.members()).members.map(({ state }) => state)).toEqual(['up', 'up', 'up']);
   const countRestarts = async () =>
     (await untilAnswered(() => kv.range({ from: utf8('a'), limit: 1 }), systemClock)).restarts ?? 0;
-  expect(await countRestarts()).toBe(0);
-  return countRestarts;
+  return { time, countRestarts, before: await countRestarts() };
 }
 
 async function isLeader({ endpoint }: EtcdMember): Promise<boolean> {
   return /^etcd_server_is_leader 1$/m.test(await (await fetch(`http://${endpoint}/metrics`)).text());
 }
 
-clusterTest(`the loss of the leader does not count${skipped}`, async () => {
+clusterTest(`an election counts only if a member may have restarted${skipped}`, async () => {
   await using stack = new AsyncDisposableStack();
   const { members } = stack.use(await startEtcdCluster());
-  const countRestarts = await connect(
-    stack,
-    members.map(({ endpoint }) => endpoint),
-  );
-  const leader = members[(await Promise.all(members.map(isLeader))).indexOf(true)] as EtcdMember;
-  await leader.kill();
-  expect(await countRestarts()).toBe(0);
+  const leaderAmong = async (some: readonly EtcdMember[]) =>
+    some[(await Promise.all(some.map(isLeader))).indexOf(true)];
+  const first = present(await leaderAmong(members), 'a leader');
+  const followers = members.filter((member) => member !== first);
+  const endpoints = [...followers, first].map(({ endpoint }) => endpoint);
+  const { countRestarts, before } = await connect(stack, endpoints);
+  first.signal('SIGSTOP');
+  await expect.poll(() => leaderAmong(followers)).toBeDefined();
+  first.signal('SIGCONT');
+  expect(await countRestarts()).toBe(before);
+
+  await present(await leaderAmong(followers), 'the next leader').kill();
+  expect(await countRestarts()).toBeGreaterThan(before);
 });
 
-clusterTest(`the loss of all connections does not count${skipped}`, async () => {
+clusterTest(`the loss of all connections counts only soon after an election${skipped}`, async () => {
   await using stack = new AsyncDisposableStack();
   const { members } = stack.use(await startEtcdCluster());
   const proxies = await Promise.all(
     members.map(({ host, endpoint }) => TcpProxy.start(Number(endpoint.split(':')[1]), host)),
   );
   for (const proxy of proxies) stack.defer(() => proxy.close());
-  const countRestarts = await connect(
-    stack,
-    proxies.map(({ address }) => `${address.host}:${address.port}`),
-  );
+  const endpoints = proxies.map(({ address }) => `${address.host}:${address.port}`);
+  const { time, countRestarts, before } = await connect(stack, endpoints);
   for (const proxy of proxies) proxy.cut();
-  expect(await countRestarts()).toBe(0);
-});
+  expect(await countRestarts()).toBeGreaterThan(before);
 
-clusterTest(`a restart of most members counts, even if the client's member keeps running${skipped}`, async () => {
-  await using stack = new AsyncDisposableStack();
-  const { members } = stack.use(await startEtcdCluster());
-  const leaders = await Promise.all(members.map(isLeader));
-  const own = members[leaders.indexOf(false)] as EtcdMember;
-  const others = members.filter((member) => member !== own);
-  const countRestarts = await connect(
-    stack,
-    [own, ...others].map(({ endpoint }) => endpoint),
-  );
-  await Promise.all(others.map((member) => member.kill()));
-  await Promise.all(others.map((member) => member.start()));
-  expect(await countRestarts()).toBeGreaterThan(0);
+  time.skipMs = 60_000;
+  const later = await countRestarts();
+  for (const proxy of proxies) proxy.cut();
+  expect(await countRestarts()).toBe(later);
 });

@@ -78,11 +78,10 @@ export class Survey {
     return voters.length > 0 ? voters : this.#options.endpoints;
   }
 
-  /** Whether the connections to most voters have lasted since this time of the monotonic clock. */
-  isMajorityConnectedSince(sinceMs: number): boolean {
+  /** Whether a connection to each voter has lasted since this time of the monotonic clock. */
+  areVotersConnectedSince(sinceMs: number): boolean {
     const connected = [...this.#ids].flatMap(([endpoint, id]) => (endpoint.isConnectedSince(sinceMs) ? id : []));
-    const { voters } = this;
-    return 2 * voters.filter(({ id }) => connected.includes(id)).length > voters.length;
+    return this.voters.every(({ id }) => connected.includes(id));
   }
 
   #endpoint(address: string): Endpoint {

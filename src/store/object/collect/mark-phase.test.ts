@@ -32,6 +32,18 @@ test('a false positive does not repeat in the next passes', () => {
   expect(unmarked.filter((block) => passes.every((liveSet) => liveSet.has(block)))).toEqual([]);
 });
 
+test('a long scan ends early if the catalog may have lost commits', async () => {
+  const { store, context } = await startMemoryStorage({ volumes: 3 });
+  await store.createBucket('models');
+  await store.put('models', 'object', { body: bodyOf(new Uint8Array(100)), headers: noHeaders });
+  let nowMs = 0;
+  const clock = { ...context.clock, monotonicMs: () => nowMs };
+  const confirmCatalog = () => Promise.reject(new Error('in doubt'));
+  const marking = new Marking({ ...context, clock, confirmCatalog }, new LiveSet({ blocks: 100, pass: 1 }));
+  nowMs += 60_000;
+  await expect(marking.run()).rejects.toThrow('in doubt');
+});
+
 test('marks a block whose only reference moves during the scan, to a record that was already passed', async () => {
   const storage = await startMemoryStorage({ volumes: 3 });
   const { store, kv, context } = storage;

@@ -1,0 +1,47 @@
+/**
+ * Raft relies on every member's disk. A member that restarts without its last entries can elect a leader that lacks
+ * acknowledged commits, and the ids of the cluster stay the same. So a client counts a possible restart in two cases:
+ *
+ * 1. There was an election, and the client has not stayed connected to all voters. Elections among running members do
+ *    not count, because an overloaded cluster has many of them.
+ * 2. The client has lost its connection soon after an election. A crash may then have lost that election too, so the
+ *    next one has the same term.
+ */
+import type { Endpoint } from './endpoint.ts';
+import type { Survey } from './survey.ts';
+
+/** `sentMs` is the monotonic time at which the answered call was sent. */
+type Sighting = { readonly term: number; readonly sentMs: number };
+
+/** The marks of the catalog's history reveal a crash that loses more time than this. */
+const youngTermMs = 10_000;
+
+export class Restarts {
+  readonly #survey: Survey;
+  #count = 0;
+  #last: Sighting | undefined;
+  /** When the current term was first seen. */
+  #termSinceMs = 0;
+
+  constructor(survey: Survey) {
+    this.#survey = survey;
+  }
+
+  get count(): number {
+    return this.#count;
+  }
+
+  noteAnswer(endpoint: Endpoint, sighting: Sighting): void {
+    const last = this.#last;
+    if (last !== undefined && this.#mayHaveRestarted(endpoint, last, sighting)) this.#count += 1;
+    if (last?.term !== sighting.term) this.#termSinceMs = sighting.sentMs;
+    this.#last = sighting;
+  }
+
+  #mayHaveRestarted(endpoint: Endpoint, last: Sighting, { term }: Sighting): boolean {
+    // Only this connection is known to be alive. An idle one stays open when its machine loses power.
+    const hasReconnected = !endpoint.isConnectedSince(last.sentMs);
+    if (term !== last.term) return hasReconnected || !this.#survey.areVotersConnectedSince(last.sentMs);
+    return hasReconnected && last.sentMs - this.#termSinceMs < youngTermMs;
+  }
+}
