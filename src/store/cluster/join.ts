@@ -61,7 +61,7 @@ export async function joinCluster(options: JoinOptions, call: CallOptions = {}):
     const taken = await takeNodeLease({ ...options, name }, call);
     if (taken === undefined) continue;
     const { lease, number } = taken;
-    const membership = new Membership({ name, kv: database, lease, leaseMs, clock, log });
+    const membership = new Membership({ name, kv: database, lease, leaseMs, clock, random: options.random, log });
     const leave = async () => {
       await membership.close();
       await lease.release();

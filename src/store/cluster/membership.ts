@@ -18,8 +18,9 @@ import { InFlight } from '../../base/async/promises.ts';
 import { successor } from '../../base/bytes.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import type { VolumeId } from '../../base/ids.ts';
+import { idBytes, type VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
+import type { Random } from '../../base/random.ts';
 import { expulsion, heartbeatsPerLease, type Lease } from '../catalog/lease.ts';
 import { type NodeState, readSiteState, type SiteState } from '../catalog/nodes.ts';
 import { barrierKey, nodeKeys } from '../catalog/records/lease.ts';
@@ -36,6 +37,7 @@ export type MembershipOptions = {
   readonly lease: Lease;
   readonly leaseMs: number;
   readonly clock: Clock;
+  readonly random: Random;
   readonly log: Log;
 };
 
@@ -168,19 +170,20 @@ export class Membership {
    * `conflict` if a failover of the database has lost the barrier, because no node would ever pass it.
    */
   async raiseBarrier(options: CallOptions = {}): Promise<WriteBarrier> {
-    const put = [{ key: barrierKey, value: Uint8Array.of(0) }];
+    const put = [{ key: barrierKey, value: this.#options.random.bytes(idBytes) }];
     const result = await this.lease.commit({ put, isEssential: true }, options);
     if (!result.committed) throw new CopysetError('bug', 'a commit without expectations has failed');
     const { revision } = result;
+    const hasPassed = ({ lease }: NodeState) => (lease.passed ?? 0) >= revision;
     const isDone = (node: NodeState) => {
-      if (this.#state.barrier >= revision) return hasPassed(node, revision);
+      if (this.#state.barrier >= revision) return hasPassed(node);
       throw new CopysetError('conflict', "The catalog's database has lost recent changes; run the job again");
     };
     return {
       revision,
       passed: (call = {}) => this.#waitForAll(isDone, call),
       waitingFor: () => {
-        const names = this.nodes.filter((node) => node.isLive && !hasPassed(node, revision)).map(({ name }) => name);
+        const names = this.nodes.filter((node) => node.isLive && !hasPassed(node)).map(({ name }) => name);
         return names.length === 0 ? undefined : `running writes on ${names.join(', ')}`;
       },
     };
@@ -228,8 +231,8 @@ export class Membership {
     this.#formerOwners = byVolume(others.filter(({ isLive }) => !isLive).reverse());
     for (const listener of this.#roundListeners) listener();
     // The catalog says which barrier this node has passed, because a failover of the database can lose that commit.
-    const isBehind = state.nodes.some((node) => node.name === this.name && !hasPassed(node, state.barrier));
-    if (isBehind && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
+    const passed = state.nodes.find(({ name }) => name === this.name)?.lease.passed ?? 0;
+    if (state.barrier > passed && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
     for (const node of silent) if (node.name !== this.name) await this.#expel(node, call);
     const settings = state.settings?.revision ?? 0;
     const isDoubted = state.doubtedTo !== this.#doubtedTo || settings < this.#seen;
@@ -266,6 +269,9 @@ export class Membership {
   /**
    * Waits for the running writes, and then records the barrier in the lease. A write that is not in the snapshot begins
    * after the barrier was read, so it sees the trash as of the barrier.
+   *
+   * A restart of the database may lose the barrier, and give a lower revision to the next one. The report would then
+   * count for that one too. So it is not sent after a restart, and its commit expects the barrier's random value.
    */
   async #pass(barrier: Revision): Promise<void> {
     const call = { signal: this.#stop.signal };
@@ -273,21 +279,17 @@ export class Membership {
     this.#isPassing = true;
     try {
       await this.writes?.snapshot().ended(call);
-      // A restart may have lost this barrier, and a later one may then have a lower revision.
       const now = await this.#options.kv.range({ from: barrierKey, to: successor(barrierKey), limit: 1 }, call);
-      if (now.restarts !== restarts) return;
-      await this.lease.rewrite({ passed: barrier }, call);
+      const [newest] = now.entries;
+      if (newest === undefined || now.restarts !== restarts) return;
+      const expect = [{ kind: 'value', key: barrierKey, value: newest.value } as const];
+      await this.lease.rewrite({ passed: barrier }, { ...call, expect });
     } catch (error) {
       throwIfBug(error); // The next round tries again.
     } finally {
       this.#isPassing = false;
     }
   }
-}
-
-/** A report that is older than the barrier is about another barrier, which the database has lost. */
-function hasPassed({ lease, entries }: NodeState, barrier: Revision): boolean {
-  return (lease.passed ?? 0) >= barrier && entries.lease.revision > barrier;
 }
 
 /** If several nodes list a volume, the last one counts. */

@@ -118,17 +118,24 @@ test('a node does not report a barrier as passed that a restart of the database 
   await run(barrier.passed());
 });
 
-test('a late report of a lost barrier does not count for an earlier revision', async () => {
-  const { time, join, run, pass } = newSite();
-  const { membership } = await join('a');
+test('a report that is on its way while the database loses the barrier does not count for the next one', async () => {
+  const { time, kv, server, join, run, pass } = newSite();
+  const node = await join('a');
+  const { membership } = node;
   membership.writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
-  const endWrite = membership.writes.begin();
-  await run(membership.lease.rewrite({ passed: 10 }));
-  const barrier = await run(membership.raiseBarrier());
+  const { revision } = await kv.status();
   await pass(10_000);
-  const later = await run(membership.raiseBarrier());
-  expect([barrier.revision < 10, later.revision > 10]).toEqual([true, true]);
-  await pass(1_000);
+  const lost = await run(membership.raiseBarrier());
+  node.stalledToMs = time.nowMs + 1_000;
+  await run(membership.refresh());
+  await pass(10);
+  node.stalledToMs = 0;
+  const endWrite = membership.writes.begin();
+  kv.file.rollbackTo(revision);
+  server.restarts += 1;
+  const barrier = await run(membership.raiseBarrier());
+  expect(barrier.revision).toBeLessThan(lost.revision);
+  await pass(10_000);
   expect(barrier.waitingFor()).toBe('running writes on a');
   endWrite();
   await run(barrier.passed());

@@ -209,7 +209,7 @@ export class Collector {
     return async (options) => {
       await refuseOld(options);
       if (history.possibleLosses === possibleLosses) return;
-      throw new CopysetError('conflict', "the catalog's database may have restarted and lost its last changes");
+      throw new CopysetError('conflict', "the catalog's database may have restarted, so the pass ends as a precaution");
     };
   }
 
