@@ -228,20 +228,22 @@ export class Lease {
   }
 
   /**
-   * Changes the lease record, unless one of the expectations fails. No commit that was sent before can take effect
-   * after that change, however late it arrives.
+   * Changes the lease record, or resolves with false if an expectation fails. No commit that was sent before can take
+   * effect after that change, however late it arrives.
    */
   async rewrite(
     change: Partial<LeaseRecord>,
     { expect = [], ...options }: CallOptions & Pick<Commit, 'expect'> = {},
-  ): Promise<void> {
+  ): Promise<boolean> {
     const before = leaseCodec.decode(this.#record);
     const after = { ...before, ...change };
     const isSameHolder = after.token === this.token && after.process === this.#options.process;
     assert(isSameHolder && after.number === before.number, 'a holder keeps its token, its process and its number');
     const value = leaseCodec.encode(after);
     const put = [{ key: this.#options.keys.lease, value }];
-    if ((await this.commit({ expect, put, ...urgent }, options)).committed) this.#record = value;
+    const { committed } = await this.commit({ expect, put, ...urgent }, options);
+    if (committed) this.#record = value;
+    return committed;
   }
 
   /** Changes what the heartbeats say, and sends the next one at once. Resolves with whether that one succeeded. */

@@ -24,6 +24,7 @@ import type { Random } from '../../base/random.ts';
 import { expulsion, heartbeatsPerLease, type Lease } from '../catalog/lease.ts';
 import { type NodeState, readSiteState, type SiteState } from '../catalog/nodes.ts';
 import { barrierKey, nodeKeys } from '../catalog/records/lease.ts';
+import { maxAttempts } from '../catalog/stored.ts';
 import type { Kv, Revision } from '../kv/kv.ts';
 import type { RunningWrites, WriteBarrier } from '../object/running-writes.ts';
 import { coordinatorOf } from './assign-work.ts';
@@ -269,9 +270,6 @@ export class Membership {
   /**
    * Waits for the running writes, and then records the barrier in the lease. A write that is not in the snapshot begins
    * after the barrier was read, so it sees the trash as of the barrier.
-   *
-   * A restart of the database may lose the barrier, and give a lower revision to the next one. The report would then
-   * count for that one too. So it is not sent after a restart, and its commit expects the barrier's random value.
    */
   async #pass(barrier: Revision): Promise<void> {
     const call = { signal: this.#stop.signal };
@@ -279,15 +277,25 @@ export class Membership {
     this.#isPassing = true;
     try {
       await this.writes?.snapshot().ended(call);
-      const now = await this.#options.kv.range({ from: barrierKey, to: successor(barrierKey), limit: 1 }, call);
-      const [newest] = now.entries;
-      if (newest === undefined || now.restarts !== restarts) return;
-      const expect = [{ kind: 'value', key: barrierKey, value: newest.value } as const];
-      await this.lease.rewrite({ passed: barrier }, { ...call, expect });
+      await this.#reportPassed(barrier, restarts, call);
     } catch (error) {
       throwIfBug(error); // The next round tries again.
     } finally {
       this.#isPassing = false;
+    }
+  }
+
+  /**
+   * The database may lose the barrier, and give a lower revision to the next one. The report would then count for that
+   * one too. So it is dropped if the barrier may be lost, and its commit expects the newest barrier's random value.
+   */
+  async #reportPassed(barrier: Revision, restarts: number | undefined, call: CallOptions): Promise<void> {
+    for (let attempt = 0; attempt < maxAttempts; attempt++) {
+      const now = await this.#options.kv.range({ from: barrierKey, to: successor(barrierKey), limit: 1 }, call);
+      const [newest] = now.entries;
+      if (newest === undefined || newest.revision < barrier || now.restarts !== restarts) return;
+      const expect = [{ kind: 'value', key: barrierKey, value: newest.value } as const];
+      if (await this.lease.rewrite({ passed: barrier }, { ...call, expect })) return;
     }
   }
 }

@@ -141,6 +141,38 @@ test('a report that is on its way while the database loses the barrier does not 
   await run(barrier.passed());
 });
 
+test('a node does not report a barrier as passed if the database has gone back to an earlier one', async () => {
+  const { time, kv, join, run, pass } = newSite();
+  const { membership } = await join('a');
+  membership.writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
+  const earlier = await run(membership.raiseBarrier());
+  await run(earlier.passed());
+  const { revision } = await kv.status();
+  const endWrite = membership.writes.begin();
+  await run(membership.raiseBarrier());
+  await pass(1_000);
+  kv.file.rollbackTo(revision);
+  endWrite();
+  await pass(1_000);
+  expect(membership.nodes[0]?.lease.passed).toBe(earlier.revision);
+});
+
+test('a new barrier during the report does not make an earlier one wait for later writes', async () => {
+  const { time, join, run, pass } = newSite();
+  const [collecting, writing] = [await join('a'), await join('b')];
+  const writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
+  writing.membership.writes = writes;
+  const endFirstWrite = writes.begin();
+  const barrier = await run(collecting.membership.raiseBarrier());
+  await pass(1_000);
+  writes.begin();
+  writing.stalledToMs = time.nowMs + 100;
+  endFirstWrite();
+  await run(collecting.membership.raiseBarrier());
+  await run(barrier.passed());
+  expect(barrier.waitingFor()).toBeUndefined();
+});
+
 test('a node doubts what it has cached if the database has lost a change of the settings', async () => {
   const { kv, join, run } = newSite();
   const { membership } = await join('a');
