@@ -46,7 +46,7 @@ export type SiteState = {
   readonly barrier: Revision;
   /** See `RangeResult`. */
   readonly doubtedTo?: Revision | undefined;
-  /** See `RangeResult`. The count is that of the first page. */
+  /** See `RangeResult`. If the read takes several pages, a restart between them shows only in the next read. */
   readonly restarts?: number | undefined;
 };
 

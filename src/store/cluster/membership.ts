@@ -15,7 +15,6 @@
 import { assert } from '../../base/assert.ts';
 import { anySignal, type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
-import { successor } from '../../base/bytes.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { idBytes, type VolumeId } from '../../base/ids.ts';
@@ -24,7 +23,7 @@ import type { Random } from '../../base/random.ts';
 import { expulsion, heartbeatsPerLease, type Lease } from '../catalog/lease.ts';
 import { type NodeState, readSiteState, type SiteState } from '../catalog/nodes.ts';
 import { barrierKey, nodeKeys } from '../catalog/records/lease.ts';
-import { maxAttempts } from '../catalog/stored.ts';
+import { maxAttempts, onlyKey, unchanged } from '../catalog/stored.ts';
 import type { Kv, Revision } from '../kv/kv.ts';
 import type { RunningWrites, WriteBarrier } from '../object/running-writes.ts';
 import { coordinatorOf } from './assign-work.ts';
@@ -286,16 +285,16 @@ export class Membership {
   }
 
   /**
-   * The database may lose the barrier, and give a lower revision to the next one. The report would then count for that
-   * one too. So it is dropped if the barrier may be lost, and its commit expects the newest barrier's random value.
+   * If the database loses a barrier, the next barrier can get a lower revision, and a report for the lost one would
+   * count for it too. So the node reports nothing after a restart or a rollback of the database. To cover a loss while
+   * the report is on its way, the commit expects the random value of the newest barrier.
    */
   async #reportPassed(barrier: Revision, restarts: number | undefined, call: CallOptions): Promise<void> {
     for (let attempt = 0; attempt < maxAttempts; attempt++) {
-      const now = await this.#options.kv.range({ from: barrierKey, to: successor(barrierKey), limit: 1 }, call);
+      const now = await this.#options.kv.range({ ...onlyKey(barrierKey), limit: 1 }, call);
       const [newest] = now.entries;
       if (newest === undefined || newest.revision < barrier || now.restarts !== restarts) return;
-      const expect = [{ kind: 'value', key: barrierKey, value: newest.value } as const];
-      if (await this.lease.rewrite({ passed: barrier }, { ...call, expect })) return;
+      if (await this.lease.rewrite({ passed: barrier }, { ...call, expect: [unchanged(newest)] })) return;
     }
   }
 }

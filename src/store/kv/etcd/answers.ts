@@ -34,7 +34,7 @@ export type Header = { cluster: string; member: string; revision: Revision };
 
 /**
  * `pages` has the answers to the reads and `nested` those to the nested transactions, both in the request's order.
- * `term` is Raft's number of the leader's period of office.
+ * `term` is the Raft term, which rises with every election.
  */
 export type Answer = Header & { term: number; succeeded: boolean; pages: Page[]; nested: Answer[] };
 

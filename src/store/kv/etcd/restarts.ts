@@ -13,7 +13,7 @@ import type { Survey } from './survey.ts';
 /** `sentMs` is the monotonic time at which the answered call was sent. */
 type Sighting = { readonly term: number; readonly sentMs: number };
 
-/** The marks of the catalog's history reveal a crash that loses more time than this. */
+/** Case 2 applies for this long after an election. The marks on the volumes reveal a longer loss (old-catalogs.md). */
 const youngTermMs = 10_000;
 
 export class Restarts {
