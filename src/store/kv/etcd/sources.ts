@@ -29,7 +29,10 @@ export class Sources {
     if (problem !== undefined)
       throw new CopysetError(members.some(({ state }) => state === 'disputed') ? 'catalog.damaged' : 'busy', problem);
     if (this.#distrustedTo >= since)
-      throw new CopysetError('catalog.damaged', 'the catalog was read from a member of etcd that had damaged records');
+      throw new CopysetError(
+        'catalog.damaged',
+        'the catalog was read from a member of etcd that had damaged records; restart this node if that happens again',
+      );
     for (const id of ids) {
       const member = members.find((each) => each.id === id);
       if (member === undefined)
