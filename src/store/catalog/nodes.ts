@@ -42,8 +42,8 @@ export type SiteState = {
   readonly nodes: readonly NodeState[];
   /** The latest change of settings; undefined if there was none. */
   readonly settings: Entry | undefined;
-  /** The revision of the latest barrier; 0 if there was none. */
-  readonly barrier: Revision;
+  /** The latest barrier; undefined if there was none. */
+  readonly barrier: Entry | undefined;
   /** See `RangeResult`. */
   readonly doubtedTo?: Revision | undefined;
   /** See `RangeResult`. If the read takes several pages, a restart between them shows only in the next read. */
@@ -97,7 +97,7 @@ export async function readSiteState(kv: Kv, { known = [], ...options }: SiteRead
   });
   // These two keys come after those of all leases and heartbeats.
   const find = (key: Uint8Array) => entries.findLast((entry) => equalBytes(entry.key, key));
-  return { nodes, settings: find(settingsKey), barrier: find(barrierKey)?.revision ?? 0, doubtedTo, restarts };
+  return { nodes, settings: find(settingsKey), barrier: find(barrierKey), doubtedTo, restarts };
 }
 
 function hasSameValue(left: Entry | undefined, right: Entry | undefined): boolean {

@@ -12,9 +12,10 @@
  * docs/decisions/nodes.md explains why this is safe.
  */
 
-import { assert } from '../../base/assert.ts';
+import { assert, present } from '../../base/assert.ts';
 import { anySignal, type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { idBytes, type VolumeId } from '../../base/ids.ts';
@@ -64,7 +65,7 @@ export class Membership {
   readonly #work = new InFlight();
   readonly #settingsListeners: ((change: SettingsChange) => Promise<void> | void)[] = [];
   readonly #roundListeners: (() => void)[] = [];
-  #state: SiteState = { nodes: [], settings: undefined, barrier: 0 };
+  #state: SiteState = { nodes: [], settings: undefined, barrier: undefined };
   /** The other nodes of `#state` that hold a lease, by their process ids. */
   #others: ReadonlyMap<string, NodeState> = new Map();
   /**
@@ -86,6 +87,8 @@ export class Membership {
   #doubtedTo: Revision | undefined;
   /** Whether `#pass` is running. Invariant: this node passes only one barrier at a time. */
   #isPassing = false;
+  /** Whether a round has seen the latest barrier go back since `#pass` began. */
+  #hasLostBarrier = false;
   #hasReportedClock = false;
   /** The writes that a barrier waits for. There are none before the node has opened its storage. */
   writes: RunningWrites | undefined;
@@ -174,9 +177,9 @@ export class Membership {
     const result = await this.lease.commit({ put, isEssential: true }, options);
     if (!result.committed) throw new CopysetError('bug', 'a commit without expectations has failed');
     const { revision } = result;
-    const hasPassed = ({ lease }: NodeState) => (lease.passed ?? 0) >= revision;
+    const hasPassed = (node: NodeState) => passedBarrier(node, this.#state) >= revision;
     const isDone = (node: NodeState) => {
-      if (this.#state.barrier >= revision) return hasPassed(node);
+      if (latestBarrier(this.#state) >= revision) return hasPassed(node);
       throw new CopysetError('conflict', "The catalog's database has lost recent changes; run the job again");
     };
     return {
@@ -222,6 +225,7 @@ export class Membership {
     const call = { signal: this.#stop.signal };
     const state = await readSiteState(kv, { ...call, known: this.#state.nodes, isUrgent: true });
     const silent = this.#silence.observe(state.nodes, clock.monotonicMs());
+    if (latestBarrier(state) < latestBarrier(this.#state)) this.#hasLostBarrier = true;
     this.#state = state;
     this.clocks.observe(state.nodes);
     this.#reportClock();
@@ -231,8 +235,9 @@ export class Membership {
     this.#formerOwners = byVolume(others.filter(({ isLive }) => !isLive).reverse());
     for (const listener of this.#roundListeners) listener();
     // The catalog says which barrier this node has passed, because a failover of the database can lose that commit.
-    const passed = state.nodes.find(({ name }) => name === this.name)?.lease.passed ?? 0;
-    if (state.barrier > passed && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
+    const self = state.nodes.find(({ name }) => name === this.name);
+    const isBehind = self !== undefined && passedBarrier(self, state) < latestBarrier(state);
+    if (isBehind && !this.#isPassing) void this.#work.track(this.#pass(state));
     for (const node of silent) if (node.name !== this.name) await this.#expel(node, call);
     const settings = state.settings?.revision ?? 0;
     const isDoubted = state.doubtedTo !== this.#doubtedTo || settings < this.#seen;
@@ -270,13 +275,13 @@ export class Membership {
    * Waits for the running writes, and then records the barrier in the lease. A write that is not in the snapshot begins
    * after the barrier was read, so it sees the trash as of the barrier.
    */
-  async #pass(barrier: Revision): Promise<void> {
+  async #pass(state: SiteState): Promise<void> {
     const call = { signal: this.#stop.signal };
-    const { restarts } = this.#state;
     this.#isPassing = true;
+    this.#hasLostBarrier = false;
     try {
       await this.writes?.snapshot().ended(call);
-      await this.#reportPassed(barrier, restarts, call);
+      await this.#reportPassed(state, call);
     } catch (error) {
       throwIfBug(error); // The next round tries again.
     } finally {
@@ -286,17 +291,33 @@ export class Membership {
 
   /**
    * If the database loses a barrier, the next barrier can get a lower revision, and a report for the lost one would
-   * count for it too. So the node reports nothing after a restart or a rollback of the database. To cover a loss while
-   * the report is on its way, the commit expects the random value of the newest barrier.
+   * count for it too. So the node reports the barrier of `before` only if it is still the newest one, or if nothing
+   * suggests that it was lost. To cover a loss while the report is on its way, the commit expects the random value of
+   * the newest barrier.
    */
-  async #reportPassed(barrier: Revision, restarts: number | undefined, call: CallOptions): Promise<void> {
+  async #reportPassed(before: SiteState, call: CallOptions): Promise<void> {
+    const barrier = present(before.barrier, 'the barrier that the node has waited for');
     for (let attempt = 0; attempt < maxAttempts; attempt++) {
       const now = await this.#options.kv.range({ ...onlyKey(barrierKey), limit: 1 }, call);
       const [newest] = now.entries;
-      if (newest === undefined || newest.revision < barrier || now.restarts !== restarts) return;
-      if (await this.lease.rewrite({ passed: barrier }, { ...call, expect: [unchanged(newest)] })) return;
+      if (newest === undefined || newest.revision < barrier.revision) return;
+      const mayBeLost = this.#hasLostBarrier || now.restarts !== before.restarts || now.doubtedTo !== before.doubtedTo;
+      if (mayBeLost && !equalBytes(newest.value, barrier.value)) return;
+      if (await this.lease.rewrite({ passed: barrier.revision }, { ...call, expect: [unchanged(newest)] })) return;
     }
   }
+}
+
+function latestBarrier(state: SiteState): Revision {
+  return state.barrier?.revision ?? 0;
+}
+
+/**
+ * Returns the revision of the barrier that the node has reported as passed, or 0. A report is void if it names a
+ * revision after its own commit or after the latest barrier. That revision came from a damaged member of the database.
+ */
+function passedBarrier({ lease: { passed = 0 }, entries }: NodeState, state: SiteState): Revision {
+  return passed < entries.lease.revision && passed <= latestBarrier(state) ? passed : 0;
 }
 
 /** If several nodes list a volume, the last one counts. */

@@ -173,6 +173,68 @@ test('a new barrier during the report does not make an earlier one wait for late
   expect(barrier.waitingFor()).toBeUndefined();
 });
 
+test('a node does not report a barrier that it has seen disappear, even if a later one has a higher revision', async () => {
+  const { time, kv, join, run, pass } = newSite();
+  const { membership } = await join('a');
+  const writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
+  membership.writes = writes;
+  const endFirstWrite = writes.begin();
+  const { revision } = await kv.status();
+  await pass(10_000);
+  const lost = await run(membership.raiseBarrier());
+  await run(membership.refresh());
+  const endSecondWrite = writes.begin();
+  kv.file.rollbackTo(revision);
+  const barrier = await run(membership.raiseBarrier());
+  await pass(20_000);
+  const later = await run(membership.raiseBarrier());
+  expect([barrier.revision < lost.revision, later.revision > lost.revision]).toEqual([true, true]);
+  endFirstWrite();
+  await pass(10_000);
+  expect(barrier.waitingFor()).toBe('running writes on a');
+  endSecondWrite();
+  await run(barrier.passed());
+});
+
+test('a report with a revision from a member of the database that counts ahead passes no barrier', async () => {
+  const { time, kv, join, run, pass } = newSite();
+  const { membership } = await join('a');
+  membership.writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
+  const endWrite = membership.writes.begin();
+  const ahead = (await kv.status()).revision + 10;
+  await run(membership.lease.rewrite({ passed: ahead }));
+  const barrier = await run(membership.raiseBarrier());
+  await pass(20_000);
+  // The report is now older than its record, but still ahead of the barriers.
+  await run(membership.lease.rewrite({}));
+  await pass(1_000);
+  expect(barrier.waitingFor()).toBe('running writes on a');
+
+  // This report is ahead of its record, and a later barrier overtakes it.
+  await run(membership.lease.rewrite({ passed: (await kv.status()).revision + 10 }));
+  await pass(20_000);
+  await run(membership.raiseBarrier());
+  await pass(1_000);
+  expect(barrier.waitingFor()).toBe('running writes on a');
+  endWrite();
+  await run(barrier.passed());
+});
+
+test('a restart of the database that keeps the barrier does not make it wait for later writes', async () => {
+  const { time, server, join, run, pass } = newSite();
+  const { membership } = await join('a');
+  const writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
+  membership.writes = writes;
+  const endFirstWrite = writes.begin();
+  const barrier = await run(membership.raiseBarrier());
+  await pass(1_000);
+  writes.begin();
+  server.restarts += 1;
+  endFirstWrite();
+  await run(barrier.passed());
+  expect(barrier.waitingFor()).toBeUndefined();
+});
+
 test('a node doubts what it has cached if the database has lost a change of the settings', async () => {
   const { kv, join, run } = newSite();
   const { membership } = await join('a');
