@@ -192,9 +192,7 @@ export class Collector {
       this.#referenced = { byClass, atMs: markedMs, share, listed: answering.difference(sweep.leftOut) };
     }
     if (hasOldRepairs) await this.#dropStaleRepairs(upTo, rules, call);
-    // A slow node could never report a barrier if short passes kept raising new ones without waiting for them.
-    const keepsBarrier = sweep.counts.trashed === 0 && barrier.waitingFor() !== undefined;
-    this.#barrier = keepsBarrier ? barrier : await this.#newBarrier(call);
+    this.#barrier = await this.#newBarrier(call);
     return sweep.counts;
   }
 

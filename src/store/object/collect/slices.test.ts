@@ -420,25 +420,6 @@ describe('with an unreliable catalog', () => {
       expect(await collector.collect()).toMatchObject({ purged: 250 });
     }));
 
-  test('a pass raises no new barrier while the last one is not passed, unless it has found garbage', () =>
-    live(async () => {
-      const { writes } = storage.context;
-      let barriers = 0;
-      const raiseBarrier = () => writes.raiseBarrier(storage.kv).finally(() => barriers++);
-      const { inventory } = storage.repair;
-      const collector = new Collector({ ...storage.context, inventory, graceMs: 0, raiseBarrier });
-      await put('old', content(1));
-      await sleep(1);
-      const endWrite = writes.begin();
-      await collector.collect();
-      await collector.collect();
-      expect(barriers).toBe(1);
-      await storage.store.delete('models', 'old');
-      await collector.collect();
-      endWrite();
-      expect(await collector.collect()).toMatchObject({ purged: 1 });
-    }));
-
   test('a pass deletes nothing if a failover during its scan may have lost commits', () =>
     live(async () => {
       await leaveGarbage(5);
