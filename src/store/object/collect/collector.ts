@@ -179,7 +179,8 @@ export class Collector {
     const markedMs = clock.monotonicMs();
     const deletedBeforeMs = isSpaceNeeded() ? Number.POSITIVE_INFINITY : beganMs - this.#options.graceMs;
     const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
-    const isDue = ({ revision, record }: TrashEntry) => revision <= upTo && isOld(record.sinceMs);
+    // Only the wait reveals a barrier that the database has lost, so a pass that has not waited purges nothing.
+    const isDue = ({ revision, record }: TrashEntry) => revision <= upTo && hasTrash && isOld(record.sinceMs);
     const writtenBeforeMs = Math.min(beganMs, writes.snapshot().running()?.oldestSinceMs ?? beganMs);
     const rules = { liveSet, isDue, writtenBeforeMs, confirmCatalog, confirmMarks };
     const sweep = new Sweep(parts, rules, call);

@@ -420,6 +420,18 @@ describe('with an unreliable catalog', () => {
       expect(await collector.collect()).toMatchObject({ purged: 250 });
     }));
 
+  test('a pass that has not waited purges nothing, even if its barrier is ahead of the catalog', () =>
+    live(async () => {
+      await leaveGarbage(5);
+      const { writes } = storage.context;
+      const raiseBarrier = async () => ({ ...(await writes.raiseBarrier(storage.kv)), revision: 1_000 });
+      const { inventory } = storage.repair;
+      const collector = new Collector({ ...storage.context, inventory, kv: storage.kv, graceMs: 0, raiseBarrier });
+      delayScan(collect);
+      expect(await collector.collect({ isSpaceNeeded: () => true })).toMatchObject({ purged: 0 });
+      expect(await trash()).toHaveLength(5);
+    }));
+
   test('a pass deletes nothing if a failover during its scan may have lost commits', () =>
     live(async () => {
       await leaveGarbage(5);
