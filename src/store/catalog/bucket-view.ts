@@ -7,6 +7,7 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { shareNextCall } from '../../base/async/shared-call.ts';
+import { successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
@@ -17,7 +18,7 @@ import { listBuckets } from './buckets.ts';
 import { keyPrefixes } from './codec/keys.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from './records/bucket.ts';
 import { type BucketChanges, bucketChangesCodec, bucketChangesKey } from './records/bucket-changes.ts';
-import { firstRecord, onlyKey, readRecord, unchanged } from './stored.ts';
+import { firstRecord, type KeyRange, readRecord, unchanged } from './stored.ts';
 
 /** The record must stay small enough for a full catalog to accept the deletion of a bucket. */
 const maxRecentChanges = 32;
@@ -118,7 +119,7 @@ export class BucketView {
   }
 
   async #readChanges(options: CallOptions) {
-    const { entries, doubtedTo } = await this.#kv.range({ ...onlyKey(bucketChangesKey), limit: 1 }, options);
+    const { entries, doubtedTo } = await this.#kv.range({ ...only(bucketChangesKey), limit: 1 }, options);
     return { changes: entries[0] && bucketChangesCodec.decode(entries[0].value), doubtedTo };
   }
 
@@ -140,7 +141,7 @@ export class BucketView {
   async #readAgain(buckets: Buckets, names: ReadonlySet<string>, options: CallOptions): Promise<Buckets> {
     if (names.size === 0) return buckets;
     // A `get` could come from the cache of settings, which learns of another node's change a moment later.
-    const reads = [...names].map((name) => firstRecord(this.#kv, bucketCodec, onlyKey(bucketKey(name)), options));
+    const reads = [...names].map((name) => firstRecord(this.#kv, bucketCodec, only(bucketKey(name)), options));
     const changed = (await Promise.all(reads)).flatMap((stored) => stored?.record ?? []);
     const others = buckets.filter(({ name }) => !names.has(name));
     return [...others, ...changed].sort((one, other) => (one.name < other.name ? -1 : 1));
@@ -153,4 +154,8 @@ function changedSince(id: string | undefined, changes: BucketChanges | undefined
   const recent = changes?.recent ?? [];
   const first = recent.findIndex(({ after }) => after === id);
   return first < 0 ? undefined : new Set(recent.slice(first).map(({ name }) => name));
+}
+
+function only(key: Uint8Array): KeyRange {
+  return { from: key, to: successor(key) };
 }

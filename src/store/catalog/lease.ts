@@ -227,23 +227,15 @@ export class Lease {
     throw new CopysetError('busy', `the lease record changed ${maxResends} times during one commit`);
   }
 
-  /**
-   * Changes the lease record, or resolves with false if an expectation fails. No commit that was sent before can take
-   * effect after that change, however late it arrives.
-   */
-  async rewrite(
-    change: Partial<LeaseRecord>,
-    { expect = [], ...options }: CallOptions & Pick<Commit, 'expect'> = {},
-  ): Promise<boolean> {
+  /** Changes the lease record. No commit that was sent before can take effect afterwards, however late it arrives. */
+  async rewrite(change: Partial<LeaseRecord>, options: CallOptions = {}): Promise<void> {
     const before = leaseCodec.decode(this.#record);
     const after = { ...before, ...change };
     const isSameHolder = after.token === this.token && after.process === this.#options.process;
     assert(isSameHolder && after.number === before.number, 'a holder keeps its token, its process and its number');
     const value = leaseCodec.encode(after);
-    const put = [{ key: this.#options.keys.lease, value }];
-    const { committed } = await this.commit({ expect, put, ...urgent }, options);
-    if (committed) this.#record = value;
-    return committed;
+    await this.commit({ put: [{ key: this.#options.keys.lease, value }], ...urgent }, options);
+    this.#record = value;
   }
 
   /** Changes what the heartbeats say, and sends the next one at once. Resolves with whether that one succeeded. */

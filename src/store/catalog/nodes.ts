@@ -46,8 +46,6 @@ export type SiteState = {
   readonly barrier: Entry | undefined;
   /** See `RangeResult`. */
   readonly doubtedTo?: Revision | undefined;
-  /** See `RangeResult`. If the read takes several pages, a restart between them shows only in the next read. */
-  readonly restarts?: number | undefined;
 };
 
 type SiteRead = CallOptions & { readonly known?: readonly NodeState[]; readonly isUrgent?: boolean };
@@ -57,18 +55,17 @@ async function readLeaseRecords(kv: Kv, { isUrgent = false, signal }: SiteRead) 
   const options = { signal };
   const query = { ...allLeaseRecords, limit: 3 * maxNodes + 16, isUrgent };
   let page = await kv.range(query, options);
-  const { restarts } = page;
   const entries = [...page.entries];
   while (page.more) {
     page = await kv.range({ ...query, from: successor((entries.at(-1) as Entry).key) }, options);
     entries.push(...page.entries);
   }
-  return { entries, doubtedTo: page.doubtedTo, restarts };
+  return { entries, doubtedTo: page.doubtedTo };
 }
 
 /** The records that are the same as in `known`, an earlier result, are not decoded again. */
 export async function readSiteState(kv: Kv, { known = [], ...options }: SiteRead = {}): Promise<SiteState> {
-  const { entries, doubtedTo, restarts } = await readLeaseRecords(kv, options);
+  const { entries, doubtedTo } = await readLeaseRecords(kv, options);
   const byNode = (kind: Parameters<typeof nodeOfKey>[1]) => {
     const found = new Map<string, Entry>();
     for (const entry of entries) {
@@ -97,7 +94,7 @@ export async function readSiteState(kv: Kv, { known = [], ...options }: SiteRead
   });
   // These two keys come after those of all leases and heartbeats.
   const find = (key: Uint8Array) => entries.findLast((entry) => equalBytes(entry.key, key));
-  return { nodes, settings: find(settingsKey), barrier: find(barrierKey), doubtedTo, restarts };
+  return { nodes, settings: find(settingsKey), barrier: find(barrierKey), doubtedTo };
 }
 
 function hasSameValue(left: Entry | undefined, right: Entry | undefined): boolean {

@@ -14,10 +14,6 @@ export type Scanned<R> = Stored<R> & { readonly revision: Revision };
 
 export type KeyRange = { readonly from: Uint8Array; readonly to: Uint8Array };
 
-export function onlyKey(key: Uint8Array): KeyRange {
-  return { from: key, to: successor(key) };
-}
-
 /** `suffixBytes` has the meaning defined in `RangeQuery`. */
 type FirstRecordQuery = KeyRange & { readonly suffixBytes?: number };
 
@@ -99,8 +95,8 @@ export async function collectRecords<R>(
   return records;
 }
 
-export function unchanged({ key, value }: Pick<Entry, 'key' | 'value'>): Expectation {
-  return { kind: 'value', key, value };
+export function unchanged(stored: Stored<unknown>): Expectation {
+  return { kind: 'value', key: stored.key, value: stored.value };
 }
 
 export function absent(key: Uint8Array): Expectation {

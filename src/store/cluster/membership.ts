@@ -12,23 +12,22 @@
  * docs/decisions/nodes.md explains why this is safe.
  */
 
-import { assert, present } from '../../base/assert.ts';
+import { assert } from '../../base/assert.ts';
 import { anySignal, type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
-import { equalBytes } from '../../base/bytes.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import { idBytes, type VolumeId } from '../../base/ids.ts';
+import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Random } from '../../base/random.ts';
 import { expulsion, heartbeatsPerLease, type Lease } from '../catalog/lease.ts';
 import { type NodeState, readSiteState, type SiteState } from '../catalog/nodes.ts';
 import { barrierKey, nodeKeys } from '../catalog/records/lease.ts';
-import { maxAttempts, onlyKey, unchanged } from '../catalog/stored.ts';
 import type { Kv, Revision } from '../kv/kv.ts';
 import type { RunningWrites, WriteBarrier } from '../object/running-writes.ts';
 import { coordinatorOf } from './assign-work.ts';
 import { NodeClocks } from './clocks.ts';
+import { barrierIdBytes, idOfBarrier, SeenBarriers } from './seen-barriers.ts';
 import { SilenceDetector } from './silence.ts';
 
 export type MembershipOptions = {
@@ -61,6 +60,7 @@ export class Membership {
   readonly clocks: NodeClocks;
   readonly #options: MembershipOptions;
   readonly #silence: SilenceDetector;
+  readonly #barriers = new SeenBarriers();
   readonly #stop = new AbortController();
   readonly #work = new InFlight();
   readonly #settingsListeners: ((change: SettingsChange) => Promise<void> | void)[] = [];
@@ -87,8 +87,6 @@ export class Membership {
   #doubtedTo: Revision | undefined;
   /** Whether `#pass` is running. Invariant: this node passes only one barrier at a time. */
   #isPassing = false;
-  /** Whether a round has seen the latest barrier go back since `#pass` began. */
-  #hasLostBarrier = false;
   #hasReportedClock = false;
   /** The writes that a barrier waits for. There are none before the node has opened its storage. */
   writes: RunningWrites | undefined;
@@ -173,13 +171,15 @@ export class Membership {
    * `conflict` if a failover of the database has lost the barrier, because no node would ever pass it.
    */
   async raiseBarrier(options: CallOptions = {}): Promise<WriteBarrier> {
-    const put = [{ key: barrierKey, value: this.#options.random.bytes(idBytes) }];
-    const result = await this.lease.commit({ put, isEssential: true }, options);
+    const value = this.#options.random.bytes(barrierIdBytes);
+    const result = await this.lease.commit({ put: [{ key: barrierKey, value }], isEssential: true }, options);
     if (!result.committed) throw new CopysetError('bug', 'a commit without expectations has failed');
     const { revision } = result;
-    const hasPassed = (node: NodeState) => passedBarrier(node, this.#state) >= revision;
+    const seenSince = this.#barriers.fromNow();
+    const counts = (passed: number) => passed === idOfBarrier(value) || seenSince().some(({ id }) => id === passed);
+    const hasPassed = ({ lease: { passed } }: NodeState) => passed !== undefined && counts(passed);
     const isDone = (node: NodeState) => {
-      if (latestBarrier(this.#state) >= revision) return hasPassed(node);
+      if (seenSince().every((seen) => seen.revision >= revision)) return hasPassed(node);
       throw new CopysetError('conflict', "The catalog's database has lost recent changes; run the job again");
     };
     return {
@@ -223,9 +223,10 @@ export class Membership {
   async #round(): Promise<SiteState> {
     const { kv, clock } = this.#options;
     const call = { signal: this.#stop.signal };
+    this.#barriers.beginRead();
     const state = await readSiteState(kv, { ...call, known: this.#state.nodes, isUrgent: true });
+    this.#barriers.endRead(state.barrier);
     const silent = this.#silence.observe(state.nodes, clock.monotonicMs());
-    if (latestBarrier(state) < latestBarrier(this.#state)) this.#hasLostBarrier = true;
     this.#state = state;
     this.clocks.observe(state.nodes);
     this.#reportClock();
@@ -235,9 +236,9 @@ export class Membership {
     this.#formerOwners = byVolume(others.filter(({ isLive }) => !isLive).reverse());
     for (const listener of this.#roundListeners) listener();
     // The catalog says which barrier this node has passed, because a failover of the database can lose that commit.
-    const self = state.nodes.find(({ name }) => name === this.name);
-    const isBehind = self !== undefined && passedBarrier(self, state) < latestBarrier(state);
-    if (isBehind && !this.#isPassing) void this.#work.track(this.#pass(state));
+    const passed = state.nodes.find(({ name }) => name === this.name)?.lease.passed;
+    const latest = state.barrier && idOfBarrier(state.barrier.value);
+    if (latest !== undefined && latest !== passed && !this.#isPassing) void this.#work.track(this.#pass(latest));
     for (const node of silent) if (node.name !== this.name) await this.#expel(node, call);
     const settings = state.settings?.revision ?? 0;
     const isDoubted = state.doubtedTo !== this.#doubtedTo || settings < this.#seen;
@@ -275,49 +276,18 @@ export class Membership {
    * Waits for the running writes, and then records the barrier in the lease. A write that is not in the snapshot begins
    * after the barrier was read, so it sees the trash as of the barrier.
    */
-  async #pass(state: SiteState): Promise<void> {
+  async #pass(barrierId: number): Promise<void> {
     const call = { signal: this.#stop.signal };
     this.#isPassing = true;
-    this.#hasLostBarrier = false;
     try {
       await this.writes?.snapshot().ended(call);
-      await this.#reportPassed(state, call);
+      await this.lease.rewrite({ passed: barrierId }, call);
     } catch (error) {
       throwIfBug(error); // The next round tries again.
     } finally {
       this.#isPassing = false;
     }
   }
-
-  /**
-   * If the database loses a barrier, the next barrier can get a lower revision, and a report for the lost one would
-   * count for it too. So the node reports the barrier of `before` only if it is still the newest one, or if nothing
-   * suggests that it was lost. To cover a loss while the report is on its way, the commit expects the random value of
-   * the newest barrier.
-   */
-  async #reportPassed(before: SiteState, call: CallOptions): Promise<void> {
-    const barrier = present(before.barrier, 'the barrier that the node has waited for');
-    for (let attempt = 0; attempt < maxAttempts; attempt++) {
-      const now = await this.#options.kv.range({ ...onlyKey(barrierKey), limit: 1 }, call);
-      const [newest] = now.entries;
-      if (newest === undefined || newest.revision < barrier.revision) return;
-      const mayBeLost = this.#hasLostBarrier || now.restarts !== before.restarts || now.doubtedTo !== before.doubtedTo;
-      if (mayBeLost && !equalBytes(newest.value, barrier.value)) return;
-      if (await this.lease.rewrite({ passed: barrier.revision }, { ...call, expect: [unchanged(newest)] })) return;
-    }
-  }
-}
-
-function latestBarrier(state: SiteState): Revision {
-  return state.barrier?.revision ?? 0;
-}
-
-/**
- * Returns the revision of the barrier that the node has reported as passed, or 0. A report is void if it names a
- * revision after its own commit or after the latest barrier. That revision came from a damaged member of the database.
- */
-function passedBarrier({ lease: { passed = 0 }, entries }: NodeState, state: SiteState): Revision {
-  return passed < entries.lease.revision && passed <= latestBarrier(state) ? passed : 0;
 }
 
 /** If several nodes list a volume, the last one counts. */

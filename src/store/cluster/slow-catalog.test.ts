@@ -14,15 +14,18 @@ import { joinCluster } from './join.ts';
 
 const key = utf8('x');
 
-/** A site whose database always reads at once, but can delay the commits of each node. */
+/** A site whose database always reads at once, but can delay the commits of each node, or miscount its revisions. */
 function newSite() {
   const time = new SimTime();
   const [clock, random] = [time.clock(), seededRandom(1)];
   const kv = new MemoryKv({ random });
-  const server = { restarts: 0 };
-  const range: Kv['range'] = async (query, call) => ({ ...(await kv.range(query, call)), ...server });
   const join = async (name: string) => {
-    const state = { stalledToMs: 0, timeouts: 0, lapses: 0 };
+    const state = { stalledToMs: 0, timeouts: 0, lapses: 0, revisionsAhead: 0 };
+    const range: Kv['range'] = async (query, call) => {
+      const page = await kv.range(query, call);
+      const entries = page.entries.map((entry) => ({ ...entry, revision: entry.revision + state.revisionsAhead }));
+      return { ...page, entries };
+    };
     const delaying = withCommit(kv, async (commit) => {
       const timesOut = state.timeouts-- > 0;
       await clock.sleep(timesOut ? 2_000 : Math.max(5, state.stalledToMs - time.nowMs));
@@ -33,10 +36,13 @@ function newSite() {
     const identity = { name, process: newId<ProcessId>(random), endpoint: name, report: {} };
     const onLapse = () => void state.lapses++;
     const joining = joinCluster({ ...identity, database, clock, random, log: silentLog, leaseMs, onLapse });
-    return Object.assign(state, await run(joining));
+    const node = await run(joining);
+    const writes = new RunningWrites({ clock, unknownMs: 0 });
+    node.membership.writes = writes;
+    return Object.assign(state, node, { writes, raise: () => run(node.membership.raiseBarrier()) });
   };
   const run = <T>(work: Promise<T>) => time.run(work, 60_000, 'the test');
-  return { time, kv, server, join, run, pass: (ms: number) => run(clock.sleep(ms)) };
+  return { time, kv, join, run, pass: (ms: number) => run(clock.sleep(ms)) };
 }
 
 test('one heartbeat that times out causes no lapse', async () => {
@@ -95,143 +101,71 @@ test('a node passes a barrier again if the database has lost its record of that'
   await expect(run(barrier.passed())).resolves.toBeUndefined();
 });
 
-test('a node does not report a barrier as passed that a restart of the database has lost', async () => {
-  const { time, kv, server, join, run, pass } = newSite();
-  const { membership } = await join('a');
-  const writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
-  membership.writes = writes;
-  const endFirstWrite = writes.begin();
+test('the report of a lost barrier does not count for the next one, which has a lower revision', async () => {
+  const { kv, join, run, pass } = newSite();
+  const [a, b] = [await join('a'), await join('b')];
+  const endFirstWrite = b.writes.begin();
   const { revision } = await kv.status();
   await pass(10_000);
-  const lost = await run(membership.raiseBarrier());
-  await run(membership.refresh());
-  const endSecondWrite = writes.begin();
+  const lost = await a.raise();
+  await pass(1_000);
+  const endSecondWrite = b.writes.begin();
   kv.file.rollbackTo(revision);
-  server.restarts += 1;
+  const barrier = await a.raise();
+  await pass(20_000);
+  const later = await a.raise();
+  expect([barrier.revision < lost.revision, later.revision > lost.revision]).toEqual([true, true]);
   endFirstWrite();
-  while ((await kv.status()).revision < lost.revision - 1) await kv.commit({ put: [{ key, value: key }] });
-  const barrier = await run(membership.raiseBarrier());
-  expect(barrier.revision).toBe(lost.revision);
   await pass(10_000);
-  expect(barrier.waitingFor()).toBe('running writes on a');
+  expect(barrier.waitingFor()).toBe('running writes on b');
+  endSecondWrite();
+  await run(barrier.passed());
+  await expect(run(lost.passed())).rejects.toMatchObject({ code: 'conflict' });
+});
+
+test.each(['a', 'b'] as const)('no barrier passes early if %s has read revisions that are ahead', async (name) => {
+  const { join, run, pass } = newSite();
+  const nodes = { a: await join('a'), b: await join('b') };
+  const { a, b } = nodes;
+  nodes[name].revisionsAhead = 16;
+  const endFirstWrite = b.writes.begin();
+  await a.raise();
+  await pass(1_000);
+  nodes[name].revisionsAhead = 0;
+  const endSecondWrite = b.writes.begin();
+  const barrier = await a.raise();
+  await pass(20_000);
+  endFirstWrite();
+  await a.raise();
+  await pass(2_000);
+  expect(barrier.waitingFor()).toBe('running writes on b');
   endSecondWrite();
   await run(barrier.passed());
 });
 
-test('a report that is on its way while the database loses the barrier does not count for the next one', async () => {
-  const { time, kv, server, join, run, pass } = newSite();
-  const node = await join('a');
-  const { membership } = node;
-  membership.writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
-  const { revision } = await kv.status();
-  await pass(10_000);
-  const lost = await run(membership.raiseBarrier());
-  node.stalledToMs = time.nowMs + 1_000;
-  await run(membership.refresh());
-  await pass(10);
-  node.stalledToMs = 0;
-  const endWrite = membership.writes.begin();
-  kv.file.rollbackTo(revision);
-  server.restarts += 1;
-  const barrier = await run(membership.raiseBarrier());
-  expect(barrier.revision).toBeLessThan(lost.revision);
-  await pass(10_000);
-  expect(barrier.waitingFor()).toBe('running writes on a');
-  endWrite();
-  await run(barrier.passed());
-});
-
-test('a node does not report a barrier as passed if the database has gone back to an earlier one', async () => {
-  const { time, kv, join, run, pass } = newSite();
-  const { membership } = await join('a');
-  membership.writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
-  const earlier = await run(membership.raiseBarrier());
-  await run(earlier.passed());
-  const { revision } = await kv.status();
-  const endWrite = membership.writes.begin();
-  await run(membership.raiseBarrier());
-  await pass(1_000);
-  kv.file.rollbackTo(revision);
-  endWrite();
-  await pass(1_000);
-  expect(membership.nodes[0]?.lease.passed).toBe(earlier.revision);
-});
-
-test('a new barrier during the report does not make an earlier one wait for later writes', async () => {
-  const { time, join, run, pass } = newSite();
-  const [collecting, writing] = [await join('a'), await join('b')];
-  const writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
-  writing.membership.writes = writes;
-  const endFirstWrite = writes.begin();
-  const barrier = await run(collecting.membership.raiseBarrier());
-  await pass(1_000);
-  writes.begin();
-  writing.stalledToMs = time.nowMs + 100;
+test('a barrier that was replaced at once does not wait for later writes', async () => {
+  const { join, run } = newSite();
+  const [a, b] = [await join('a'), await join('b')];
+  const endFirstWrite = b.writes.begin();
+  const barrier = await a.raise();
+  await run(b.membership.refresh());
+  b.writes.begin();
+  await b.raise();
   endFirstWrite();
-  await run(collecting.membership.raiseBarrier());
   await run(barrier.passed());
   expect(barrier.waitingFor()).toBeUndefined();
 });
 
-test('a node does not report a barrier that it has seen disappear, even if a later one has a higher revision', async () => {
-  const { time, kv, join, run, pass } = newSite();
-  const { membership } = await join('a');
-  const writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
-  membership.writes = writes;
-  const endFirstWrite = writes.begin();
-  const { revision } = await kv.status();
-  await pass(10_000);
-  const lost = await run(membership.raiseBarrier());
-  await run(membership.refresh());
-  const endSecondWrite = writes.begin();
-  kv.file.rollbackTo(revision);
-  const barrier = await run(membership.raiseBarrier());
-  await pass(20_000);
-  const later = await run(membership.raiseBarrier());
-  expect([barrier.revision < lost.revision, later.revision > lost.revision]).toEqual([true, true]);
-  endFirstWrite();
-  await pass(10_000);
-  expect(barrier.waitingFor()).toBe('running writes on a');
-  endSecondWrite();
-  await run(barrier.passed());
-});
-
-test('a report with a revision from a member of the database that counts ahead passes no barrier', async () => {
-  const { time, kv, join, run, pass } = newSite();
-  const { membership } = await join('a');
-  membership.writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
-  const endWrite = membership.writes.begin();
-  const ahead = (await kv.status()).revision + 10;
-  await run(membership.lease.rewrite({ passed: ahead }));
-  const barrier = await run(membership.raiseBarrier());
-  await pass(20_000);
-  // The report is now older than its record, but still ahead of the barriers.
-  await run(membership.lease.rewrite({}));
-  await pass(1_000);
-  expect(barrier.waitingFor()).toBe('running writes on a');
-
-  // This report is ahead of its record, and a later barrier overtakes it.
-  await run(membership.lease.rewrite({ passed: (await kv.status()).revision + 10 }));
-  await pass(20_000);
-  await run(membership.raiseBarrier());
-  await pass(1_000);
-  expect(barrier.waitingFor()).toBe('running writes on a');
-  endWrite();
-  await run(barrier.passed());
-});
-
-test('a restart of the database that keeps the barrier does not make it wait for later writes', async () => {
-  const { time, server, join, run, pass } = newSite();
-  const { membership } = await join('a');
-  const writes = new RunningWrites({ clock: time.clock(), unknownMs: 0 });
-  membership.writes = writes;
-  const endFirstWrite = writes.begin();
-  const barrier = await run(membership.raiseBarrier());
-  await pass(1_000);
-  writes.begin();
-  server.restarts += 1;
-  endFirstWrite();
-  await run(barrier.passed());
+test('a node passes a barrier while new ones come faster than it commits', async () => {
+  const { time, join, pass } = newSite();
+  const [a, b] = [await join('a'), await join('b')];
+  const barrier = await a.raise();
+  await a.raise();
+  for (let count = 0; count < 50 && barrier.waitingFor() !== undefined; count++) {
+    b.stalledToMs = time.nowMs + 300;
+    await a.raise();
+    await pass(100);
+  }
   expect(barrier.waitingFor()).toBeUndefined();
 });
 

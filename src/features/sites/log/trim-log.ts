@@ -121,7 +121,8 @@ async function moveStart(
   const record = logHeadCodec.decode(now.value);
   if (record.start.nonce !== head.record.start.nonce) return false;
   const put = [{ key: head.key, value: encodeHead({ ...record, ...change }) }];
-  return (await kv.commit({ expect: [unchanged(now), ...expect], put, isEssential: true }, options)).committed;
+  return (await kv.commit({ expect: [unchanged({ ...now, record }), ...expect], put, isEssential: true }, options))
+    .committed;
 }
 
 /** Whether the log still has everything after the replica's position. */

@@ -23,7 +23,7 @@ const leaseFields = {
   movedTo: optional(5, textField),
   /** Only for nodes: a number from 0 to 255. Invariant: no other node of the site has the same number. */
   number: optional(6, uintField),
-  /** Only for nodes: the revision of the latest barrier that the node has passed. */
+  /** Only for nodes: the id of the latest barrier that the node has passed. */
   passed: optional(7, uintField),
 };
 
