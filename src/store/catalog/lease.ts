@@ -11,6 +11,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { anySignal, type CallOptions } from '../../base/async/abort.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { requireFormatLevel } from '../../base/format-level.ts';
@@ -225,6 +226,11 @@ export class Lease {
       if (this.#record === guard.value) await this.#readRecord(options);
     }
     throw new CopysetError('busy', `the lease record changed ${maxResends} times during one commit`);
+  }
+
+  /** Whether these bytes are the lease record that this holder's commits expect. */
+  hasRecord(value: Uint8Array): boolean {
+    return equalBytes(value, this.#record);
   }
 
   /** Changes the lease record. No commit that was sent before can take effect afterwards, however late it arrives. */

@@ -175,11 +175,10 @@ export class Membership {
     const result = await this.lease.commit({ put: [{ key: barrierKey, value }], isEssential: true }, options);
     if (!result.committed) throw new CopysetError('bug', 'a commit without expectations has failed');
     const { revision } = result;
-    const seenSince = this.#barriers.fromNow();
-    const counts = (passed: number) => passed === idOfBarrier(value) || seenSince().some(({ id }) => id === passed);
+    const counts = this.#barriers.watch({ value, revision });
     const hasPassed = ({ lease: { passed } }: NodeState) => passed !== undefined && counts(passed);
     const isDone = (node: NodeState) => {
-      if (seenSince().every((seen) => seen.revision >= revision)) return hasPassed(node);
+      if ((this.#state.barrier?.revision ?? 0) >= revision) return hasPassed(node);
       throw new CopysetError('conflict', "The catalog's database has lost recent changes; run the job again");
     };
     return {
@@ -235,10 +234,7 @@ export class Membership {
     this.#owners = byVolume(this.#others.values());
     this.#formerOwners = byVolume(others.filter(({ isLive }) => !isLive).reverse());
     for (const listener of this.#roundListeners) listener();
-    // The catalog says which barrier this node has passed, because a failover of the database can lose that commit.
-    const passed = state.nodes.find(({ name }) => name === this.name)?.lease.passed;
-    const latest = state.barrier && idOfBarrier(state.barrier.value);
-    if (latest !== undefined && latest !== passed && !this.#isPassing) void this.#work.track(this.#pass(latest));
+    this.#passIfBehind(state);
     for (const node of silent) if (node.name !== this.name) await this.#expel(node, call);
     const settings = state.settings?.revision ?? 0;
     const isDoubted = state.doubtedTo !== this.#doubtedTo || settings < this.#seen;
@@ -270,6 +266,15 @@ export class Membership {
     this.#options.log.warn('A node has stopped answering. The site continues without it.', { node: name });
     this.notifyOtherNodes();
     this.refresh().catch(throwIfBug);
+  }
+
+  /** The catalog says which barrier this node has passed, because a failover of the database can lose that commit. */
+  #passIfBehind({ nodes, barrier }: SiteState): void {
+    const self = nodes.find(({ name }) => name === this.name);
+    if (self === undefined || barrier === undefined || this.#isPassing) return;
+    // After a stale read, the node would give its lease an earlier record again, which late commits still expect.
+    if (!this.lease.hasRecord(self.entries.lease.value)) return;
+    if (self.lease.passed !== idOfBarrier(barrier)) void this.#work.track(this.#pass(idOfBarrier(barrier)));
   }
 
   /**

@@ -4,40 +4,53 @@
  * can count ahead. So a report names its barrier by a random id. The node that has raised a barrier accepts that id,
  * and the ids that it has read since then.
  *
- * That node can miss a barrier that was soon replaced. This only delays it, because the other nodes go on until they
- * have passed the latest barrier.
+ * That node can miss a barrier that was soon replaced. It then waits for the next report, because the other nodes go on
+ * until they have passed the latest barrier.
  */
 import type { Entry, Revision } from '../kv/kv.ts';
 
+type Barrier = Pick<Entry, 'value' | 'revision'>;
+
 /** A barrier's id has 48 bits, so that it fits into an integer. */
 export const barrierIdBytes = 6;
-const maxSightings = 100;
+/** A report is missed if this many barriers come during the write that its node has waited for. */
+const maxSightings = 10_000;
 
-export function idOfBarrier(value: Uint8Array): number {
+export function idOfBarrier({ value }: Barrier): number {
   return value.subarray(0, barrierIdBytes).reduce((id, byte) => id * 256 + byte, 0);
 }
 
-/** `read` is the number of the last read with this result. A catalog without a barrier has revision 0 and no id. */
-type Sighting = { readonly id: number | undefined; readonly revision: Revision; readonly read: number };
-
-/** What a node's reads of the latest barrier have found. These reads never overlap. */
+/** What a node's reads of the latest barrier have found. These reads are numbered, and never overlap. */
 export class SeenBarriers {
-  #sightings: Sighting[] = [];
+  /** The last read of each barrier, by its id, oldest first. */
+  readonly #sightings = new Map<number, { readonly revision: Revision; readonly read: number }>();
   #reads = 0;
+  #latest: Revision = 0;
+  /** The last read that found a lower revision than the one before. What was read earlier may be lost or wrong. */
+  #fellAtRead = 0;
 
   beginRead(): void {
     this.#reads += 1;
   }
 
-  endRead(barrier: Entry | undefined): void {
-    const sighting = { id: barrier && idOfBarrier(barrier.value), revision: barrier?.revision ?? 0, read: this.#reads };
-    const others = this.#sightings.filter(({ id, revision }) => id !== sighting.id || revision !== sighting.revision);
-    this.#sightings = [...others, sighting].slice(-maxSightings);
+  endRead(barrier: Barrier | undefined): void {
+    const revision = barrier?.revision ?? 0;
+    if (revision < this.#latest) this.#fellAtRead = this.#reads;
+    this.#latest = revision;
+    if (barrier !== undefined) this.#sightings.set(idOfBarrier(barrier), { revision, read: this.#reads });
+    const [oldest = 0] = this.#sightings.keys();
+    if (this.#sightings.size > maxSightings) this.#sightings.delete(oldest);
   }
 
-  /** Returns a function that lists the results of the reads which begin after this call. */
-  fromNow(): () => Sighting[] {
-    const before = this.#reads;
-    return () => this.#sightings.filter(({ read }) => read > before);
+  /** Call this once the barrier is committed. The returned function tells whether a reported id counts for it. */
+  watch(barrier: Barrier): (id: number) => boolean {
+    const firstRead = this.#reads + 1;
+    return (id) => {
+      if (id === idOfBarrier(barrier) && this.#fellAtRead < firstRead) return true;
+      const seen = this.#sightings.get(id);
+      return (
+        seen !== undefined && seen.revision >= barrier.revision && seen.read >= Math.max(firstRead, this.#fellAtRead)
+      );
+    };
   }
 }

@@ -6,8 +6,8 @@ import { newId, type ProcessId } from '../../base/ids.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
 import { defaultLeaseMs as leaseMs } from '../catalog/lease.ts';
-import { barrierKey, nodeKeys, settingsKey } from '../catalog/records/lease.ts';
-import { type Entry, type Kv, withCommit } from '../kv/kv.ts';
+import { allLeaseRecords, barrierKey, nodeKeys, settingsKey } from '../catalog/records/lease.ts';
+import { type Entry, type Kv, type RangeResult, withCommit } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { RunningWrites } from '../object/running-writes.ts';
 import { joinCluster } from './join.ts';
@@ -21,8 +21,9 @@ function newSite() {
   const kv = new MemoryKv({ random });
   const join = async (name: string) => {
     const state = { stalledToMs: 0, timeouts: 0, lapses: 0, revisionsAhead: 0 };
+    const stalePages: RangeResult[] = [];
     const range: Kv['range'] = async (query, call) => {
-      const page = await kv.range(query, call);
+      const page = stalePages.shift() ?? (await kv.range(query, call));
       const entries = page.entries.map((entry) => ({ ...entry, revision: entry.revision + state.revisionsAhead }));
       return { ...page, entries };
     };
@@ -39,7 +40,7 @@ function newSite() {
     const node = await run(joining);
     const writes = new RunningWrites({ clock, unknownMs: 0 });
     node.membership.writes = writes;
-    return Object.assign(state, node, { writes, raise: () => run(node.membership.raiseBarrier()) });
+    return Object.assign(state, node, { stalePages, writes, raise: () => run(node.membership.raiseBarrier()) });
   };
   const run = <T>(work: Promise<T>) => time.run(work, 60_000, 'the test');
   return { time, kv, join, run, pass: (ms: number) => run(clock.sleep(ms)) };
@@ -117,10 +118,9 @@ test('the report of a lost barrier does not count for the next one, which has a 
   expect([barrier.revision < lost.revision, later.revision > lost.revision]).toEqual([true, true]);
   endFirstWrite();
   await pass(10_000);
-  expect(barrier.waitingFor()).toBe('running writes on b');
+  expect([barrier.waitingFor(), lost.waitingFor()]).toEqual(['running writes on b', 'running writes on b']);
   endSecondWrite();
   await run(barrier.passed());
-  await expect(run(lost.passed())).rejects.toMatchObject({ code: 'conflict' });
 });
 
 test.each(['a', 'b'] as const)('no barrier passes early if %s has read revisions that are ahead', async (name) => {
@@ -141,6 +141,31 @@ test.each(['a', 'b'] as const)('no barrier passes early if %s has read revisions
   expect(barrier.waitingFor()).toBe('running writes on b');
   endSecondWrite();
   await run(barrier.passed());
+});
+
+test('a stale read does not bring back a lease record that late commits expect', async () => {
+  const { kv, join, run, pass } = newSite();
+  const a = await join('a');
+  const first = await a.raise();
+  const stalePage = await kv.range({ ...allLeaseRecords, limit: 100 });
+  await run(first.passed());
+  await run((await a.raise()).passed());
+  const lease = await kv.get(nodeKeys('a').lease);
+  a.stalePages.push(stalePage);
+  await pass(2_000);
+  expect([a.stalePages, await kv.get(nodeKeys('a').lease)]).toEqual([[], lease]);
+});
+
+test('a stale read does not make the report of an earlier barrier count', async () => {
+  const { kv, join, run, pass } = newSite();
+  const a = await join('a');
+  await run((await a.raise()).passed());
+  const stalePage = await kv.range({ ...allLeaseRecords, limit: 100 });
+  a.writes.begin();
+  const barrier = await a.raise();
+  a.stalePages.push(stalePage);
+  await pass(2_000);
+  expect([a.stalePages, barrier.waitingFor()]).toEqual([[], 'running writes on a']);
 });
 
 test('a barrier that was replaced at once does not wait for later writes', async () => {
