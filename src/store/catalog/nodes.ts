@@ -46,6 +46,8 @@ export type SiteState = {
   readonly barrier: Entry | undefined;
   /** See `RangeResult`. */
   readonly doubtedTo?: Revision | undefined;
+  /** See `RangeResult`. */
+  readonly restarts?: number | undefined;
 };
 
 type SiteRead = CallOptions & { readonly known?: readonly NodeState[]; readonly isUrgent?: boolean };
@@ -60,12 +62,12 @@ async function readLeaseRecords(kv: Kv, { isUrgent = false, signal }: SiteRead) 
     page = await kv.range({ ...query, from: successor((entries.at(-1) as Entry).key) }, options);
     entries.push(...page.entries);
   }
-  return { entries, doubtedTo: page.doubtedTo };
+  return { entries, doubtedTo: page.doubtedTo, restarts: page.restarts };
 }
 
 /** The records that are the same as in `known`, an earlier result, are not decoded again. */
 export async function readSiteState(kv: Kv, { known = [], ...options }: SiteRead = {}): Promise<SiteState> {
-  const { entries, doubtedTo } = await readLeaseRecords(kv, options);
+  const { entries, ...signs } = await readLeaseRecords(kv, options);
   const byNode = (kind: Parameters<typeof nodeOfKey>[1]) => {
     const found = new Map<string, Entry>();
     for (const entry of entries) {
@@ -94,7 +96,7 @@ export async function readSiteState(kv: Kv, { known = [], ...options }: SiteRead
   });
   // These two keys come after those of all leases and heartbeats.
   const find = (key: Uint8Array) => entries.findLast((entry) => equalBytes(entry.key, key));
-  return { nodes, settings: find(settingsKey), barrier: find(barrierKey), doubtedTo };
+  return { nodes, settings: find(settingsKey), barrier: find(barrierKey), ...signs };
 }
 
 function hasSameValue(left: Entry | undefined, right: Entry | undefined): boolean {

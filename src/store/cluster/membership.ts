@@ -224,7 +224,7 @@ export class Membership {
     const call = { signal: this.#stop.signal };
     this.#barriers.beginRead();
     const state = await readSiteState(kv, { ...call, known: this.#state.nodes, isUrgent: true });
-    this.#barriers.endRead(state.barrier);
+    this.#barriers.endRead(state);
     const silent = this.#silence.observe(state.nodes, clock.monotonicMs());
     this.#state = state;
     this.clocks.observe(state.nodes);

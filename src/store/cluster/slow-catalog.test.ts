@@ -168,6 +168,44 @@ test('a stale read does not make the report of an earlier barrier count', async 
   expect([a.stalePages, barrier.waitingFor()]).toEqual([[], 'running writes on a']);
 });
 
+test('a barrier that was lost before its node has read it is not passed by a late report', async () => {
+  const { kv, join, run, pass } = newSite();
+  const [a, b] = [await join('a'), await join('b')];
+  const endFirstWrite = b.writes.begin();
+  const { revision } = await kv.status();
+  await pass(10_100);
+  const lost = await a.raise();
+  await run(b.membership.refresh());
+  kv.file.rollbackTo(revision);
+  b.writes.begin();
+  await pass(20_000);
+  await b.raise();
+  endFirstWrite();
+  await pass(2_000);
+  expect(lost.waitingFor()).toBe('running writes on b');
+});
+
+test.each(['doubtedTo', 'restarts'])('a lost barrier from a former primary does not count (%s)', async (sign) => {
+  const { kv, join, pass } = newSite();
+  const [a, b] = [await join('a'), await join('b')];
+  const endFirstWrite = b.writes.begin();
+  const { revision } = await kv.status();
+  await pass(10_000);
+  await b.raise();
+  await pass(1_000);
+  const formerPage = await kv.range({ ...allLeaseRecords, limit: 100 });
+  kv.file.rollbackTo(revision);
+  b.writes.begin();
+  const barrier = await a.raise();
+  await pass(20_000);
+  await b.raise();
+  a.stalePages.push({ ...formerPage, [sign]: 1 });
+  await pass(2_000);
+  endFirstWrite();
+  await pass(2_000);
+  expect(barrier.waitingFor()).toBe('running writes on b');
+});
+
 test('a barrier that was replaced at once does not wait for later writes', async () => {
   const { join, run } = newSite();
   const [a, b] = [await join('a'), await join('b')];
