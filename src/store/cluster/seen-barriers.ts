@@ -56,9 +56,10 @@ export class SeenBarriers {
   /** Call this once the barrier is committed. The returned function tells whether a reported id counts for it. */
   watch(barrier: Barrier): (id: number) => boolean {
     const firstRead = this.#reads + 1;
+    const trustedFromRead = this.#trustedFromRead;
     this.#raised = Math.max(this.#raised, barrier.revision);
     return (id) => {
-      if (id === idOfBarrier(barrier) && this.#trustedFromRead < firstRead) return true;
+      if (id === idOfBarrier(barrier) && this.#trustedFromRead === trustedFromRead) return true;
       const seen = this.#sightings.get(id);
       if (seen === undefined || seen.revision < barrier.revision) return false;
       return seen.read >= Math.max(firstRead, this.#trustedFromRead);
