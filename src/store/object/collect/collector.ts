@@ -86,6 +86,12 @@ export type ReferencedBytes = {
   readonly listed: ReadonlySet<VolumeId>;
 };
 
+/**
+ * `readSince` is the revision from before the barrier was raised. A pass confirms its reads from then on, because a
+ * damaged member of etcd can give the barrier a revision that is too high, and so make newer trash look older than it.
+ */
+type RaisedBarrier = { readonly barrier: WriteBarrier; readonly readSince: Revision };
+
 /** How long a finished upload is remembered, so that a repeated completion request gets the same answer. */
 const finishedUploadsMs = 24 * 60 * 60 * 1000;
 /** How long a standby keeps the data of a write that the home has not finished, unless the space is needed. */
@@ -101,7 +107,7 @@ export class Collector {
    * Blocks that were in the trash at this barrier may be purged once it is passed, if a later scan finds no reference.
    * That holds in any slice.
    */
-  #barrier: WriteBarrier | undefined;
+  #barrier: RaisedBarrier | undefined;
   /** The value of `history.possibleLosses` when the last pass began. */
   #possibleLosses: number | undefined;
   #waitsFor: Pick<WriteBarrier, 'waitingFor'> | undefined;
@@ -158,7 +164,7 @@ export class Collector {
     const confirmCatalog = history && (await this.#guardPass(history, call));
     // The two phases commit only cursors, and changes of the trash that have expectations.
     const parts = { ...this.#options, kv: withRepeatedCommits(kv, clock), onProgress, confirmCatalog };
-    const barrier = this.#barrier ?? (await this.#newBarrier(call));
+    const { barrier, readSince } = this.#barrier ?? (await this.#barrierForPass(call));
     // If this pass fails, the next one needs a barrier that covers what this one has put into the trash.
     this.#barrier = undefined;
     const upTo = barrier.revision;
@@ -171,7 +177,6 @@ export class Collector {
     const blocks = await inventory.estimateBlocks(slice, call);
     this.#blocks = blocks / shareOf(slice);
     const liveSet = new LiveSet({ slice, blocks, pass: this.#passes++ });
-    const { revision: readSince } = await kv.status(call);
     const marking = new Marking(parts, liveSet, call);
     const { usage, ...marked } = await this.#waitFor(marking, marking.run());
     this.#usage = usage;
@@ -193,7 +198,7 @@ export class Collector {
       this.#referenced = { byClass, atMs: markedMs, share, listed: answering.difference(sweep.leftOut) };
     }
     if (hasOldRepairs) await this.#dropStaleRepairs(upTo, rules, call);
-    this.#barrier = await this.#newBarrier(call);
+    this.#barrier = await this.#barrierForPass(call);
     return sweep.counts;
   }
 
@@ -229,6 +234,11 @@ export class Collector {
     } finally {
       this.#waitsFor = undefined;
     }
+  }
+
+  async #barrierForPass(call: CallOptions): Promise<RaisedBarrier> {
+    const { revision: readSince } = await this.#options.kv.status(call);
+    return { barrier: await this.#newBarrier(call), readSince };
   }
 
   #newBarrier(call: CallOptions): Promise<WriteBarrier> {

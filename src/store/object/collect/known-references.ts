@@ -38,7 +38,7 @@ export type FindGarbage = (blocks: readonly BlockLocation[], options: CallOption
 export type Marks = Pick<KvStatus, 'incarnation'> & {
   readonly lastChange: Change;
   readonly liveSet: LiveSet;
-  /** The revision before the first read of the mark phase. */
+  /** A revision from before the first read of the mark phase. */
   readonly readSince: Revision;
   readonly confirmCatalog: ConfirmCatalog | undefined;
 };

@@ -432,6 +432,24 @@ describe('with an unreliable catalog', () => {
       expect(await trash()).toHaveLength(5);
     }));
 
+  test('a pass purges nothing if a damaged member has answered for the barrier of the previous pass', () =>
+    live(async () => {
+      await leaveGarbage(5);
+      const { kv } = withFailingCalls(storage.kv, () => false);
+      let damagedTo = -1;
+      const confirmReads = async (since: number) => {
+        if (since <= damagedTo) throw new CopysetError('catalog.damaged', 'a damaged member has answered');
+      };
+      const collector = collectorOn({ ...kv, confirmReads });
+      await sleep(1);
+      expect(await collector.collect()).toMatchObject({ trashed: 5 });
+      damagedTo = (await kv.status()).revision;
+      await put('later', content(1));
+      await expect(collector.collect()).rejects.toMatchObject({ code: 'catalog.damaged' });
+      expect(await trash()).toHaveLength(5);
+      expect(await collector.collect()).toMatchObject({ purged: 5 });
+    }));
+
   test('a pass deletes nothing if a failover during its scan may have lost commits', () =>
     live(async () => {
       await leaveGarbage(5);
