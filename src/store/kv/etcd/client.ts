@@ -198,9 +198,9 @@ export class EtcdClient {
   }
 
   async #transact(member: Member, transaction: Transaction, options: CallOptions): Promise<Answer> {
-    const sentMs = this.options.clock.monotonicMs();
+    const call = { sentMs: this.options.clock.monotonicMs(), knownRevision: this.#restarts.knownRevision };
     const answer = await this.#route.watch(member, this.#exclusions.transact(member, transaction, options));
-    this.#restarts.noteAnswer(member.endpoint, { term: answer.term, sentMs });
+    this.#restarts.noteAnswer(member.endpoint, { ...call, term: answer.term, revision: answer.revision });
     if (this.#exclusions.mayUse(member.id)) this.#referee.reviewIfDue(member);
     return answer;
   }
