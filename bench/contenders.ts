@@ -27,15 +27,15 @@ type Prepared = { readonly target: Target } | { readonly missing: string };
 const versitygwPackage = goPackage('versitygw', 'github.com/versity/versitygw/cmd/versitygw', 'v1.8.0');
 
 /** The physical limits that these contenders are compared with do not include MD5. */
-const used = { apart: 'segments used before, no MD5', isUsed: true, withoutMd5: true } as const;
+const noMd5 = { apart: 'no MD5', withoutMd5: true } as const;
 /** The load generator still runs on its own core, so the server gets what is left of that core. */
 const wide = { copies: 3, under: pinnedTo([0, 1]) };
 
 export const contenders: readonly Contender[] = [
   { name: 'copyset-1', role: 'ours', prepare: ready(copyset({ copies: 1 })) },
   { name: 'copyset-3', role: 'ours', prepare: ready(copyset({ copies: 3 })) },
-  { name: 'copyset-used-1', role: 'ours', prepare: ready(copyset({ copies: 1, ...used })) },
-  { name: 'copyset-used-3', role: 'ours', prepare: ready(copyset({ copies: 3, ...used })) },
+  { name: 'copyset-no-md5-1', role: 'ours', prepare: ready(copyset({ copies: 1, ...noMd5 })) },
+  { name: 'copyset-no-md5-3', role: 'ours', prepare: ready(copyset({ copies: 3, ...noMd5 })) },
   { name: 'copyset-verifying', role: 'ours', prepare: prepareVerifying },
   { name: 'copyset-tls', role: 'ours', prepare: ready(copyset({ copies: 1, apart: 'TLS', isTls: true })) },
   { name: 'copyset-wide', role: 'ours', prepare: ready(copyset({ ...wide, apart: 'both cores' })) },

@@ -34,7 +34,7 @@ export function withBaselines(ours: readonly Contender[], clone: string): readon
       if ('missing' in prepared) return prepared;
       const { target } = prepared;
       const name = `${target.name} (baseline)`;
-      return { target: { ...target, name, start: (folder, cellMs) => target.start(folder, cellMs, clone) } };
+      return { target: { ...target, name, start: (folder) => target.start(folder, clone) } };
     };
     // as a peer, it is left out if it lacks a feature
     return [contender, { name: contender.name + suffix, role: 'peer', prepare }];

@@ -120,7 +120,7 @@ class Bench {
     const prepared = await prepare();
     if ('missing' in prepared) throw new Error(`${name} is no longer available: ${prepared.missing}`);
     try {
-      const running = await prepared.target.start(folder, this.#job.cellMs);
+      const running = await prepared.target.start(folder);
       if ('missing' in running) throw new Error(running.missing);
       const participant: Participant = {
         name,

@@ -119,7 +119,7 @@ function versusLimit(what: string, workload: WorkloadName, copies: number): Tabl
   return {
     what: `${what}, M = ${copies}, durable / limit`,
     accept: { atLeast: putShare },
-    ours: rate(`copyset-used-${copies}`, workload),
+    ours: rate(`copyset-no-md5-${copies}`, workload),
     limits: [
       { ...rate('direct-writes', workload), times: 1 / copies },
       {

@@ -7,7 +7,6 @@ import { launchDev, whenReady } from '../../test/support/dev-process.ts';
 import { bucket } from '../load/endpoint.ts';
 import { loopback } from './server-process.ts';
 import type { RunningServer, Target } from './target.ts';
-import { leaveUsedSegments } from './used-segments.ts';
 import { writeCertificate } from './write-certificate.ts';
 
 export type CopysetOptions = {
@@ -18,18 +17,12 @@ export type CopysetOptions = {
   readonly flags?: readonly string[];
   /** A command that starts another one, such as `taskset`. */
   readonly under?: readonly string[];
-  /** Start with volumes whose segments were used and are empty again. */
-  readonly isUsed?: boolean;
   readonly isTls?: boolean;
   /** Turns the MD5 ETags of the bucket off. */
   readonly withoutMd5?: boolean;
   /** The directory of another version, with its packages installed. */
   readonly clone?: string | undefined;
 };
-
-/** More than one core can write during a cell, including the warm-up. */
-const usedBytesPerSecond = 6 * 1024 ** 3;
-const maxUsedBytes = 10 * 1024 ** 3;
 
 /** The option that makes the server verify every read. */
 const verifyReads = { option: 'verifyReads', always: ['--verify-reads', 'always'] } as const;
@@ -45,26 +38,15 @@ export function copyset(chosen: CopysetOptions): Target {
     name: `Copyset, M = ${copies}${apart === undefined ? '' : `, ${apart}`}`,
     durable: copies === 1 ? 'yes' : 'yes, a majority of the copies',
     lists: true,
-    start: (folder, cellMs, clone) => {
-      const usedBytes = Math.min(usedBytesPerSecond * (cellMs / 1000), maxUsedBytes);
-      return startCopyset(`${folder}/store`, { ...chosen, clone, usedBytes: chosen.isUsed === true ? usedBytes : 0 });
-    },
+    start: (folder, clone) => startCopyset(`${folder}/store`, { ...chosen, clone }),
   };
 }
 
 /** Creates the store if necessary, and the bucket. */
-export async function startCopyset(
-  directory: string,
-  chosen: CopysetOptions & { readonly usedBytes?: number },
-): Promise<RunningServer> {
-  const { copies, flags = [], under = [], usedBytes = 0, isTls = false } = chosen;
+export async function startCopyset(directory: string, chosen: CopysetOptions): Promise<RunningServer> {
+  const { copies, flags = [], under = [], isTls = false } = chosen;
   const args = ['--volumes', String(copies), '--replicas', String(copies), ...flags];
   const launch = { under, ...(chosen.clone !== undefined && { root: `${chosen.clone}/` }) };
-  if (usedBytes > 0) {
-    const first = await whenReady(launchDev(directory, args, launch));
-    await first.end();
-    for (const { path } of first.ready.volumes) await leaveUsedSegments(path, usedBytes / copies);
-  }
   let dev = await whenReady(launchDev(directory, args, launch));
   using client = new S3Client(dev.ready);
   await client.createBucket(bucket);

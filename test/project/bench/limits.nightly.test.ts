@@ -19,7 +19,7 @@ const { signal } = new AbortController();
 const put = { name: 'PUT', kind: 'put', bytes: 300_000, connections: 2, objects: 3 } as const;
 
 async function started(target: Target): Promise<RunningServer | RunningWork> {
-  const running = await target.start(folder, 100);
+  const running = await target.start(folder);
   if ('missing' in running) throw new Error(running.missing);
   return running;
 }
@@ -41,7 +41,7 @@ test.skipIf(process.platform !== 'linux')('direct writes are counted in objects'
 
 test.skipIf(process.platform !== 'linux')('without direct writes, there is no such limit', async () => {
   const nowhere = join(folder, 'nowhere');
-  expect(await directWrites.start(nowhere, 100)).toEqual({
+  expect(await directWrites.start(nowhere)).toEqual({
     missing: expect.stringContaining('does not support direct writes'),
   });
 });

@@ -76,7 +76,7 @@ test.each([
   ['a core', { disk: 7000, receiveCpu: 0.5 }, 1000 / (0.5 + 0.2 + 0.3), 'core'],
 ] as const)('a PUT is limited by %s where that is less', (_, { disk, receiveCpu }, limit, kind) => {
   const samples = [
-    sample('copyset-used-1', 'putLarge', { mb: limit * 0.8 }),
+    sample('copyset-no-md5-1', 'putLarge', { mb: limit * 0.8 }),
     sample('direct-writes', 'putLarge', { mb: disk, cpuSeconds: 0.3 * (disk / 1000) }),
     sample('copyset-receiver', 'putLarge', { mb: 1000, cpuSeconds: receiveCpu }),
     sample('hashing', 'putLarge', { mb: 1000, cpuSeconds: 0.2 }),
@@ -89,7 +89,7 @@ test.each([
 
 test("with three copies, each gets a third of the disk's speed", () => {
   const samples = [
-    sample('copyset-used-3', 'putLarge', { mb: 300 }),
+    sample('copyset-no-md5-3', 'putLarge', { mb: 300 }),
     sample('direct-writes', 'putLarge', { mb: 900, cpuSeconds: 0.01 }),
     sample('copyset-receiver', 'putLarge', { mb: 1000, cpuSeconds: 0.01 }),
     sample('hashing', 'putLarge', { mb: 1000, cpuSeconds: 0.01 }),

@@ -3,6 +3,9 @@
  * arrived during the previous group. A job is done when its frame and the segment's name are durable and the segment's
  * path still leads to the same file. A failed group is truncated away and leaves nothing behind.
  *
+ * A frame is never overwritten, and a segment's file is never reused, because a socket may hold its pages for any time
+ * (docs/decisions/sendfile.md).
+ *
  * The methods take no abort signal. If a caller stops waiting, its job continues, as the volume contract allows.
  */
 
@@ -14,7 +17,7 @@ import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { Disk, DiskFile } from '../../disk/disk.ts';
 import type { VolumeIdentity } from '../identity.ts';
-import { type Frame, RecordList, segmentHeaderBytes, segmentSeed } from '../segment/format.ts';
+import { encodeSegmentHeader, type Frame, RecordList, segmentHeaderBytes, segmentSeed } from '../segment/format.ts';
 import type { Ledger } from '../segment/ledger.ts';
 import type { SealedBlock } from '../stored-form.ts';
 import {
@@ -35,7 +38,6 @@ import { type VolumeGuard, volumeGone } from './guard.ts';
 import { segmentPath, segmentsPath } from './paths.ts';
 import type { PositionFile } from './position-file.ts';
 import { writeSidecar } from './read-frames.ts';
-import { beginSegment, type SpareSegments } from './segment-files.ts';
 
 export type AppendLimits = ReserveLimits & {
   /** Maximum size of a segment, except if a single block is larger. */
@@ -58,8 +60,6 @@ export type ActiveSegment = {
   end: number;
   /** The offset up to which the sidecar lists the frames. */
   listedEnd: number;
-  /** The allocated size of the file. The bytes after `end` are meaningless. */
-  preparedBytes: number;
   nameIsDurable: boolean;
   /** The file's `changeMarker` after the last group. */
   change?: string | undefined;
@@ -72,7 +72,6 @@ export type AppendLogParts = {
   readonly ledger: Ledger;
   readonly guard: VolumeGuard;
   readonly writer: GroupWriter;
-  readonly spares: SpareSegments;
   readonly positionFile: PositionFile;
   readonly limits: AppendLimits;
   readonly active: ActiveSegment | undefined;
@@ -130,11 +129,6 @@ export class AppendLog {
   /** The sequence number of the last durable put or delete. */
   get position(): number {
     return this.#position;
-  }
-
-  /** Allocated but unused space of the current segment. */
-  get preparedBytes(): number {
-    return this.#active === undefined ? 0 : Math.max(0, this.#active.preparedBytes - this.#active.end);
   }
 
   /** The last unfinished put or delete of this address. */
@@ -201,8 +195,7 @@ export class AppendLog {
       await this.#saveSyncedEnd();
       const active = this.#active;
       if (active === undefined) return;
-      // If truncating fails, the next start scans the unused end of the file.
-      await Promise.allSettled([this.#sidecarWrite, this.#cutUnused(active)]);
+      await Promise.allSettled([this.#sidecarWrite]);
       await this.#writeSidecar(active);
       await active.file.close();
       this.#active = undefined;
@@ -272,7 +265,7 @@ export class AppendLog {
     let roomBytes: number | undefined;
     try {
       if (guard.retired !== undefined) throw guard.retired;
-      const admitted = admitJobs(jobs, this.#space.estimatedBytes ?? (await this.#askFreeBytes()), limits);
+      const admitted = admitJobs(jobs, this.#space.estimatedBytes ?? (await this.#space.ask()), limits);
       if (admitted.written.length > 0) await this.#append(admitted.written);
       for (const { done } of admitted.written) done.resolve();
       roomBytes = admitted.roomBytes;
@@ -284,12 +277,6 @@ export class AppendLog {
       this.#refuse(jobs, isCopysetError(error, 'disk.not_found') ? volumeGone(disk.root, error) : error);
     }
     onGroup(roomBytes);
-  }
-
-  /** Returns the free space of the disk, after deleting spare segments if space is low. */
-  async #askFreeBytes(): Promise<number> {
-    const freeBytes = await this.#space.ask();
-    return (await this.#parts.spares.fit(freeBytes)) ? this.#space.ask() : freeBytes;
   }
 
   /** Fails the jobs. On a full disk, deletes succeed instead, but only in memory and thus only until the next start. */
@@ -359,7 +346,6 @@ export class AppendLog {
     if (this.#parts.guard.retired !== undefined || this.#active !== active) return;
     try {
       await active.file.truncate(active.end);
-      active.preparedBytes = active.end;
       await active.file.sync();
     } catch (error) {
       throw await this.#parts.guard.retire(error);
@@ -377,28 +363,39 @@ export class AppendLog {
     if (this.#active !== undefined) await this.#seal(this.#active);
     const { identity, ledger } = this.#parts;
     const segment = this.#nextSegment++;
-    const begun = await beginSegment(this.#parts, segment);
+    const file = await this.#createFile(segment);
     ledger.segmentOpened(segment);
     ledger.segmentPadded(segment, this.#firstEnd);
     const seed = segmentSeed(identity.incarnation, segment);
     const [end, listedEnd] = [this.#firstEnd, this.#firstEnd];
-    this.#active = { ...begun, segment, seed, records: new RecordList(), end, listedEnd };
+    this.#active = { segment, seed, file, records: new RecordList(), end, listedEnd, nameIsDurable: false };
     return this.#active;
+  }
+
+  /**
+   * Creates a segment's file with its header. If that fails, a file that remains is harmless, because it has no frames.
+   */
+  async #createFile(segment: number): Promise<DiskFile> {
+    const { disk, clock, identity, guard, writer } = this.#parts;
+    const path = segmentPath(segment);
+    await guard.check(disk);
+    const file = await disk.open(path, 'create-new', { direct: writer.direct });
+    try {
+      const createdAtMs = Math.floor(clock.wallMs());
+      await writer.write(file, [encodeSegmentHeader({ ...identity, segment, createdAtMs })], 0);
+      guard.expect(segment, (await disk.stat(path))?.identity ?? '');
+    } catch (error) {
+      await Promise.allSettled([file.close(), disk.remove(path)]);
+      throw error;
+    }
+    return file;
   }
 
   async #seal(active: ActiveSegment): Promise<void> {
     this.#active = undefined;
-    await Promise.allSettled([this.#sidecarWrite, this.#cutUnused(active)]);
-    await Promise.allSettled([active.file.close()]); // Errors do not matter, because all data is durable.
+    await Promise.allSettled([this.#sidecarWrite, active.file.close()]); // Errors do not matter, because all data is durable.
     await this.#writeSidecar(active);
     this.#parts.ledger.segmentSealed(active.segment);
-  }
-
-  /** Truncates the file after its last group, so that its sidecar describes it completely. */
-  async #cutUnused(active: ActiveSegment): Promise<void> {
-    if (active.preparedBytes <= active.end || this.#parts.guard.retired !== undefined) return;
-    await active.file.truncate(active.end);
-    active.preparedBytes = active.end;
   }
 
   /** Starts writing the sidecar if it is due. The next group does not wait for it, because the device would be idle. */

@@ -7,7 +7,7 @@ import { seededRandom } from '../../../base/random.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { frameBytesOf, frameHeaderBytes, segmentHeaderBytes } from '../segment/format.ts';
 import { type SealedBlock, sealAt, storedBytesOf } from '../stored-form.ts';
-import { retryAfterMs } from './compactor.ts';
+import { idleAfterMs, retryAfterMs } from './compactor.ts';
 import type { FileVolume } from './file-volume.ts';
 import { blockOf, blocksOf, moments, readable, Trial } from './trial.conformance.ts';
 
@@ -389,4 +389,23 @@ test('a put fails at once if a quota refuses it although the disk shows room', a
   const volume = await trial.open();
   await expect(volume.put(blockOf(0))).rejects.toMatchObject({ code: 'disk.full' });
   expect(refusals).toBe(1);
+});
+
+test('an idle volume gives back the garbage that a busy one keeps', async () => {
+  let nowMs = 0;
+  const trial = await Trial.create({ ...limits, maxGarbageShare: 1e9, lowBytes: 0, tightBytes: 0 });
+  const volume = await trial.open({}, { ...systemClock, monotonicMs: () => nowMs });
+  const filesAfter = async (ms: number) => {
+    nowMs += ms;
+    await volume.check();
+    await volume.compact();
+    return Object.keys(await trial.files());
+  };
+  const blocks = blocksOf(200);
+  await putInOrder(volume, blocks);
+  const before = await filesAfter(0);
+  await deleteAll(volume, blocks.slice(0, 20));
+  expect(await filesAfter(idleAfterMs)).toEqual(expect.arrayContaining(before));
+  expect(await filesAfter(idleAfterMs)).not.toContain('00000001.seg');
+  expect((await volume.usage()).blocks).toBe(180);
 });

@@ -44,10 +44,9 @@ import type { ReserveLimits } from './group.ts';
 import type { GroupWriter } from './group-writer.ts';
 import type { VolumeGuard } from './guard.ts';
 import type { OpenSegments } from './open-segments.ts';
-import { segmentPath, segmentsPath, sidecarPath, sparePath } from './paths.ts';
+import { segmentPath, segmentsPath, sidecarPath } from './paths.ts';
 import type { PositionFile } from './position-file.ts';
 import { readSealed } from './read-frames.ts';
-import type { SpareLimits, SpareSegments } from './segment-files.ts';
 
 export type CompactionLimits = CompactionBounds & {
   /** How many bytes are copied between two pauses. */
@@ -71,11 +70,10 @@ export type CompactorParts = {
   readonly ledger: Ledger;
   readonly guard: VolumeGuard;
   readonly segments: OpenSegments;
-  readonly spares: SpareSegments;
   readonly log: AppendLog;
   readonly positionFile: PositionFile;
   readonly writer: GroupWriter;
-  readonly limits: CompactionLimits & SpareLimits & ReserveLimits;
+  readonly limits: CompactionLimits & ReserveLimits;
   readonly onDamage: (address: BlockAddress) => void;
   readonly onProblem: (error: CopysetError) => void;
 };
@@ -251,7 +249,6 @@ export class Compactor {
         await this.#tryRewrite(victim.segment);
       }
       this.#waiting.release(false);
-      if (this.#isIdle) await this.#releaseSpares();
       if (this.#failed.size === 0) this.#failure = undefined;
     } catch (cause) {
       const error = toCopysetError(cause);
@@ -259,15 +256,6 @@ export class Compactor {
       if (error.kind === 'bug') this.#closing.abort(error);
       if (error.kind === 'bug' || !this.#mustStop(error)) this.#noteFailure(error);
     }
-  }
-
-  /** The active segment may be a reused spare file. Sealing it cuts off its unused part. */
-  async #releaseSpares(): Promise<void> {
-    const { guard, ledger, limits, log, spares } = this.#parts;
-    if (guard.retired !== undefined) return;
-    const countedBytes = ledger.neededBytes * spareShareWhenIdle;
-    await spares.trim(countedBytes);
-    if (log.preparedBytes > countedBytes * limits.maxSpareShare) await log.seal();
   }
 
   async #tryRewrite(segment: number): Promise<void> {
@@ -433,23 +421,15 @@ export class Compactor {
     }
   }
 
-  /**
-   * Deletes a segment or turns it into a spare file. The sidecar goes first, because a crash in between is then
-   * harmless: a segment without a sidecar is simply scanned at the next start.
-   */
+  /** The sidecar is deleted first, because a crash in between is then harmless: the next start scans the segment. */
   async #remove(segment: number): Promise<void> {
-    const { disk, ledger, guard, segments, spares } = this.#parts;
-    const spare = { path: sparePath(segment), bytes: ledger.segment(segment)?.bytes ?? 0 };
-    const isKept = !this.#isIdle && spares.keeps(spare.bytes, ledger.neededBytes);
+    const { disk, guard, segments } = this.#parts;
     await guard.check(disk);
     await disk.remove(sidecarPath(segment));
-    if (isKept) await disk.rename(segmentPath(segment), spare.path);
-    else await disk.remove(segmentPath(segment));
+    await disk.remove(segmentPath(segment));
     await disk.syncDirectory(segmentsPath).catch(guard.syncFailed);
     segments.drop(segment);
     guard.forget(segment);
-    if (isKept) spares.add(spare, segments.unread(segment));
-    else await spares.trim(ledger.neededBytes);
   }
 
   async #pause(bytes: number): Promise<void> {
@@ -496,8 +476,6 @@ export function paddingOfRewrite(group: { readonly groupBytes: number; readonly 
 const minShareWhenLow = 1 / 2;
 /** An idle volume copies at most three bytes to free one. */
 const minShareWhenIdle = 1 / 4;
-/** An idle volume keeps this part of the spare files that its live data allows. A large one still keeps them all. */
-const spareShareWhenIdle = 1 / 8;
 
 /** Whether compaction is necessary. This check must be fast, because it runs after every group. */
 export function needsCompaction(

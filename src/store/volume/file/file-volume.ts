@@ -32,7 +32,6 @@ import type { Compactor } from './compactor.ts';
 import { type VolumeGuard, volumeGone } from './guard.ts';
 import type { OpenSegments } from './open-segments.ts';
 import { segmentsPath } from './paths.ts';
-import type { SpareSegments } from './segment-files.ts';
 import type { SegmentWatch } from './segment-watch.ts';
 
 export type FileVolumeParts = {
@@ -42,7 +41,6 @@ export type FileVolumeParts = {
   readonly ledger: Ledger;
   readonly guard: VolumeGuard;
   readonly segments: OpenSegments;
-  readonly spares: SpareSegments;
   readonly log: AppendLog;
   readonly compactor: Compactor;
   readonly watch: SegmentWatch;
@@ -219,18 +217,16 @@ export class FileVolume implements Volume, PageCache {
 
   async usage(options: CallOptions = {}): Promise<VolumeUsage> {
     this.#admit(options);
-    const { guard, disk, ledger, log, spares, compactor, reserveBytes } = this.#parts;
+    const { guard, disk, ledger, compactor, reserveBytes } = this.#parts;
     await guard.check(disk.urgent, options);
     const { freeBytes, totalBytes, device, disks } = await this.#space(options);
-    // This space is already allocated, and puts use it before they take free space.
-    const preparedBytes = spares.bytes + log.preparedBytes;
     const reclaimableBytes = compactor.reclaimableBytes(freeBytes);
     return {
       blocks: ledger.blocks,
       liveBytes: ledger.storedBytes,
       usedBytes: ledger.usedBytes,
       indexBytes: ledger.indexBytes,
-      freeBytes: Math.max(0, freeBytes + preparedBytes + reclaimableBytes - reserveBytes),
+      freeBytes: Math.max(0, freeBytes + reclaimableBytes - reserveBytes),
       reclaimableBytes,
       device,
       disks,

@@ -46,9 +46,6 @@ const direct = {
   minGarbageBytes: 12_000,
   batchBytes: 9000,
   spanBytes: 4096,
-  maxSpareSegments: 2,
-  maxSpareShare: 1e9,
-  spareRoomBytes: 0,
 };
 
 const blocks: readonly SealedBlock[] = Array.from({ length: 14 }, (_, number) =>
@@ -228,8 +225,6 @@ export async function surviveCrashes(seeds: number, ending: Ending): Promise<voi
   });
   const proofOfCompaction = (calls.get('remove') ?? 0) / seeds;
   expect(proofOfCompaction).toBeGreaterThan(2);
-  const proofOfSpares = (calls.get('rename') ?? 0) / seeds;
-  expect(proofOfSpares).toBeGreaterThan(2);
 }
 
 /** Every second seed uses direct I/O. */
@@ -311,7 +306,7 @@ function addUp(sums: Map<string, number>, counts: ReadonlyMap<string, number>): 
 }
 
 async function damageOneByte({ memory, random }: Life): Promise<void> {
-  const names = (await memory.list(segmentsPath)).filter((name) => !name.endsWith('.spare'));
+  const names = await memory.list(segmentsPath);
   const path = `${segmentsPath}/${pick(random, names)}`;
   const bytes = (await readWholeFile(memory, path)) ?? new Uint8Array(0);
   const position = random.integer(bytes.byteLength);

@@ -29,7 +29,6 @@ import { VolumeGuard, volumeGone } from './guard.ts';
 import { OpenSegments } from './open-segments.ts';
 import { identityPath, lockPath, newIdentityPath, segmentPath, segmentsPath } from './paths.ts';
 import { PositionFile } from './position-file.ts';
-import { type SpareLimits, SpareSegments } from './segment-files.ts';
 import { SegmentWatch } from './segment-watch.ts';
 import { loadSegments } from './start.ts';
 
@@ -81,7 +80,6 @@ export async function readVolumeIdentity(disk: Disk): Promise<VolumeIdentity> {
 
 export type FileVolumeLimits = AppendLimits &
   SpanLimits &
-  SpareLimits &
   CompactionLimits & {
     /**
      * The maximum number of parallel disk calls. Some are reserved for the log and the compactor; reads get the rest.
@@ -163,8 +161,7 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
     loader,
   });
   const segments = new OpenSegments(disk, limits.maxOpenSegments, segmentPath);
-  const spares = new SpareSegments({ disk: logDisk, isDirect: writer.direct, limits, found: started.spareFiles });
-  const shared = { clock, identity, ledger, guard, writer, limits, spares, positionFile };
+  const shared = { clock, identity, ledger, guard, writer, limits, positionFile };
   const log: AppendLog = new AppendLog({
     ...shared,
     ...started,
@@ -218,8 +215,5 @@ function defaultLimits({ totalBytes }: DiskSpace, given: Partial<FileVolumeLimit
     maxInFlight: 7,
     maxWaiting: 1024,
     maxOpenSegments: 64,
-    maxSpareSegments: 16,
-    maxSpareShare: 0.5,
-    spareRoomBytes: 16 * 1024 * MiB,
   };
 }

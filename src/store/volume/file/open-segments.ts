@@ -76,12 +76,6 @@ export class OpenSegments<Id = number> {
     this.#closeUnused(entry);
   }
 
-  /** Resolves when the last reader of a dropped segment has finished. */
-  async unread(segment: Id): Promise<void> {
-    const readers = [...this.#leaving].filter((entry) => entry.segment === segment);
-    await Promise.all(readers.map(({ closed }) => closed.promise));
-  }
-
   /** Drops all segments, and resolves when the last reader has finished. */
   async close(): Promise<void> {
     for (const segment of [...this.#entries.keys()]) this.drop(segment);

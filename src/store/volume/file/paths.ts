@@ -17,22 +17,17 @@ export function sidecarPath(segment: number): string {
   return `${segmentsPath}/${numbered(segment)}.idx`;
 }
 
-/** A spare file, left from a deleted segment. */
-export function sparePath(segment: number): string {
-  return `${segmentsPath}/${numbered(segment)}.spare`;
-}
-
 function numbered(segment: number): string {
   return segment.toString(16).padStart(8, '0');
 }
 
-const kinds = { seg: 'segment', idx: 'sidecar', spare: 'spare' } as const;
+const kinds = { seg: 'segment', idx: 'sidecar' } as const;
 
 export type SegmentFileName = { readonly segment: number; readonly kind: (typeof kinds)[keyof typeof kinds] };
 
-/** Parses the name of a file in `segments/`. Returns undefined unless it is a segment, a sidecar or a spare file. */
+/** Parses the name of a file in `segments/`. Returns undefined unless it is a segment or a sidecar. */
 export function parseSegmentFileName(name: string): SegmentFileName | undefined {
-  const match = /^([0-9a-f]{8})\.(seg|idx|spare)$/.exec(name);
+  const match = /^([0-9a-f]{8})\.(seg|idx)$/.exec(name);
   if (match === null) return undefined;
   return { segment: Number.parseInt(String(match[1]), 16), kind: kinds[match[2] as keyof typeof kinds] };
 }

@@ -14,17 +14,9 @@ import type { Ledger, LedgerLoader, LoadedSegment } from '../segment/ledger.ts';
 import type { ActiveSegment } from './append-log.ts';
 import type { GroupWriter } from './group-writer.ts';
 import { type VolumeGuard, volumeGone } from './guard.ts';
-import {
-  parseSegmentFileName,
-  type SegmentFileName,
-  segmentPath,
-  segmentsPath,
-  sidecarPath,
-  sparePath,
-} from './paths.ts';
+import { parseSegmentFileName, type SegmentFileName, segmentPath, segmentsPath, sidecarPath } from './paths.ts';
 import type { PositionFile } from './position-file.ts';
 import { type FoundFrames, readFrames, readSealed, type SegmentFile } from './read-frames.ts';
-import type { Spare } from './segment-files.ts';
 
 export type StartParts = {
   readonly disk: Disk;
@@ -42,7 +34,6 @@ export type Started = {
   /** The live frames that are damaged, or whose replacement was lost. */
   readonly damaged: readonly Frame[];
   readonly active: ActiveSegment | undefined;
-  readonly spareFiles: readonly Spare[];
   readonly nextSegment: number;
   readonly nextSequence: number;
 };
@@ -70,7 +61,6 @@ export async function loadSegments(parts: StartParts): Promise<Started> {
       ledger,
       damaged: suspects.filter((frame) => ledger.isNeeded(frame)),
       active: newest?.active,
-      spareFiles: await findSpares(parts.disk, numbers.spare),
       nextSegment: 1 + Math.max(saved.segment, ...Object.values(numbers).map((ofKind) => ofKind.at(-1) ?? 0)),
       nextSequence: 1 + Math.max(ledger.contents.summary().sequence, saved.sequence),
     };
@@ -85,7 +75,7 @@ export async function loadSegments(parts: StartParts): Promise<Started> {
  * behind.
  */
 async function listSegmentFiles({ disk, guard, loader }: StartParts) {
-  const numbers: Record<SegmentFileName['kind'], number[]> = { segment: [], sidecar: [], spare: [] };
+  const numbers: Record<SegmentFileName['kind'], number[]> = { segment: [], sidecar: [] };
   const parsing = visiting(await listNames(disk), (text) => {
     const name = parseSegmentFileName(text);
     if (name !== undefined) numbers[name.kind].push(name.segment);
@@ -103,11 +93,6 @@ async function listNames(disk: Disk): Promise<string[]> {
   } catch (error) {
     throw isCopysetError(error, 'disk.not_found') ? volumeGone(disk.root, error) : error;
   }
-}
-
-async function findSpares(disk: Disk, numbers: readonly number[]): Promise<Spare[]> {
-  const paths = numbers.map(sparePath);
-  return Promise.all(paths.map(async (path) => ({ path, bytes: (await disk.stat(path))?.bytes ?? 0 })));
 }
 
 async function findSegment({ disk, guard }: StartParts, segment: number): Promise<SegmentFile> {
@@ -167,7 +152,7 @@ async function reopen(
     await disk.syncDirectory(segmentsPath).catch(guard.syncFailed);
     const listedEnd = isListed ? framesEnd : segmentHeaderBytes;
     const seed = segmentSeed(identity.incarnation, segment);
-    return { segment, seed, file, records, end, listedEnd, preparedBytes: end, nameIsDurable: true };
+    return { segment, seed, file, records, end, listedEnd, nameIsDurable: true };
   } catch (error) {
     await file.close();
     if (guard.retired !== undefined) return undefined;

@@ -3,8 +3,8 @@
  * block in its stored form) or a tombstone (only a header). Each frame can be found and verified on its own, so damage
  * does not hide the frames after it. A sidecar lists the frames of a segment.
  *
- * A frame's checksum is seeded with a value that is unique to its segment. Neither user data that looks like a frame
- * nor an old frame in reused space can therefore be mistaken for a frame of this segment.
+ * A frame's checksum is seeded with a value that is unique to its segment. User data that looks like a frame
+ * can therefore not be mistaken for a frame of this segment.
  */
 import { blockPageOffset } from '../../../base/aligned-memory.ts';
 import { assert } from '../../../base/assert.ts';
