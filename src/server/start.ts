@@ -430,6 +430,7 @@ async function startStorage(
     clock: opened.clock,
     stamps: await continueStamps(catalog.kv, date, { nodeNumber: cluster?.number, timer: systemClock }),
     raiseBarrier: cluster?.raiseBarrier,
+    watchForLapse: cluster?.watchForLapse,
     keepDeletedMs: options.keepDeletedMs,
     random: systemRandom,
     cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics }),

@@ -175,6 +175,8 @@ export class Lease {
   #renewed: Moment;
   /** When the current lapse was noticed, and its end by a renewal or with the lease. */
   #lapse: { readonly sinceMs: number; readonly end: PromiseWithResolvers<void> } | undefined;
+  /** The number of lapses that have ended with a renewal. */
+  #endedLapses = 0;
   /** Why the lease has ended. Invariant: once it is set, it stays set, and no further commit is sent. */
   #reason: CopysetError | undefined;
   /** The error of the latest heartbeat, if the database has answered it with a reason, such as its quota. */
@@ -201,6 +203,15 @@ export class Lease {
     if (cause !== undefined)
       return new CopysetError('not_serving', `this node cannot renew its lease: ${cause.message}`, { cause });
     return new CopysetError('not_serving', 'the catalog does not answer, so this node may not be up to date');
+  }
+
+  /**
+   * Returns a function that says whether the lease may have ended at any time since this call. The answer comes from
+   * the holder's own clock, so a database that loses its last commits cannot change it.
+   */
+  watchForLapse(): () => boolean {
+    const endedLapses = this.#endedLapses;
+    return () => this.#reason !== undefined || this.#checkLapse() || this.#endedLapses !== endedLapses;
   }
 
   /**
@@ -274,6 +285,7 @@ export class Lease {
     // The monotonic clock stands still while a virtual machine is suspended, so the wall clock counts too.
     const ageMs = Math.max(clock.monotonicMs() - this.#renewed.monotonicMs, clock.wallMs() - this.#renewed.wallMs);
     if (ageMs < durationMs * safeShare) {
+      if (this.#lapse !== undefined) this.#endedLapses++;
       this.#lapse?.end.resolve();
       this.#lapse = undefined;
     } else if (this.#lapse === undefined) {

@@ -10,6 +10,7 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { BackgroundJob, Round } from '../../base/jobs/runner.ts';
 import type { Finding } from '../../clients/admin/contract.ts';
 import type { Absence, Backend } from '../../clients/admin/site-status.ts';
+import type { Lease } from '../catalog/lease.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { DatabaseMembers } from '../kv/members.ts';
 import type { Duties } from '../maintenance/duties.ts';
@@ -69,6 +70,7 @@ export class Cluster {
   /** A number from 0 to 255 that no other node has. */
   readonly number: number;
   readonly raiseBarrier: RaiseBarrier;
+  readonly watchForLapse: Lease['watchForLapse'];
   readonly handlers: RpcHandlers;
   readonly #options: ClusterOptions;
   readonly #membership: Membership;
@@ -95,6 +97,7 @@ export class Cluster {
     this.number = number;
     this.#connections = new NodeConnections({ ...options, membership });
     this.raiseBarrier = (call) => membership.raiseBarrier(call);
+    this.watchForLapse = () => membership.lease.watchForLapse();
     membership.onRound(() => {
       const { isWorse } = compareReach(this.nodes, this.name);
       this.#worseSinceMs = isWorse ? (this.#worseSinceMs ?? options.clock.monotonicMs()) : undefined;

@@ -12,6 +12,7 @@ import type { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
 import type { BucketView } from '../catalog/bucket-view.ts';
+import type { Lease } from '../catalog/lease.ts';
 import type { Stamps } from '../catalog/stamps.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BlockStore } from '../replica/block-store.ts';
@@ -75,6 +76,8 @@ export type ObjectContext = {
   /** Requests and periodic jobs get the list of buckets here, instead of scanning the catalog. */
   readonly buckets: BucketView;
   readonly writes: RunningWrites;
+  /** Only a node of a site has a lease that can lapse. */
+  readonly watchForLapse?: Lease['watchForLapse'] | undefined;
   /** In a server, this is `CachedBlocks`, which inherits its writes from `ReplicatedBlocks`. */
   readonly blocks: BlockStore;
   readonly cache: MemoryCache;

@@ -78,6 +78,7 @@ export type StorageOptions = {
   readonly keepDeletedMs?: number | undefined;
   /** Only in a site of nodes: raises a barrier for the writes of all nodes. */
   readonly raiseBarrier?: RaiseBarrier | undefined;
+  readonly watchForLapse?: ObjectContext['watchForLapse'];
   readonly history?: (HistoryGuard & { track(kv: Kv): Kv }) | undefined;
   /** Called when a corrupt copy was found. */
   readonly onBadCopy: (id: VolumeId, address: BlockAddress, error: CopysetError) => void;
@@ -155,6 +156,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     kv: objectKv,
     buckets: new BucketView(kv, clock),
     writes,
+    watchForLapse: options.watchForLapse,
     blocks,
     clock,
     stamps: options.stamps,

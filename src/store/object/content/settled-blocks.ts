@@ -31,11 +31,11 @@ export class SettledBlocks {
       this.#partitions.set(number, { example: undefined, volumes: [...new Set([...known.volumes, ...copyset])] });
   }
 
-  /** Removes the partitions that have moved, and returns their former volumes. Add their blocks again. */
-  takeMoved(): ReadonlyMap<number, readonly VolumeId[]> {
-    const moved = [...this.#partitions].filter(([, { example }]) => !this.#isPlaced(example));
-    for (const [number] of moved) this.#partitions.delete(number);
-    return new Map(moved.map(([number, { volumes }]) => [number, volumes]));
+  /** Removes all partitions, or those that have moved, and returns their former volumes. Add their blocks again. */
+  take(which: 'all' | 'moved'): ReadonlyMap<number, readonly VolumeId[]> {
+    const taken = [...this.#partitions].filter(([, { example }]) => which === 'all' || !this.#isPlaced(example));
+    for (const [number] of taken) this.#partitions.delete(number);
+    return new Map(taken.map(([number, { volumes }]) => [number, volumes]));
   }
 
   #isPlaced(block: BlockPlace | undefined): boolean {

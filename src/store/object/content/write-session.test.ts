@@ -1,4 +1,5 @@
-import { beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
+import { VirtualTime } from '../../../../test/simulation/journal/virtual-clock.ts';
 import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
 import { deleteBlock } from '../../../../test/support/delete-block.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
@@ -6,8 +7,10 @@ import { copysetNow, listBlocks, noHeaders, putBlock, volumeOf } from '../../../
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
-import type { VolumeId } from '../../../base/ids.ts';
+import type { ProcessId, VolumeId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
+import { lockCatalog } from '../../catalog/catalog-lock.ts';
+import type { BlockRef } from '../../catalog/codec/fields.ts';
 import { allTrash, trashCodec } from '../../catalog/records/trash.ts';
 import { scanRepairQueue } from '../../catalog/repair-queue.ts';
 import { collectRecords } from '../../catalog/stored.ts';
@@ -160,6 +163,92 @@ describe('a session that has settled most of its blocks', () => {
     await expect(session.commit(async () => 'done')).rejects.toMatchObject({ code: 'busy' });
     await session.commit(async () => 'done', { contents });
     for (const { ref } of written) expect(await storage.context.blocks.keep(ref, { classId })).toBeDefined();
+  });
+});
+
+describe('a session whose lease has lapsed', () => {
+  /** The clock of the lease stands still, except that `lapse` lets it jump as in a paused process. */
+  async function startNode(maxTrackedBlocks = 1024) {
+    const time = new VirtualTime();
+    const holder = { clock: time.clock().clock, process: 'a'.repeat(16) as ProcessId, durationMs: 4_000 };
+    const lease = await lockCatalog({ ...holder, kv: new MemoryKv({ random: seededRandom(1) }), endpoint: 'http://a' });
+    const limits = { ...storage.context.limits, maxTrackedBlocks };
+    const context = { ...storage.context, limits, watchForLapse: () => lease.watchForLapse() };
+    const pause = () => {
+      time.nowMs += holder.durationMs;
+    };
+    const renew = async () => expect(await lease.report({})).toBe(true);
+    const lapse = async () => {
+      pause();
+      await renew();
+    };
+    return { context, pause, renew, lapse, begin: () => new WriteSession(context, { classId, quorum: 2 }) };
+  }
+
+  async function collect({ name }: BlockRef, volumes = storage.registry.all().map(({ entry }) => entry.id)) {
+    for (const id of volumes) await deleteBlock(volumeOf(storage, id), { name, classId, fragment: 0 });
+  }
+  const neverCommit = async () => expect.unreachable('nothing is committed');
+
+  test('commits nothing if a block was collected meanwhile', async () => {
+    const node = await startNode();
+    const session = node.begin();
+    const { ref } = await session.write([bytes]);
+    await node.lapse();
+    await collect(ref);
+    await expect(session.commit(neverCommit)).rejects.toMatchObject({ code: 'write.not_durable' });
+  });
+
+  test('counts a lapse that began before the session, and one that nobody has noticed yet', async () => {
+    const node = await startNode();
+    const earlier = node.begin();
+    await collect((await earlier.write([bytes])).ref);
+    node.pause();
+    const later = node.begin();
+    await collect((await later.write([bytes])).ref);
+    await expect(earlier.commit(neverCommit)).rejects.toMatchObject({ code: 'write.not_durable' });
+    await node.renew();
+    await expect(later.commit(neverCommit)).rejects.toMatchObject({ code: 'write.not_durable' });
+  });
+
+  test('fails if a block was collected while the commit was on its way', async () => {
+    const node = await startNode();
+    const session = node.begin();
+    const { ref } = await session.write([bytes]);
+    const delayedCommit = () => node.lapse().then(() => collect(ref));
+    await expect(session.commit(delayedCommit)).rejects.toMatchObject({ code: 'kv.unknown_outcome' });
+  });
+
+  test('fences the deletes that were decided before, and restores the copies that are gone', async () => {
+    const node = await startNode();
+    const session = node.begin();
+    const [whole, partial] = [await session.write([bytes]), await session.write([bytes.subarray(1)])];
+    await node.lapse();
+    const { blocks } = storage.context;
+    const tokens = await blocks.deleteTokens(whole.copyset);
+    await collect(partial.ref, partial.copyset.slice(1));
+    await session.commit(async () => 'done');
+    const address = { name: whole.ref.name, classId, fragment: 0 };
+    await blocks.purge({ ...address, stored: whole.copyset.map((volume) => ({ volume, address })) }, tokens);
+    for (const { ref } of [whole, partial]) expect(await blocks.keep(ref, { classId })).toBeDefined();
+  });
+
+  test('confirms the settled blocks of a long write too, and reads only its manifest', async () => {
+    const node = await startNode(4);
+    const session = node.begin();
+    const builder = new ContentBuilder(node.context, session, {});
+    const first = await session.write([bytes]);
+    await builder.add(first.ref);
+    for (let index = 0; index < 200; index++)
+      await builder.add((await session.write([seededRandom(index).bytes(50)])).ref);
+    const contents = [await builder.finish()];
+    await node.lapse();
+    await expect(session.commit(neverCommit)).rejects.toMatchObject({ code: 'busy' });
+    const reads = storage.registry.all().map(({ entry }) => vi.spyOn(volumeOf(storage, entry.id), 'read'));
+    expect(await session.commit(async () => 'done', { contents })).toBe('done');
+    expect(reads.flatMap(({ mock }) => mock.calls).length).toBeLessThan(50);
+    await collect(first.ref);
+    await expect(session.commit(neverCommit, { contents })).rejects.toMatchObject({ code: 'write.not_durable' });
   });
 });
 

@@ -4,13 +4,18 @@
  * their new copysets before anything is acknowledged. Garbage collection treats the session as a running write until
  * `end` is called.
  *
+ * Garbage collection does not wait for a node that has been expelled, and a database that loses its last commits can
+ * undo the expulsion. So a write that has lived through a lapse of its node's lease confirms all its blocks again
+ * (docs/decisions/garbage-collection.md).
+ *
  * A long write *settles* its older blocks: it queues their missing copies early, and forgets their names. If their
- * partitions move, the commit finds them again in the content.
+ * partitions move or the lease lapses, the commit finds them again in the content.
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { type BlockName, partitionOf } from '../../../base/block-name.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import type { VolumeId } from '../../../base/ids.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import { enqueueRepairs, type RepairEntry } from '../../catalog/repair-queue.ts';
@@ -27,9 +32,12 @@ type Urgency = { readonly isBackground?: boolean };
 type WritePolicy = Urgency & { readonly classId: number; readonly quorum: number };
 
 type CommitOptions = CallOptions & {
-  /** What the commit refers to. Without it, a long write fails with `busy` if settled blocks have to move. */
-  readonly contents?: readonly Content[];
+  /** What the commit refers to. Without it, a long write fails with `busy` if it has to confirm settled blocks. */
+  readonly contents?: readonly Content[] | undefined;
 };
+
+/** Says which blocks a commit confirms: all of them after a lapse, and otherwise those whose copyset has changed. */
+type Confirming = CommitOptions & { readonly which: 'all' | 'moved'; readonly settled: SettledBlocks | undefined };
 
 const maxPlacements = 16;
 
@@ -39,6 +47,8 @@ export class WriteSession {
   /** The blocks that this session has recently protected from garbage collection. */
   readonly #protected = new Set<BlockName>();
   readonly #written = new Map<BlockName, WrittenBlock>();
+  /** Whether the lease has lapsed since the session began. */
+  readonly #hasLapsed: () => boolean;
   #settled: SettledBlocks | undefined;
   #isSettling = false;
   #isCommitting = false;
@@ -51,6 +61,7 @@ export class WriteSession {
     this.#context = context;
     this.#placing = placing;
     this.beganMs = context.clock.monotonicMs();
+    this.#hasLapsed = watchForLapse(context);
     this.end = context.writes.begin();
   }
 
@@ -138,55 +149,78 @@ export class WriteSession {
   /**
    * Queues the missing copies for repair, and calls `attempt` to commit, passing it a guard on the layout. If `attempt`
    * returns `layout-moved`, the affected blocks are copied to their new copysets and the commit is retried.
+   *
+   * If a block is gone after a lapse, this rejects with `write.not_durable`. If the lapse was during `attempt`, which
+   * may have committed, it rejects with `kv.unknown_outcome` unless all blocks can be confirmed.
    */
   async commit<T>(
     attempt: (guard: PlacementGuard) => Promise<T | 'layout-moved'>,
     { contents, signal }: CommitOptions = {},
   ): Promise<T> {
-    const options = { signal };
     this.#isCommitting = true;
     // The work is done on a copy, because it may fail halfway, and a later commit must then start over.
     const settled = this.#settled && new SettledBlocks(this.#context.blocks, this.#settled);
+    const confirm = (which: Confirming['which']) => this.#confirmBlocks({ which, settled, contents, signal });
+    let hasLapsed = this.#hasLapsed;
     for (let placements = 0; placements < maxPlacements; placements++) {
-      const guard = await this.#context.blocks.guard(this.#placing.classId, { ...options, isOutdated: placements > 0 });
-      await this.#placeAgain(options);
-      if (settled !== undefined) await this.#placeSettled(settled, contents, options);
-      await this.#enqueueRepairs([...this.#written.values()], options);
+      const guard = await this.#context.blocks.guard(this.classId, { signal, isOutdated: placements > 0 });
+      if (hasLapsed()) {
+        // The new watch begins first, so that a lapse during the confirmation repeats it.
+        hasLapsed = watchForLapse(this.#context);
+        await confirm('all').catch(failBeforeCommit);
+      } else await confirm('moved');
       const outcome = await attempt(guard);
-      if (outcome !== 'layout-moved') return outcome as T;
+      if (outcome === 'layout-moved') continue;
+      // A commit can be on its way during a whole expulsion and rollback. Once it has arrived, it protects the blocks.
+      if (hasLapsed()) await confirm('all').catch(failAfterCommit);
+      return outcome as T;
     }
     throw new CopysetError('busy', `the layout changed ${maxPlacements} times during one request`);
   }
 
-  async #placeAgain(options: CallOptions): Promise<void> {
-    const { blocks } = this.#context;
-    const { classId, quorum } = this.#placing;
+  async #confirmBlocks(confirming: Confirming): Promise<void> {
+    const { which, signal } = confirming;
     for (const [name, block] of this.#written) {
-      if (blocks.isPlaced(block)) continue;
-      this.#written.set(name, await blocks.confirm(block.ref, { ...options, classId, quorum, alsoOn: block.copyset }));
+      if (which === 'moved' && this.#context.blocks.isPlaced(block)) continue;
+      this.#written.set(name, await this.#confirmBlock(block.ref, block.copyset, confirming));
     }
+    await this.#confirmSettled(confirming);
+    await this.#enqueueRepairs([...this.#written.values()], { signal });
   }
 
-  async #placeSettled(settled: SettledBlocks, contents: CommitOptions['contents'], options: CallOptions) {
-    const moved = settled.takeMoved();
-    if (moved.size === 0) return;
-    if (contents === undefined) throw new CopysetError('busy', 'the layout changed during a long write');
-    const { blocks } = this.#context;
-    const { classId, quorum } = this.#placing;
-    const place = async (ref: BlockRef) => {
-      const alsoOn = moved.get(partitionOf(ref.name));
-      if (alsoOn === undefined) return;
-      const block = await blocks.confirm(ref, { ...options, classId, quorum, alsoOn });
-      await this.#enqueueRepairs([block], options);
+  async #confirmSettled(confirming: Confirming): Promise<void> {
+    const { which, settled, contents, signal } = confirming;
+    if (settled === undefined) return;
+    const partitions = settled.take(which);
+    if (partitions.size === 0) return;
+    if (contents === undefined)
+      throw new CopysetError('busy', `the ${which === 'all' ? 'lease lapsed' : 'layout changed'} during a long write`);
+    const confirm = async (ref: BlockRef) => {
+      const formerVolumes = partitions.get(partitionOf(ref.name));
+      if (formerVolumes === undefined) return;
+      const block = await this.#confirmBlock(ref, formerVolumes, confirming);
+      await this.#enqueueRepairs([block], { signal });
       settled.add(block);
     };
     const readNode = async ({ name }: BlockLocation) => {
-      await place({ name, bytes: 0 });
-      return decodeNode(await blocks.read({ name, classId }, options));
+      await confirm({ name, bytes: 0 });
+      return decodeNode(await this.#context.blocks.read({ name, classId: this.classId }, { signal }));
     };
-    const walk = { ...options, readNode, skipsRepeats: true };
+    const walk = { signal, readNode, skipsRepeats: true };
     for (const content of contents)
-      for await (const { ref } of walkContent(this.#context, content, walk)) await place(ref);
+      for await (const { ref } of walkContent(this.#context, content, walk)) await confirm(ref);
+  }
+
+  /** A failover of the database can make all nodes lapse at once, so a block that has all its copies is not read. */
+  async #confirmBlock(
+    ref: BlockRef,
+    alsoOn: readonly VolumeId[],
+    { which, signal }: Confirming,
+  ): Promise<WrittenBlock> {
+    const { blocks } = this.#context;
+    const { classId, quorum } = this.#placing;
+    const kept = which === 'all' ? await blocks.keep(ref, { signal, classId }) : undefined;
+    return kept ?? (await blocks.confirm(ref, { signal, classId, quorum, alsoOn }));
   }
 
   async #enqueueRepairs(written: readonly WrittenBlock[], options: CallOptions): Promise<void> {
@@ -196,4 +230,22 @@ export class WriteSession {
       .filter((repair) => repair.volumes.length > 0);
     await enqueueRepairs(kv, repairs, clock.wallMs(), options);
   }
+}
+
+function watchForLapse(context: ObjectContext): () => boolean {
+  return context.watchForLapse?.() ?? (() => false);
+}
+
+const lapseText = 'this node was cut off from the catalog during the write, and cannot confirm that its data is intact';
+
+/** Callers take `block.unavailable` for the loss of data that was already stored. */
+function failBeforeCommit(cause: unknown): never {
+  if (!isCopysetError(cause, 'block.unavailable')) throw cause;
+  throw new CopysetError('write.not_durable', `${lapseText}; write it again`, { cause });
+}
+
+/** Callers take most other errors to mean that nothing was committed. */
+function failAfterCommit(cause: unknown): never {
+  throwIfBug(cause);
+  throw new CopysetError('kv.unknown_outcome', `${lapseText}; write it again`, { cause });
 }

@@ -373,7 +373,7 @@ export class AppendLog {
   }
 
   /**
-   * Creates a segment's file with its header. If that fails, a file that remains is harmless, because it has no frames.
+   * Creates a segment's file with its header. A file that a failure leaves is harmless, because it has no frames.
    */
   async #createFile(segment: number): Promise<DiskFile> {
     const { disk, clock, identity, guard, writer } = this.#parts;

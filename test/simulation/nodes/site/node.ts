@@ -82,6 +82,7 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
     clock,
     stamps: await continueStamps(catalog.kv, dated?.date ?? process, { nodeNumber: cluster.number }),
     raiseBarrier: cluster.raiseBarrier,
+    watchForLapse: cluster.watchForLapse,
     keepDeletedMs: 0,
     random,
     cache: new MemoryCache({ capacityBytes: 0 }),

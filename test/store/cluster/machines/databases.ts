@@ -76,7 +76,8 @@ export function launchSingleEtcd(machine: AnyMachine): string {
 /** Starts a PostgreSQL without a standby on the machine. Returns its URL before it answers. */
 export function launchSinglePostgres(machine: AnyMachine): string {
   const { initdb = '', postgres = '' } = findPostgres() ?? {};
-  const script = `"$1" --no-sync -U copyset -A trust "$3" && echo 'host all all all trust' >> "$3/pg_hba.conf" &&
+  const script = `"$1" --no-sync -U copyset -A trust "$3" &&
+    printf 'host %s all all trust\\n' all replication >> "$3/pg_hba.conf" &&
     exec "$2" -D "$3" -h 0.0.0.0 -k ''`;
   machine.launch([...asUser, 'sh', '-c', script, 'sh', initdb, postgres, join(machine.local, 'postgres')]);
   return `postgres://copyset@${machine.address}:5432/postgres`;
