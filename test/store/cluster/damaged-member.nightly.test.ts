@@ -96,11 +96,13 @@ describe.skipIf(missing !== undefined)('a damaged member', { timeout: 300_000 },
     const { members, nodes, node, version } = await startSite(stack);
     await members[2].kill();
     await expectCollection(node);
-    await flipBitInEtcd(members[0].folder, version.key);
+    // The key leaves the store's prefix, so no checksum shows which member is wrong.
+    await flipBitInEtcd(members[0].folder, Buffer.concat([Buffer.from('copyset/d'), version.key]));
     await members[0].start();
     await expect
       .poll(async () => (await commandOn(node, 'catalog', 'verify')).text, waiting)
       .toContain('Start all members');
+    for (const { client } of nodes) await expect(client.get('models', 'weights')).rejects.toThrow('503');
     await remedyByHand('catalog.damaged', node.directory, () => members[2].start());
     await expectCollection(node);
     await expectIntact(nodes);

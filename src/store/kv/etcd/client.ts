@@ -1,10 +1,12 @@
 /**
  * Calls etcd's KV and Watch services on the member that route.ts chooses, and verifies the answers. A read that meets
- * damage is repeated on another member. After any other failure, the caller decides whether to retry.
+ * damage is repeated on another member, and so is every read while only suspected members are left. After any other
+ * failure, the caller decides whether to retry.
  */
 import { present } from '../../../base/assert.ts';
-import type { CallOptions } from '../../../base/async/abort.ts';
+import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { shareNextCall } from '../../../base/async/shared-call.ts';
+import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Revision } from '../kv.ts';
 import type { DatabaseMembers } from '../members.ts';
@@ -66,14 +68,23 @@ export class EtcdClient {
     return this.#restarts.count;
   }
 
-  /** Sends the reads in one call. The result of a read is `catalog.damaged` if no usable member has it intact. */
+  /** See `Exclusions`. */
+  get isDisputed(): boolean {
+    return this.#exclusions.isDisputed;
+  }
+
+  /**
+   * Sends the reads in one call. The result of a read is `catalog.damaged` if no usable member has it intact, or if
+   * suspected members differ in it.
+   */
   async read(reads: readonly Read[], options: CallOptions = {}): Promise<(VerifiedPage | CopysetError)[]> {
     const tried = new Set<string>();
     let results: (VerifiedPage | CopysetError)[] | undefined;
     for (let member: Member | undefined = await this.#route.member(options); member !== undefined; ) {
       const answer = await this.#transact(member, { success: reads.map(readOf) }, options);
       if (this.#accept(answer)) {
-        const pages = reads.map((read, at) => orDamage(() => verifiedPage(read, answer, at)));
+        const needsSecond = reads.length > 0 && this.isDisputed && this.#exclusions.all.has(answer.member);
+        const pages = needsSecond ? await this.#agreedPages(reads, answer, options) : pagesOf(reads, answer);
         if (!pages.some(isDamage)) return pages;
         await this.#suspect({ ...member, id: answer.member });
         // An excluded member may have diverged, so even its intact records are dropped.
@@ -205,6 +216,23 @@ export class EtcdClient {
     return answer;
   }
 
+  /** Repeats the reads on a second member, at the same revision. No checksum shows that a member lacks a record. */
+  async #agreedPages(reads: readonly Read[], answer: Answer, options: CallOptions) {
+    const other = await raceAbort(this.#route.otherMember(new Set([answer.member])), options.signal);
+    if (other === undefined) throw unconfirmedError();
+    const success = reads.map((read) => readOf({ ...read, revision: read.revision ?? BigInt(answer.revision) }));
+    const second = await transact(other, { success }, options).catch((error: unknown) => {
+      // The other member has compacted that revision, or has diverged and not reached it.
+      throw isCopysetError(error, 'kv.compacted', 'request.invalid') ? unconfirmedError() : error;
+    });
+    const others = pagesOf(reads, second);
+    return pagesOf(reads, answer).map((page, at) => {
+      const rival = present(others[at], 'the second answer to a read');
+      if (page instanceof CopysetError || rival instanceof CopysetError || isSamePage(page, rival)) return page;
+      return new CopysetError('catalog.damaged', "etcd's members differ in a record, and no majority agrees");
+    });
+  }
+
   /** Returns whether the member's answer may be used, and if so, notes that it was. */
   #accept({ member, revision }: Pick<Header, 'member' | 'revision'>): boolean {
     const mayUse = this.#exclusions.mayUse(member);
@@ -221,9 +249,21 @@ export class EtcdClient {
   }
 }
 
+function pagesOf(reads: readonly Read[], answer: Answer): (VerifiedPage | CopysetError)[] {
+  return reads.map((read, at) => orDamage(() => verifiedPage(read, answer, at)));
+}
+
 function verifiedPage(read: Read, { pages, cluster, member, revision }: Answer, at: number): VerifiedPage {
   const { records, more, count } = present(pages[at], 'the answer to a read');
   return { records: verifiedRecords(read, records, revision), more, count, cluster, member, revision };
+}
+
+function isSamePage(left: Page, right: Page): boolean {
+  if (left.more !== right.more || left.records.length !== right.records.length) return false;
+  return left.records.every(({ key, value, revision }, at) => {
+    const other = present(right.records[at], 'a record');
+    return revision === other.revision && equalBytes(key, other.key) && equalBytes(value, other.value);
+  });
 }
 
 function isDamage(result: unknown): result is CopysetError {
@@ -232,6 +272,11 @@ function isDamage(result: unknown): result is CopysetError {
 
 function excludedError(): CopysetError {
   return new CopysetError('kv.unreachable', 'the member of etcd that answered has damaged records');
+}
+
+function unconfirmedError(): CopysetError {
+  const problem = 'the member of etcd that answered may have damaged records, and no other one confirms them';
+  return new CopysetError('kv.unreachable', `${problem}. Start all members`);
 }
 
 /**

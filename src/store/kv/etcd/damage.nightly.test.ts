@@ -129,6 +129,26 @@ describe.skipIf(missing !== undefined)('three members', { timeout: 120_000 }, ()
     await confirmNewPass(kv);
   });
 
+  test('while one member is down, what the other two differ in is neither read nor expected', async () => {
+    const { first, second, third, kv } = await start();
+    await third.kill();
+    // The key leaves the store's prefix, so no checksum shows which member is wrong.
+    await flipBitInEtcd(first.folder, `store/d${key}`);
+    await first.start();
+    await expect.poll(() => verdict(kv), waiting).toBe('disputed disputed absent');
+    const create = { expect: [{ kind: 'absent', key: utf8(key) }], put: [put(key, 'newer')] } as const;
+    for (const client of [kv, await open(second)]) {
+      await expect.soft(read(client)).rejects.toMatchObject(damaged);
+      await expect.soft(client.range({ from: utf8('a'), limit: 10 })).rejects.toMatchObject(damaged);
+      await expect.soft(client.commit(create)).rejects.toMatchObject(damaged);
+      const update = { expect: [{ kind: 'value', ...put('other', 'second value') }], put: [put('new', '1')] } as const;
+      expect(await client.commit(update)).toMatchObject({ committed: true });
+      expect(await read(client, 'new')).toBe('1');
+    }
+    await third.start();
+    await expect.poll(() => read(kv), waiting).toBe(value);
+  });
+
   test('a majority with the same damage outvotes nobody, and damage on all fails only that record', async () => {
     const { first, second, third, kv } = await start();
     for (const member of [first, second]) await flip(member, value);

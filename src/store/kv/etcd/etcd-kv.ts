@@ -55,6 +55,7 @@ import {
   newGroup,
   type Outcome,
   putOf,
+  readRequest,
   transactionWithSharedChecks,
   unchangedSince,
 } from './transaction.ts';
@@ -180,6 +181,7 @@ export class EtcdKv implements Kv {
       checkCommit(commit, this.limits);
       await this.#reserve.admit(commit, options);
       if (this.#space.secret === undefined) await this.#secret.establish();
+      if (this.#client.isDisputed) await this.#refuseDisputed(commit, options);
       const result = await (commit.isUrgent === true ? this.#urgentCommits : this.#commits).submit(commit, options);
       if (result.committed) this.#windows.noteCommit(commit);
       return result;
@@ -312,6 +314,11 @@ export class EtcdKv implements Kv {
   async #read(read: Read, options: CallOptions, isAlone = false): Promise<VerifiedPage> {
     if (!isAlone && read.revision === undefined) return intact(await this.#reads.read(read, options));
     return intact(present((await this.#client.read([read], options))[0], 'the answer to a read'));
+  }
+
+  /** Rejects if the members differ in what the commit expects, because only some of them would then apply it. */
+  async #refuseDisputed({ expect = [] }: Commit, options: CallOptions): Promise<void> {
+    await Promise.all(expect.map((expectation) => this.#read(readRequest(expectation, this.#space), options)));
   }
 
   /** No write is sent twice, because the other members may have applied what a damaged one has refused. */

@@ -55,6 +55,12 @@ export class Exclusions {
     return this.#survey.voters.every((voter) => this.#missing.has(voter.id) || rankOf(voter.id) >= rankOf(id));
   }
 
+  /** Whether several marked voters are usable. They may differ, and nothing says which of them is right. */
+  get isDisputed(): boolean {
+    const { all } = this;
+    return all.size > 1 && this.#survey.voters.filter(({ id }) => all.has(id) && this.mayUse(id)).length > 1;
+  }
+
   /** Call this if no usable member answers. If the marked voters are a majority, the best of them become usable. */
   doWithoutUnmarked(): void {
     const { voters } = this.#survey;

@@ -337,7 +337,7 @@ function comparison(expectation: Expectation, space: KeySpace): Compare {
 }
 
 /** Returns the read that shows whether an expectation held. */
-function readRequest(expectation: Expectation, space: KeySpace): Read {
+export function readRequest(expectation: Expectation, space: KeySpace): Read {
   if (expectation.kind !== 'empty-range') return { key: space.inside(expectation.key) };
   return { key: space.inside(expectation.from), rangeEnd: space.inside(expectation.to), limit: 1n };
 }
