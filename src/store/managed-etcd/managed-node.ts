@@ -77,7 +77,7 @@ export async function openManagedNode(stack: AsyncDisposableStack, options: Mana
   const others = file.record.nodes.flatMap(({ id, address }) => (id === file.self.id ? [] : address));
   const named = await readNewAddresses(directory);
   const { addresses, bind } = await placeStartingNode(options, { previous: file.self, others, named });
-  if (addresses.address !== file.self.address) await refuseSecondCopy(file.self, siteKey);
+  await refuseSecondCopy(file.self, siteKey);
   const tls = await nodeCredentials(siteKey, certifiedHosts(file.self));
   const port = stack.adopt(await openRpcPort({ listen: bind, log }), (opened) => opened.close());
   const node = new ManagedNode({
@@ -99,7 +99,10 @@ export async function openManagedNode(stack: AsyncDisposableStack, options: Mana
   return node;
 }
 
-/** The clone of a sole voter would be a second site, and that of another voter would vote a second time. */
+/**
+ * The clone of a sole voter would be a second site, and that of another voter would vote a second time. Call this before
+ * the node port opens. An unchanged address proves nothing, because a clone inherits the option node-address.
+ */
 async function refuseSecondCopy({ id, name, address }: SiteNode, siteKey: string): Promise<void> {
   const running = await callNode({ ...siteEntrance(siteKey), address }, nodeIdCall, undefined, {}).catch(throwIfBug);
   if (running !== id) return;

@@ -8,6 +8,7 @@ import { silentLog } from '../../../src/base/observe/log.ts';
 import type { ServerOptions } from '../../../src/server/running-server.ts';
 import { startFormerNode } from '../../../src/server/start-managed.ts';
 import { openOsDisk } from '../../../src/store/disk/os/os-disk.ts';
+import { parseAddress } from '../../../src/store/managed-etcd/addresses.ts';
 import { type ManagedNode, openManagedNode } from '../../../src/store/managed-etcd/managed-node.ts';
 import { answerRecoveries } from '../../../src/store/managed-etcd/recovery/participant.ts';
 import { openEntrance } from '../../../src/store/managed-etcd/site-calls.ts';
@@ -36,8 +37,9 @@ async function cloneOfFirst(): Promise<Machine> {
   return machine;
 }
 
-function open(stack: AsyncDisposableStack, { directory, host }: Machine): Promise<ManagedNode> {
-  return openManagedNode(stack, { directory, listen: { host, port: 19_000 }, log: silentLog, audit: silentAudit });
+function open(stack: AsyncDisposableStack, { directory, host }: Machine, addresses = {}): Promise<ManagedNode> {
+  const listen = { host, port: 19_000 };
+  return openManagedNode(stack, { directory, listen, ...addresses, log: silentLog, audit: silentAudit });
 }
 
 /** Opens one of two voters. The other one is called b, and has its node port at `address`. */
@@ -129,7 +131,11 @@ test('the clone of a running node does not start, but a node whose address anoth
   await using stack = new AsyncDisposableStack();
   const [early, late] = [await cloneOfFirst(), await cloneOfFirst()];
   const original = await open(stack, first);
-  await expect(open(stack, early).then(() => 'started')).rejects.toThrow('Node a is already running');
+  const nodeAddress = parseAddress(original.self.address);
+  for (const addresses of [{}, { nodeAddress, nodeListen: { ...nodeAddress, host: early.host } }]) {
+    await using attempt = new AsyncDisposableStack();
+    await expect(open(attempt, early, addresses).then(() => 'started')).rejects.toThrow('Node a is already running');
+  }
   await original.update((file) => ({ ...file, self: { ...file.self, id: 'another' } }));
   expect((await open(stack, late)).self.address).toContain(late.host);
 });
