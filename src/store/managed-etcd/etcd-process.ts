@@ -40,7 +40,10 @@ export type EtcdRun = EtcdHost & {
   readonly relay?: { readonly url: string; readonly alsoAt: readonly string[] } | undefined;
 };
 
-/** `wasKilled` means that another process ended etcd, which says nothing about its data. */
+/**
+ * `wasKilled` means that another process ended etcd, which says nothing about its data. `lastWords` is one line for
+ * operators, without a stack trace.
+ */
 export type EtcdExit = { readonly wasKilled: boolean; readonly lastWords: string };
 
 export type EtcdProcess = {
@@ -86,15 +89,16 @@ export async function runEtcd(run: EtcdRun): Promise<EtcdProcess> {
   let last = '';
   let fatal: string | undefined;
   createInterface({ input: child.stderr }).on('line', (line) => {
-    last = line.slice(0, maxLineLength);
-    if (/^panic|^fatal|^SIG[A-Z]+: |^flag provided|"level":"(fatal|panic)"/.test(last)) fatal ??= last;
-    log.debug('etcd has written to its log.', { line: last });
+    last = line;
+    if (/^panic|^fatal|^SIG[A-Z]+: |^flag provided|"level":"(fatal|panic)"/.test(line)) fatal ??= line;
+    log.debug('etcd has written to its log.', { line: line.slice(0, maxLineLength) });
   });
   const exited = new Promise<EtcdExit>((accept) => {
     child.on('error', ({ message }) => accept({ wasKilled: true, lastWords: message }));
-    child.on('close', (_, signal) =>
-      accept({ wasKilled: signal !== null && !crashSignals.includes(signal), lastWords: fatal ?? signal ?? last }),
-    );
+    child.on('close', (_, signal) => {
+      const wasKilled = signal !== null && !crashSignals.includes(signal);
+      accept({ wasKilled, lastWords: messageIn(fatal ?? signal ?? last) });
+    });
   });
   const stop = async () => {
     child.kill('SIGTERM');
@@ -102,6 +106,20 @@ export async function runEtcd(run: EtcdRun): Promise<EtcdProcess> {
     await exited;
   };
   return { exited, stop };
+}
+
+/**
+ * etcd logs JSON, with the stack trace in a field of its own. Go's runtime and the parser of flags write plain text.
+ */
+function messageIn(line: string): string {
+  let text = line;
+  try {
+    const { msg, error } = JSON.parse(line) as { msg?: string; error?: string };
+    text = [msg, error].filter((part) => part !== undefined).join(': ');
+  } catch {
+    // The line is plain text.
+  }
+  return (text.split('\n')[0] ?? '').slice(0, maxLineLength);
 }
 
 function memberFlags({ program, directory, folder, self, bindHost, quotaBytes, relay }: EtcdRun): string[] {

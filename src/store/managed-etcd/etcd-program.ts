@@ -32,7 +32,9 @@ export async function findEtcd(): Promise<EtcdProgram> {
   const refuse = (problem: string) => new CopysetError('precondition_failed', `${problem}. ${howToInstall}`);
   const running = promisify(execFile)(path, ['--version'], { env: etcdEnvironment(), cwd: '/', timeout: 60_000 });
   const { stdout } = await running.catch(({ code, message }: NodeJS.ErrnoException) => {
-    throw refuse(code === 'ENOENT' ? 'etcd is not installed' : `etcd does not run: ${message.trim()}`);
+    // The first line names the command, and the second one has etcd's reason. A stack trace may follow.
+    const reason = message.trim().split('\n').slice(0, 2).join(': ');
+    throw refuse(code === 'ENOENT' ? 'etcd is not installed' : `etcd does not run: ${reason}`);
   });
   const version = /^etcd Version: (3\.\d+\.\d+)/m.exec(stdout)?.[1];
   if (version === undefined) throw refuse(`\`${path} --version\` does not print a version of etcd 3`);

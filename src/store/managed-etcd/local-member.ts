@@ -49,12 +49,17 @@ const maxPauseMs = 5_000;
 
 const oldCopy =
   'it is an old copy whose vote could undo acknowledged writes, so it waits for the other members to replace it';
+const lostLog =
+  'it lacks changes that it had acknowledged, so its folder is probably an old copy. A majority of the other members ' +
+  'replaces it';
 
 export class LocalMember {
   /** Why etcd last ended or could not be started. It is undefined once etcd has run for a while. */
   failure: string | undefined;
   /** Why the latest new member has failed. It outlasts that member, until another one has run for a while. */
   joinFailure: string | undefined;
+  /** Whether etcd last ended because a leader on another node knows this member with a longer log. */
+  hasLostLog = false;
   /** The monotonic time at which the running etcd was started. */
   startedAtMs: number | undefined;
   readonly #node: MemberHost;
@@ -187,6 +192,7 @@ export class LocalMember {
     }
     this.#failures = 0;
     this.failure = undefined;
+    this.hasLostLog = false;
     this.#isEmpty = false;
     this.#isJoining = initialCluster !== undefined;
     const stopping = new AbortController();
@@ -221,7 +227,8 @@ export class LocalMember {
           this.#waitsForSpace = /no space left|disk quota exceeded/.test(lastWords) || isTooFull(await this.#gauge());
           if (this.#waitsForSpace) this.#failures = 0;
           else if (!wasKilled) this.#failures += 1;
-          this.#report(lastWords, { isUsual: isNew && this.#failures < failuresInARow });
+          this.hasLostLog = /tocommit\(\d+\) is out of range/.test(lastWords);
+          this.#report(this.hasLostLog ? lostLog : lastWords, { isUsual: isNew && this.#failures < failuresInARow });
         }
       } catch (error) {
         this.#waitsForSpace = toCopysetError(error).code === 'disk.full';

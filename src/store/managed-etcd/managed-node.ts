@@ -100,8 +100,8 @@ export async function openManagedNode(stack: AsyncDisposableStack, options: Mana
 }
 
 /**
- * The clone of a sole voter would be a second site, and that of another voter would vote a second time. Call this before
- * the node port opens. An unchanged address proves nothing, because a clone inherits the option node-address.
+ * The clone of a sole voter would be a second site, and that of another voter would vote a second time. Call this
+ * before the node port opens. An unchanged address proves nothing, because a clone inherits the option node-address.
  */
 async function refuseSecondCopy({ id, name, address }: SiteNode, siteKey: string): Promise<void> {
   const running = await callNode({ ...siteEntrance(siteKey), address }, nodeIdCall, undefined, {}).catch(throwIfBug);

@@ -1,5 +1,5 @@
-/** A machine returns from a snapshot. The nodes run etcd but no store, so the test takes the coordinator's steps. */
-import { cp, mkdir } from 'node:fs/promises';
+/** A machine returns from a snapshot of the time when it had the only member of etcd. */
+import { cp, mkdir, rename, rm } from 'node:fs/promises';
 import { expect, test } from 'vitest';
 import { silentAudit } from '../../../src/base/observe/audit.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
@@ -11,9 +11,12 @@ import { connectMembers } from '../../../src/store/managed-etcd/members/connecti
 import { followMembers } from '../../../src/store/managed-etcd/members/follow-members.ts';
 import { startFencing } from '../../../src/store/managed-etcd/recovery/fencing.ts';
 import { writeSiteFile } from '../../../src/store/startup/site/site-file.ts';
-import { type Machine, ManagedSite } from './managed-site.ts';
+import { expectDiagnosis } from '../../support/advice.ts';
+import { wordsOf } from '../../support/shell-words.ts';
+import { type Machine, ManagedSite, runHere } from './managed-site.ts';
+import { untilVoters } from './members-support.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
-import { patience } from './recovery.ts';
+import { expectObject, patience, put, untilStatusFails } from './recovery.ts';
 
 skipWithoutEtcd();
 
@@ -28,6 +31,7 @@ async function open(stack: AsyncDisposableStack, { directory, host }: Machine) {
   return node;
 }
 
+/** The nodes run etcd but no store, so this function takes the coordinator's steps. */
 async function addVoter(a: Machine, b: Machine): Promise<void> {
   await using stack = new AsyncDisposableStack();
   const first = await open(stack, a);
@@ -68,4 +72,33 @@ test('an old copy of a former sole voter is refused, and then stopped', async ()
   for (const node of [old, other]) await startFencing(node);
   await expect.poll(() => old.file.halted, patience).toContain('old copy');
   expect(other.file.halted).toBeUndefined();
+});
+
+test('an old copy whose etcd is ended by the real leader names the cause, and a remedy that works', async () => {
+  await using site = await ManagedSite.create({ disks: 1 });
+  const [a, b] = [await site.init('a'), site.machine('b')];
+  await a.stop();
+  await cp(a.directory, `${a.directory}.old`, { recursive: true });
+  await a.start();
+  await Promise.all([site.join('b'), site.join('c')]);
+  await site.untilVoters(3);
+  await a.json('mb', 's3://data');
+  await put(a, 'late');
+  await a.stop();
+  await rm(a.directory, { recursive: true });
+  await rename(`${a.directory}.old`, a.directory);
+
+  const copy = a.launch();
+  await untilStatusFails(a, 'started from an old copy');
+  expect(copy.err).not.toContain('stacktrace');
+  // A new cluster from this copy would stop the real one.
+  await expectDiagnosis('node_excluded', a.directory);
+  const [, line = ''] = /`copyset (node join [^`]*)`/.exec((await a.run('status')).err) ?? [];
+  await a.stop();
+  await site.invite(b);
+  const joined = await runHere(...wordsOf(line.replace('INVITATION', site.invitation)));
+  expect(joined.code, joined.err).toBe(0);
+  await a.start();
+  await untilVoters(b, 'a b c');
+  await expectObject(a, 'late');
 });

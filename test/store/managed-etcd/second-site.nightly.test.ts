@@ -109,6 +109,7 @@ test('a node remembers why its new member has failed', async () => {
   await expect.poll(() => member.state, { timeout: 30_000 }).toBe('empty');
   await member.setAside();
   expect(member.joinFailure).toContain('nonsense');
+  expect(member.joinFailure).not.toMatch(/"level"|\.go:\d/);
 });
 
 test('`node rekey` also replaces the authority after the catalog was moved', async () => {

@@ -18,6 +18,7 @@ import { deadline, systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import type { BackgroundJob, Round } from '../../../base/jobs/runner.ts';
 import { shuffled, systemRandom } from '../../../base/random.ts';
+import { shellWord } from '../../../base/shell-word.ts';
 import { readMemberChanges } from '../../catalog/member-changes.ts';
 import { readSiteState } from '../../catalog/nodes.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
@@ -51,10 +52,11 @@ const fenced =
   '`copyset node invite` on a node that serves, and then `copyset node join INVITATION --force` here. If no node ' +
   'serves, run `copyset catalog recover`.';
 
-const oldCopy =
+const oldCopy = (directory: string) =>
   'This node was started from an old copy of its data directory, so it serves nothing. To add it again, stop it, run ' +
-  '`copyset node invite` on a node that serves, and then `copyset node join INVITATION --force` here. That gives up ' +
-  'the writes that the copy has accepted.';
+  '`copyset node invite` on a node that serves, and then ' +
+  `\`copyset node join INVITATION --force --dir ${shellWord(directory)}\` here. That gives up any writes that ` +
+  'the copy has accepted.';
 
 /** Resolves after step 1, so call it before the member starts. Waking the job repeats step 2 at once. */
 export async function startFencing(node: ManagedNode): Promise<BackgroundJob> {
@@ -147,17 +149,24 @@ async function hear(node: ManagedNode, news: News): Promise<void> {
   }
 }
 
-/** Step 5. The read is linearizable, so the real cluster never has a lower count than any node has seen. */
+/** Step 5. The copy's member may not run long enough to be asked, because the real leader's first message ends it. */
 async function haltIfOldCopy(node: ManagedNode, { cluster, changeCount = 0 }: News): Promise<void> {
   const isSoleVoter = ({ file } = node) =>
     file.cluster === cluster && file.halted === undefined && file.voters.join() === file.self.client;
-  if (!isSoleVoter() || node.member.state !== 'running' || changeCount <= (node.file.changeCount ?? 0)) return;
+  if (!isSoleVoter() || changeCount <= (node.file.changeCount ?? 0)) return;
+  const isOld = node.member.hasLostLog || (await hasFewerChanges(node, changeCount));
+  if (!isOld || !isSoleVoter()) return;
+  node.log.error('This node was started from an old copy of its data directory. It stops serving.');
+  await node.halt(oldCopy(node.directory));
+}
+
+/** The read is linearizable, so the real cluster never has a lower count than any node has seen. */
+async function hasFewerChanges(node: ManagedNode, seenCount: number): Promise<boolean> {
+  if (node.member.state !== 'running') return false;
   using limit = deadline(systemClock, catalogTimeoutMs, 'reading the changes of members');
   const read = async () => (await readMemberChanges(await node.catalog(limit), limit)).changes.count;
   const count = await read().catch(throwIfBug);
-  if (count === undefined || count >= changeCount || !isSoleVoter()) return;
-  node.log.error('This node was started from an old copy of its data directory. It stops serving.');
-  await node.halt(oldCopy);
+  return count !== undefined && count < seenCount;
 }
 
 /** Returns the file of a node that has no member in the new cluster, and may serve again. */
