@@ -8,6 +8,7 @@ import type { ByteSource } from '../../base/byte-source.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { splitTarget } from '../../clients/s3/sigv4/canonical.ts';
 import type { Identity } from '../../store/access/credentials.ts';
+import type { BeginAccessChange } from './access-changes.ts';
 import type { S3Failure } from './errors.ts';
 import type { Outcome } from './http/request-record.ts';
 import type { Reply } from './operation.ts';
@@ -28,6 +29,7 @@ export type SideCall = {
   readonly outcome: Outcome;
   /** Call this before an authorized change. It waits for room in the audit log, or rejects with `busy`. */
   readonly beginChange: () => Promise<void> | undefined;
+  readonly beginAccessChange: BeginAccessChange;
   /** Waits for the turn of the verified sender, or rejects with `busy`. Charge the request's memory to the result. */
   admit(identity: Identity): Promise<Requester>;
   /** Call this before waiting for another server. That wait would otherwise make this server delay requests. */

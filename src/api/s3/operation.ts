@@ -14,6 +14,7 @@ import type { WriteOrigin } from '../../base/notifications.ts';
 import type { Action, ConditionValues, Resource } from '../../store/access/action.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { ObjectReader, ObjectStore } from '../../store/object/store.ts';
+import type { BeginAccessChange } from './access-changes.ts';
 import type { Payload } from './body.ts';
 import type { S3Failure } from './errors.ts';
 import { LateHeaders } from './late-headers.ts';
@@ -170,6 +171,8 @@ export type ObjectResult = {
 
 /** An operation with `authorizesKeys` tells the audit log about each object itself. */
 export type ObjectAudit = {
+  /** The store of the request calls this, so that no handler has to. */
+  readonly beginAccessChange: BeginAccessChange;
   /** Call this before each change. It rejects with `busy` if the log stays full. */
   awaitRoom(): Promise<void> | undefined;
   /** `wasTried` says whether the store was asked to make the change. */

@@ -7,6 +7,7 @@ import type { Wrapper } from '../../base/wrapper.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { chargingKeys } from '../../store/object/limits/charge-keys.ts';
 import type { ObjectStore, WriteOptions } from '../../store/object/store.ts';
+import { auditingAccess, type BeginAccessChange } from './access-changes.ts';
 import { type AclLimits, unlimited } from './authorizer.ts';
 import { hasEdgesKey, withoutDecryption } from './edge-requests.ts';
 import type { RequestHead } from './request.ts';
@@ -18,14 +19,17 @@ type Request = {
   readonly requester: Membership;
   readonly limits: AclLimits;
   readonly bucketIds: BucketIds;
+  /** Undefined for a request that only reads. */
+  readonly beginAccessChange: BeginAccessChange | undefined;
 };
 
-/** Returns the store for one request to the S3 API or the hub. Most requests need only the first wrapper. */
+/** Returns the store for one request to the S3 API or the hub. Most reads need only the first wrapper. */
 export function storeForRequest(
   shared: ObjectStore,
-  { head, identity, requester, limits, bucketIds }: Request,
+  { head, identity, requester, limits, bucketIds, beginAccessChange }: Request,
 ): ObjectStore {
   let store: ObjectStore = inSameBuckets(shared, bucketIds);
+  if (beginAccessChange !== undefined) store = auditingAccess(store, beginAccessChange);
   if (hasEdgesKey(head, identity)) store = withoutDecryption(store);
   if (limits !== unlimited) store = limitedStore(store, limits);
   if (requester.limits?.requests !== undefined) store = chargingKeys(store, requester);

@@ -97,7 +97,8 @@ export class S3Api {
     const { requester, signal } = incoming;
     refuseExposedKey(head.headers, authorized.client);
     const { body, hold } = this.#openBody(authorized, incoming);
-    const store = storeForRequest(this.#store, { head, identity, requester, limits, bucketIds });
+    const beginAccessChange = incoming.audit?.beginAccessChange;
+    const store = storeForRequest(this.#store, { head, identity, requester, limits, bucketIds, beginAccessChange });
     const url = () => urlOf(authorized);
     const { headers } = head;
     const now = () => this.#clock.wallMs();

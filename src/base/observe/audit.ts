@@ -23,7 +23,7 @@ export type AuditEntry = {
   readonly version_id?: string | undefined;
   /** The object that a copy reads. `resource` is the one that it writes. */
   readonly copy_source?: string | undefined;
-  /** The arguments of an administrative call, without secrets. */
+  /** The arguments of an administrative call, without secrets, or the ACL and the tags that an object gets. */
   readonly input?: Readonly<Record<string, unknown>>;
   /** The access key or the node that the call created. */
   readonly created?: string | undefined;

@@ -88,7 +88,8 @@ export class Hub implements HubApi {
     const sites = await this.#findSites(name, request);
     const bucketIds = new Map([[name, sites.id]]);
     if (isEdgesOwn) requireGranted(head, bucketIds);
-    const store = storeForRequest(this.#options.store, { head, identity, requester, bucketIds, limits: unlimited });
+    const rules = { bucketIds, limits: unlimited, beginAccessChange: route.isWrite && request.beginAccessChange };
+    const store = storeForRequest(this.#options.store, { head, identity, requester, ...rules });
     const forwarding = { route, name, sites, isEdgesOwn };
     const forwardToHome = () => this.#forward(request, forwarding);
     const { replicaOf } = sites;

@@ -33,7 +33,7 @@ export async function startHub(host: Host<HubSettings>, store: ObjectStore): Pro
 }
 
 /** The upstream is not asked, so that its outage cannot delay the start. */
-async function startMirror({ options, stack, log, metrics, storage }: Host<HubSettings>, store: ObjectStore) {
+async function startMirror({ options, stack, log, audit, metrics, storage }: Host<HubSettings>, store: ObjectStore) {
   const { hubUpstream: url, hubTokenFile, hubRepositories: repositories = [] } = options;
   const { hubBucket: bucket = hubOptions.hubBucket.default } = options;
   const { hubRefreshMs: refreshMs = hubOptions.hubRefreshMs.default } = options;
@@ -49,7 +49,7 @@ async function startMirror({ options, stack, log, metrics, storage }: Host<HubSe
     const { record } = await findBucket(storage.context.kv, bucket, call);
     await storage.repair.room.requireInClass(classOf(record), call);
   };
-  const services = { store, requireRoom, log, counters, clock: systemClock, random: systemRandom };
+  const services = { store, requireRoom, log, audit, counters, clock: systemClock, random: systemRandom };
   const { Mirror } = await import('./mirror/mirror.ts');
   const mirror = new Mirror({ url, token, settings: { bucket, repositories, refreshMs }, ...services });
   return stack.adopt(mirror, () => mirror.stop());

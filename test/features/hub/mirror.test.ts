@@ -184,6 +184,8 @@ test('a repository that becomes gated is closed to the public, also if clients a
   resume();
   expect([await running.digest, await keysOf(s3, 'models/acme/gated/')]).toEqual(['cut', []]);
   expect([await reader.text(path), relay.downloads]).toEqual(['1', ['a', 'w.bin']]);
+  const lines = () => shared.log.filter((line) => line.includes('hub:makePrivate') && line.includes('acme/gated/'));
+  await expect.poll(lines, patiently).toEqual([expect.stringContaining('"resource":"/hub/private/models/acme/gated/')]);
 });
 
 test('the first request after a repository has become gated fetches no file for the public', async () => {

@@ -239,8 +239,20 @@ export class Exchange {
     };
     const load = { admit, link: this.#admission.link, stopCountingAsLoad: () => this.#admission.stopCountingAsLoad() };
     const source = this.#admission.readBody();
-    const audit = { requestId: this.#requestId, outcome, beginChange: () => this.#auditOf(outcome)?.begin() };
-    return { head: this.#head, client: this.#client, source, signal, ...audit, ...load };
+    const audit: Pick<SideCall, 'beginChange' | 'beginAccessChange'> = {
+      beginChange: () => this.#auditOf(outcome)?.begin(),
+      beginAccessChange: (access) => this.#auditOf(outcome)?.beginAccessChange(access),
+    };
+    return {
+      head: this.#head,
+      client: this.#client,
+      requestId: this.#requestId,
+      outcome,
+      source,
+      signal,
+      ...audit,
+      ...load,
+    };
   }
 
   async #readForm(bucket: string, outcome: Outcome): Promise<Form> {
@@ -451,6 +463,7 @@ export class Exchange {
       copySource: outcome.copySource ?? s3Api.authorizer.describeSource(head),
       versionId: outcome.versionId ?? reply?.headers['x-amz-version-id'],
       objects: reply?.objects,
+      access: outcome.access,
       isAudited: this.#audit?.isRecorded,
       remoteAddress: this.#client.address,
       forwardedTo: outcome.forwardedTo,

@@ -101,6 +101,50 @@ test('administrative changes are always recorded, writes by option, and reads ne
     expect(await resultsOf({ method: 'GET', target })).toEqual([undefined, undefined]);
 });
 
+test('every write that decides who may read an object is recorded, with the ACL and the tags', async () => {
+  await using s3Api = await startAudited();
+  const put = (key: string, headers: Record<string, string> = {}, method = 'PUT'): Ask => ({
+    method,
+    target: `/bucket/${key}`,
+    headers: Object.entries(headers),
+  });
+  const copy = (from: string, to: string, headers: Record<string, string> = {}) =>
+    put(to, { 'x-amz-copy-source': `bucket/${from}`, 'x-amz-metadata-directive': 'REPLACE', ...headers });
+  const complete = async (headers: Record<string, string>): Promise<Ask> => {
+    const [id] = elementTexts((await s3Api.ask(put('parts?uploads', headers, 'POST'))).text, 'UploadId');
+    const etag = (await s3Api.ask({ ...put(`parts?partNumber=1&uploadId=${id}`), body: 'a' })).headers.get('etag');
+    const part = `<Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
+    const body = `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
+    return { ...put(`parts?uploadId=${id}`, {}, 'POST'), body };
+  };
+  const [publish, tag] = [{ 'x-amz-acl': 'public-read' }, { 'x-amz-tagging': 'open=yes' }];
+  const [published, tagged] = [{ acl: 'public-read' }, { tags: { open: 'yes' } }];
+  const tagSet = '<Tagging><TagSet><Tag><Key>open</Key><Value>yes</Value></Tag></TagSet></Tagging>';
+  const cases: [Ask, object | undefined][] = [
+    [put('key', { 'x-amz-acl': 'private' }), undefined],
+    [copy('key', 'key'), undefined],
+    [copy('key', 'key', publish), published],
+    [copy('key', 'private-copy'), undefined],
+    [copy('key', 'key'), { acl: 'private' }],
+    [put('key', publish), published],
+    [put('key', tag), tagged],
+    [copy('key', 'inherits'), tagged],
+    [copy('key', 'key', { 'x-amz-tagging-directive': 'REPLACE' }), { tags: {} }],
+    [{ ...put('key?tagging'), body: tagSet }, tagged],
+    [put('key?tagging', {}, 'DELETE'), { tags: {} }],
+    [put('parts?uploads', publish, 'POST'), published],
+    [await complete(tag), tagged],
+    [await complete({}), undefined],
+  ];
+  for (const [request, input] of cases)
+    expect(await s3Api.linesOf(request), JSON.stringify(request)).toMatchObject(input ? [{ result: 'ok', input }] : []);
+
+  s3Api.gate.set('settings root', true);
+  for (const request of [put('key', publish), copy('key', 'key', publish)])
+    expect(await s3Api.linesOf(request)).toMatchObject([{ code: 'SlowDown' }]);
+  expect((await s3Api.storage.store.head('bucket', 'key')).acl).toBe('private');
+});
+
 test('a write is recorded with the version that it created', async () => {
   await using s3Api = await startAudited();
   await s3Api.storage.store.changeBucket('bucket', { versioning: 'enabled' });

@@ -1,10 +1,12 @@
 /**
- * Selects the S3 requests that belong in the audit log. Refusals and administrative changes always do. Writes and
- * deletes of objects do only with `includesWrites`.
+ * Selects the S3 requests that belong in the audit log. Refusals, administrative changes, and writes that decide who
+ * may read an object (access-changes.ts) always do. Other writes and deletes do only with `includesWrites`.
  */
 
+import { throwIfAborted } from '../../../base/async/abort.ts';
 import type { AuditEntry, AuditLog, AuditRoom } from '../../../base/observe/audit.ts';
 import { anonymousTeam } from '../../../base/team.ts';
+import type { BeginAccessChange } from '../access-changes.ts';
 import { type S3Code, s3Codes } from '../errors.ts';
 import type { ObjectAudit, ObjectResult } from '../operation.ts';
 import type { Outcome, RequestRecord } from './request-record.ts';
@@ -18,12 +20,8 @@ export type S3Audit = { readonly log: AuditLog; readonly includesWrites: boolean
 const dataActions: ReadonlySet<RequestRecord['action']> = new Set([
   's3:AbortMultipartUpload',
   's3:DeleteObject',
-  's3:DeleteObjectTagging',
   's3:DeleteObjectVersion',
-  's3:DeleteObjectVersionTagging',
   's3:PutObject',
-  's3:PutObjectTagging',
-  's3:PutObjectVersionTagging',
 ] as const);
 
 /** These operations need only the actions above, but they decide who sees a repository, or destroy its history. */
@@ -76,6 +74,13 @@ export class RequestAudit implements ObjectAudit {
     if (this.#admitted === undefined) admit();
     return this.#admitted;
   }
+
+  readonly beginAccessChange: BeginAccessChange = (access) => {
+    // The work of a late reply can outlive its request, whose line could then no longer be written.
+    throwIfAborted(this.#request.signal);
+    this.#request.outcome.access = access;
+    return this.begin();
+  };
 
   awaitRoom(): Promise<void> | undefined {
     const room = this.#room();
@@ -143,14 +148,14 @@ function needsNoLine({ forwardedTo, code }: RequestRecord): boolean {
 /** Returns undefined unless the request is a change that must be audited. */
 function roomOf(
   method: string,
-  { operation, action, team = anonymousTeam }: Pick<Outcome, 'operation' | 'action' | 'team'>,
+  { operation, action, access, team = anonymousTeam }: Pick<Outcome, 'operation' | 'action' | 'access' | 'team'>,
   { includesWrites }: S3Audit,
 ): AuditRoom | undefined {
   if (operation === undefined) return undefined;
   if (action?.startsWith('sts:')) return `sessions ${team}`;
   // The Hub API also reads with POST.
   if (readMethods.includes(method) || action === 's3:GetObject') return undefined;
-  if (!dataActions.has(action) || hubAdministration.has(operation)) return `settings ${team}`;
+  if (!dataActions.has(action) || hubAdministration.has(operation) || access !== undefined) return `settings ${team}`;
   return includesWrites ? `writes ${team}` : undefined;
 }
 
@@ -163,6 +168,7 @@ function entryOf(record: RequestRecord): AuditEntry {
     resource: resourceOf(record),
     version_id: record.versionId,
     copy_source: record.copySource,
+    ...(record.access && { input: record.access }),
     result: resultOf(record),
     code: record.code,
     reason: record.error?.message,

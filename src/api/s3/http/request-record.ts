@@ -2,6 +2,7 @@
 
 import type { CopysetError } from '../../../base/errors.ts';
 import type { Action } from '../../../store/access/action.ts';
+import type { ObjectAccess } from '../access-changes.ts';
 import type { ObjectResult, Reply } from '../operation.ts';
 import type { Target } from '../request.ts';
 
@@ -18,6 +19,8 @@ export type RequestRecord = {
   /** The version that the request named or created. */
   readonly versionId?: string | undefined;
   readonly objects?: readonly ObjectResult[] | undefined;
+  /** Set if the request decides who may read an object. */
+  readonly access?: ObjectAccess | undefined;
   /** Whether the request has begun a change, and therefore has its line in the audit log already. */
   readonly isAudited?: boolean | undefined;
   /** The address of the client. Behind a trusted proxy, this is the address that the proxy reports. */
@@ -57,6 +60,7 @@ export type Outcome = {
   action?: RequestRecord['action'];
   target?: Target;
   copySource?: string;
+  access?: ObjectAccess | undefined;
   versionId?: string | undefined;
   accessKeyId?: string | undefined;
   team?: string | undefined;

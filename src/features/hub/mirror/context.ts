@@ -1,6 +1,7 @@
 /** What all work of the mirror in the main thread shares. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
+import type { AuditLog } from '../../../base/observe/audit.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { Cause, MirrorSettings } from './contract.ts';
 import type { LocalNamespaces } from './local-namespaces.ts';
@@ -11,6 +12,7 @@ export type MirrorContext = {
   readonly upstream: Upstream;
   readonly localNamespaces: LocalNamespaces;
   readonly clock: Clock;
+  readonly audit: AuditLog;
   /** Rejects with `disk.full` if a fetch would take the space that is kept for uploads. */
   readonly requireRoom: (options: CallOptions) => Promise<void>;
   /** Names this process as the holder of a lock. */

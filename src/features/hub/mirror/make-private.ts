@@ -12,12 +12,18 @@
 import { type RepositoryName, repositoryKey, repositoryPrefix } from '../../../clients/hub/format/layout.ts';
 import { type HubBucket, orMissing } from '../hub-bucket.ts';
 import { objectsBelow } from '../listings.ts';
+import type { MirrorContext } from './context.ts';
 import { isMirror } from './contract.ts';
 
 type Reason = { readonly isGated: boolean; readonly isPrivate?: boolean };
 
 /** Does nothing unless the bucket has a public mirror of this name. */
-export async function makePrivate(bucket: HubBucket, { type, id }: RepositoryName, reason: Reason): Promise<void> {
+export async function makePrivate(
+  { audit }: MirrorContext,
+  bucket: HubBucket,
+  { type, id }: RepositoryName,
+  reason: Reason,
+): Promise<void> {
   const { store, name, options } = bucket;
   const [from, to] = [
     { type, id, isPrivate: false },
@@ -26,7 +32,14 @@ export async function makePrivate(bucket: HubBucket, { type, id }: RepositoryNam
   const stored = await bucket.readRepository(from);
   if (stored === undefined || !isMirror(stored)) return;
   const isGated = reason.isGated && reason.isPrivate !== true;
-  await bucket.writeRepository(to, { ...stored.document, isGated, isMoving: true });
+  if (await bucket.writeRepository(to, { ...stored.document, isGated, isMoving: true })) {
+    // This is a note, because a log that is not read must not keep the repository public.
+    const places = { resource: `/${name}/${repositoryKey(to)}`, copy_source: `/${name}/${repositoryKey(from)}` };
+    audit.note(
+      { who: 'mirror', action: 'hub:makePrivate', ...places, result: 'started', source: 'upstream' },
+      'mirror',
+    );
+  }
   const isMoving = (await bucket.readRepository(to))?.document.isMoving === true;
   const prefix = repositoryPrefix(from);
   for await (const { key } of objectsBelow(bucket, prefix)) {

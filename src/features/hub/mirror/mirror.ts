@@ -23,6 +23,7 @@ type MirrorOptions = UpstreamOptions & {
   readonly settings: MirrorSettings;
   readonly store: ObjectStore;
   readonly log: Log;
+  readonly audit: MirrorContext['audit'];
   readonly requireRoom: MirrorContext['requireRoom'];
 };
 
@@ -38,7 +39,7 @@ export class Mirror {
   readonly #stopping = new AbortController();
 
   constructor(options: MirrorOptions) {
-    const { settings, clock, random, requireRoom } = options;
+    const { settings, clock, random, audit, requireRoom } = options;
     this.settings = settings;
     this.#options = options;
     const localNamespaces = new LocalNamespaces(clock);
@@ -49,6 +50,7 @@ export class Mirror {
     const context = {
       settings,
       clock,
+      audit,
       holder,
       requireRoom,
       localNamespaces,

@@ -87,7 +87,7 @@ export class Revisions {
     if (place.isPrivate || !this.#context.upstream.hasToken) return;
     const info = await this.describe({ name: place, revision: commit }, cause, bucket.options);
     if (!info.isPrivate && !info.isGated) return;
-    await makePrivate(bucket, place, info);
+    await makePrivate(this.#context, bucket, place, info);
     throw hubError('Conflict', `${place.id} has just become private or gated; try again`);
   }
 
@@ -130,7 +130,7 @@ export class Revisions {
       const added = await storeRevision(this.#context, bucket, { ...request, info });
       if (added !== undefined && request.isStored) this.#onMoved(added, cause);
     } catch (error) {
-      if (refusalOf(error) === 'GatedRepo') await makePrivate(bucket, request.name, { isGated: true });
+      if (refusalOf(error) === 'GatedRepo') await makePrivate(this.#context, bucket, request.name, { isGated: true });
       throw error;
     }
   }

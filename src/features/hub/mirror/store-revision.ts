@@ -38,7 +38,7 @@ export async function storeRevision(
       await context.localNamespaces.refuse(bucket, namespace);
   };
   await refuseLocal();
-  if (info.isPrivate || info.isGated) await makePrivate(bucket, target, info);
+  if (info.isPrivate || info.isGated) await makePrivate(context, bucket, target, info);
   const stored = await readEither({ bucket }, target);
   const place = { ...target, isPrivate: stored?.isPrivate === true || info.isPrivate || info.isGated };
   const empty = emptyDocument(context, info);
