@@ -49,6 +49,11 @@ export function fitsNow(memory: BodyMemory, sizes: readonly number[]): boolean {
   return !reservations.includes(undefined);
 }
 
+/** Reserves the memory for a stored block. A block that exceeds the largest reservation gets that much. */
+export function acquireForBlock(memory: BodyMemory, bytes: number, options: CallOptions): Promise<Reservation> {
+  return memory.acquire(Math.min(Math.max(1, bytes), memory.maxBytes), options);
+}
+
 export type MemoryBudgetOptions = ShareOptions & {
   readonly clock: Clock;
   /** The maximum time that a new request waits for memory, including the `waitedMs` of its requester. */

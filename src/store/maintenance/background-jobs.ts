@@ -27,7 +27,7 @@ import { FormerHolders, freeSpaceRound, type Listings } from './free-space.ts';
 import { maintainJournals } from './journal-monitor.ts';
 import { JournalScrubber } from './journal-scrubber.ts';
 import { LogTrimmer } from './log-trimmer.ts';
-import { moveRound } from './move-buckets.ts';
+import { startMovers } from './move-buckets.ts';
 import { removeOrphanRecords } from './orphan-records.ts';
 import { PendingQuotas } from './pending-quotas.ts';
 import { repairRound } from './repair.ts';
@@ -86,7 +86,6 @@ const minSilentGraceMs = 60_000;
 const takeBackPauseMs = 2_000;
 const monitorPauseMs = 1_000;
 const repairPauseMs = 2_000;
-const movePauseMs = 2_000;
 const watchPauseMs = 10_000;
 const journalPauseMs = 2_000;
 /**
@@ -100,7 +99,7 @@ const freeSpacePauseMs = 5_000;
 /** How often to check whether the silent holders of a scrub's partitions are back. */
 const compareAgainMs = 10_000;
 
-/** The pause after a failed move or scrub. By then, a volume may have returned or have space again. */
+/** The pause after a failed scrub. By then, a volume may have returned or have space again. */
 const retryMs = 60_000;
 
 /** Data needs protection with an old catalog too. The volumes then refuse all deletes; see catalog-history.ts. */
@@ -246,11 +245,7 @@ function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): vo
   // While the catalog is old, no blocks are deleted, so a rewritten object would take twice its space.
   const rewriting = { on: 'coordinator', withOldCatalog: 'pause', stalledAfterMs: dayMs } as const;
   const expiring = { on: 'coordinator', withOldCatalog: 'run' } as const;
-  runner.every(
-    'object mover',
-    { ...rewriting, pauseMs: movePauseMs, retryMs, advancedAtMs: () => jobs.advancedAtMs('move') },
-    ({ signal }) => moveRound(storage, jobs, signal),
-  );
+  startMovers(storage, jobs, runner);
   const cutErrors = new Map<string, CopysetError>();
   runner.every(
     'tensor cutter',

@@ -1,10 +1,12 @@
 import { counted } from '../../base/counted.ts';
-import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import type { BackgroundJob, JobRules, JobRunner } from '../../base/jobs/runner.ts';
+import { dayMs } from '../../base/units.ts';
 import { allMoves, type MoveRecord, moveCodec } from '../catalog/records/move.ts';
 import { collectRecords, type Stored, scanRecords } from '../catalog/stored.ts';
-import { type MoveProgress, moveObjects } from '../object/move-objects.ts';
+import { type MoveProgress, type MoveResult, moveObjects } from '../object/move-objects.ts';
 import { Pacer } from '../replica/core/pacing.ts';
 import { type Storage, usersAreServed } from '../startup/storage.ts';
 import { obstacleToMove } from './move-gate.ts';
@@ -17,18 +19,34 @@ const retryMs = 5_000;
  * blocks although they report room.
  */
 const fullTimeoutMs = 90_000;
+const minuteMs = 60_000;
 
-export async function moveRound(storage: Storage, jobs: Jobs, signal: AbortSignal): Promise<void> {
-  const moves = await collectRecords(storage.context.kv, moveCodec, allMoves, { signal });
-  const running = moves.map(({ bucket }) => jobs.finished(startMove(storage, jobs, bucket), { signal }));
-  const ended = await Promise.allSettled(running);
-  const [error] = ended.flatMap((end) => (end.status === 'rejected' ? toCopysetError(end.reason) : []));
-  if (error !== undefined) throw error;
+/** While the catalog is old, no blocks are deleted, so a moved object would take twice its space. */
+const rules: JobRules = { on: 'coordinator', withOldCatalog: 'pause', pauseMs: 2_000 };
+
+/** Each bucket gets a background job of its own, so that a long move neither hides nor delays one that has failed. */
+export function startMovers(storage: Storage, jobs: Jobs, runner: JobRunner): void {
+  const movers = new Map<string, BackgroundJob>();
+  const moving = { ...rules, retryMs: minuteMs, stalledAfterMs: dayMs, advancedAtMs: () => jobs.advancedAtMs('move') };
+  const startMover = (bucket: string) =>
+    runner.group({ subject: { bucket } }).every('object mover', moving, async ({ signal }) => {
+      if (await findMove(storage, bucket, signal)) await jobs.finished(startMove(storage, jobs, bucket), { signal });
+    });
+  runner.every('search for moves', rules, async (call) => {
+    const moves = await collectRecords(storage.context.kv, moveCodec, allMoves, call);
+    const buckets = new Set(moves.map(({ bucket }) => bucket));
+    for (const bucket of buckets.difference(movers)) movers.set(bucket, startMover(bucket));
+    for (const [bucket, mover] of movers) {
+      if (buckets.has(bucket)) continue;
+      movers.delete(bucket);
+      await mover.stop();
+    }
+  });
 }
 
 /**
  * Starts the job that moves a bucket, unless it is already running, and returns the job's id. The job fails if some
- * objects have no intact copy, or if there is no space for them.
+ * objects have no intact copy, if there is no space for them, or if every pass for a minute has had another error.
  */
 export function startMove(storage: Storage, jobs: Jobs, bucket: string): string {
   return jobs.start({ kind: 'move', bucket, unit: 'bytes' }, (job) => moveBucket(storage, bucket, job));
@@ -36,11 +54,17 @@ export function startMove(storage: Storage, jobs: Jobs, bucket: string): string 
 
 async function moveBucket(storage: Storage, bucket: string, job: JobControl): Promise<void> {
   const progress = progressOf(storage, job);
+  const { clock } = storage.repair;
+  let failingSinceMs: number | undefined;
   for (;;) {
     const move = await findMove(storage, bucket, job.signal);
     if (move === undefined) return;
-    const { left, unreadable, problems } = await moveObjects(storage.context, move, progress, job);
-    if (left > 0) await storage.repair.clock.sleep(retryMs, job);
+    const { left, unreadable, problems, failure } = await moveObjects(storage.context, move, progress, job);
+    // A restart or an election must not end the command that watches the move.
+    failingSinceMs = failure && (failingSinceMs ?? clock.monotonicMs());
+    if (failure !== undefined && clock.monotonicMs() - (failingSinceMs ?? 0) >= minuteMs)
+      throw notMoved(bucket, failure);
+    if (left > 0) await clock.sleep(retryMs, job);
     else if (unreadable > 0) {
       for (const { key, problem } of problems) job.find({ where: `s3://${bucket}/${key}`, problem });
       throw new CopysetError(
@@ -51,6 +75,13 @@ async function moveBucket(storage: Storage, bucket: string, job: JobControl): Pr
       );
     }
   }
+}
+
+function notMoved(bucket: string, { key, error }: NonNullable<MoveResult['failure']>): CopysetError {
+  const problem = `Some objects did not move, and the move tries again every minute: ${error.message}`;
+  return new CopysetError(error.code, `${problem} (${error.hint}). One of them is s3://${bucket}/${key}`, {
+    cause: error,
+  });
 }
 
 async function findMove(

@@ -6,7 +6,7 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { MemoryBudget } from '../../base/async/memory-budget.ts';
+import { acquireForBlock, MemoryBudget } from '../../base/async/memory-budget.ts';
 import { unlimitedTurns } from '../../base/async/turns.ts';
 import { giveAtEnd } from '../../base/block-memory.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
@@ -211,7 +211,7 @@ async function shareContent(
   const share = async (ref: BlockRef) => {
     await costs.add(sharedBlockBytes);
     if (await session.tryShare(ref, options)) return;
-    using _memory = await context.memory.acquire(Math.max(1, ref.bytes), options);
+    using _memory = await acquireForBlock(context.memory, ref.bytes, options);
     await session.adopt(ref, options);
   };
   const readNode = async (block: BlockLocation) => {
@@ -234,7 +234,7 @@ export async function moveContent(
 ): Promise<Content> {
   const move = async (ref: BlockRef) => {
     await context.pace?.pay(ref.bytes, options);
-    using _memory = await context.memory.acquire(ref.bytes, options);
+    using _memory = await acquireForBlock(context.memory, ref.bytes, options);
     const block = { name: ref.name, classId: source.classId };
     // The write hashes the bytes anyway. Without a range, the read would do so, too.
     const range = { from: 0, to: ref.bytes, of: ref.bytes };

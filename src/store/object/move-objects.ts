@@ -6,7 +6,7 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
-import { type CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { type BucketRecord, classOf, fullQuorumOf } from '../catalog/records/bucket.ts';
 import type { MoveRecord } from '../catalog/records/move.ts';
@@ -47,6 +47,8 @@ export type MoveResult = {
   readonly unreadable: number;
   /** The keys and error messages of the first `maxProblems` unreadable objects. */
   readonly problems: readonly { readonly key: string; readonly problem: string }[];
+  /** The first of the `left` objects that has failed for another reason than space. */
+  readonly failure?: { readonly key: string; readonly error: CopysetError } | undefined;
 };
 
 const maxProblems = 1_000;
@@ -82,6 +84,7 @@ async function moveAll(
   const misplaced = new MisplacedVersions(context, bucket, stamp, options);
   progress.expect(await misplaced.begin());
   let isReplaced = false;
+  let failure: MoveResult['failure'];
   const work = async (version: Stored<VersionRecord>) => {
     const outcome = await moveVersion(context, bucket, version, options);
     isReplaced ||= outcome === 'replaced';
@@ -92,6 +95,9 @@ async function moveAll(
     else if (outcome.code === 'disk.full') {
       left += 1;
       progress.onFull(outcome);
+    } else if (outcome.code !== 'block.unavailable') {
+      left += 1;
+      failure ??= { key: version.record.key, error: outcome };
     } else {
       unreadable += 1;
       if (problems.length < maxProblems) problems.push({ key: version.record.key, problem: outcome.message });
@@ -109,7 +115,7 @@ async function moveAll(
   const maxBytes = progress.wasFull?.() ? largeBytes : bounds.maxBytes;
   await eachBounded(untilStopped(), { ...bounds, maxBytes }, work, options);
   await misplaced.end({ isComplete: left + unreadable === 0 });
-  return { left, unreadable, problems };
+  return { left, unreadable, problems, failure };
 }
 
 /** Returns the bucket that is being moved, or undefined if it has been deleted. */
@@ -128,9 +134,8 @@ async function bucketOf(
 }
 
 /**
- * Moves one version and returns true on success. Returns false if the move must be tried again, which includes the case
- * that the version was changed or deleted in the meantime. Returns an error if there is no space or if a block has no
- * intact copy, and `replaced` if the bucket has been given yet another class.
+ * Moves one version and returns true on success. Returns false if the version was changed or deleted in the meantime,
+ * and `replaced` if the bucket has been given yet another class. An error is returned, so that the others still move.
  */
 async function moveVersion(
   context: ObjectContext,
@@ -154,7 +159,7 @@ async function moveVersion(
   } catch (error) {
     throwIfBug(error);
     if (isCopysetError(error, 'request.aborted', 'closed')) throw error;
-    return isCopysetError(error, 'block.unavailable', 'disk.full') && error;
+    return toCopysetError(error);
   } finally {
     session.end();
   }

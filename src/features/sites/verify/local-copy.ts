@@ -1,6 +1,7 @@
 /** Reads this site's copy of a bucket for a verification: its records, their digests, and which have lost blocks. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { acquireForBlock } from '../../../base/async/memory-budget.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import { Steps } from '../../../base/async/steps.ts';
 import { give } from '../../../base/block-memory.ts';
@@ -116,7 +117,7 @@ export class LocalCopy {
 
   async canRead(block: BlockLocation): Promise<boolean> {
     const { blocks, memory } = this.#parts.context;
-    using _ = await memory.acquire(block.bytes ?? 1, this.#call);
+    using _ = await acquireForBlock(memory, block.bytes ?? 1, this.#call);
     return await blocks
       .read(block, { ...this.#call, skipsTiers: true })
       .then(give)
