@@ -5,12 +5,13 @@ import { expect, onTestFinished, test } from 'vitest';
 import { newId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { missingMark } from '../../src/store/catalog/history.ts';
+import { attachmentKey } from '../../src/store/catalog/records/attachment.ts';
 import { startEtcd } from '../../tools/engines/etcd.ts';
 import { notifying, Receiver } from '../features/events/receiver.ts';
 import { ServedSite } from '../store/cluster/served-site.ts';
 import { testFolder } from '../store/encryption/support.ts';
 import { remedyByHand, untilReported } from '../support/advice.ts';
-import { TestSite } from '../support/joined-sites.ts';
+import { startJoinedSites, TestSite } from '../support/joined-sites.ts';
 import { withCatalog } from '../support/stopped-catalog.ts';
 import { testCertificate } from '../support/test-certificate.ts';
 import { TestEdge } from '../support/test-edge.ts';
@@ -67,6 +68,18 @@ test('a node reports the failing job of another node', async () => {
   await expect
     .poll(read, { timeout: 120_000, interval: 2_000 })
     .toMatchObject([{ about: { node: 'a' }, message: expect.stringContaining(pem) }]);
+});
+
+test('a site reports that it cannot copy the targets and edges of another one', async () => {
+  await using sites = await startJoinedSites(['a', 'b']);
+  await sites.b.stop();
+  const damaged = { key: attachmentKey(newId<string>(systemRandom)), value: Uint8Array.of(0) };
+  await withCatalog(sites.b.directory, (kv) => kv.commit({ put: [damaged] }));
+  await sites.b.start();
+  const read = async () => (await sites.a.admin.status()).issues?.filter(({ code }) => code === 'job.failing');
+  await expect
+    .poll(read, { timeout: 120_000, interval: 2_000 })
+    .toMatchObject([{ message: expect.stringContaining('Cannot copy the targets and edges of site b') }]);
 });
 
 test('events wait until the operator has accepted an old catalog', async () => {

@@ -172,6 +172,7 @@ async function storeStatus(parts: ServiceParts, surveys: Surveys, options: CallO
   const storeIssues = storeProblems({
     storage,
     ...measured,
+    searchFailure: data.searchFailure,
     buckets,
     classes,
     restored: reports.flatMap((report) => report.restored),
@@ -244,7 +245,8 @@ async function dataHealth(parts: ServiceParts, { losses, space }: Surveys, sourc
     classStatuses(storage, { ...measured, buckets, question, space }, options),
     isOneDisk ? [] : unbalancedVolumes(storage, volumes, options),
   ]);
-  return { measured, buckets, classes, underReplicatedBlocks, repairSummary: holdings.backlog, isOneDisk, unbalanced };
+  const progress = { repairSummary: holdings.backlog, searchFailure: losses.failure };
+  return { measured, buckets, classes, underReplicatedBlocks, ...progress, isOneDisk, unbalanced };
 }
 
 type HealthSources = {

@@ -2,6 +2,7 @@
 
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
+import type { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
 import { shellWord } from '../../base/shell-word.ts';
@@ -21,6 +22,8 @@ import { codeProblems } from './code-problems.ts';
 import { nodeProblems, offlineWithNode } from './site-status.ts';
 
 export type ProblemSources = {
+  /** Why the last search for lost data has failed, if it has. */
+  readonly searchFailure?: CopysetError | undefined;
   readonly storage: Storage;
   /** The lost data, or undefined while the search for it is running. */
   readonly lost: LostData | undefined;
@@ -56,13 +59,14 @@ export function storeProblems({
   jobs = [],
   topology,
   backupUrl,
+  searchFailure,
 }: ProblemSources): Issue[] {
   const explained = offlineWithNode(volumes, nodes);
   const ofSpace = spaceProblem(catalog.space);
   const lostNodes = nodes.flatMap(({ name, state, disks }) => (disks === 'lost' && state === 'down' ? name : []));
   return [
     ...(readOnly === undefined ? [] : [readOnly]),
-    ...lostData(lost, backupUrl),
+    ...(lost === undefined ? [searching(searchFailure)] : lostData(lost, backupUrl)),
     ...nodeProblems(nodes, volumes),
     ...(topology === undefined ? [] : [issue('node.labels', {}, topology)]),
     ...shortClasses(storage, buckets),
@@ -98,9 +102,17 @@ export function describeLoss({ objects, blocks }: LostData): string {
   return `${counted(blocks, 'block has', 'blocks have')} no intact copy, which affects ${counted(objects, 'object')}`;
 }
 
-function lostData(lost: LostData | undefined, backupUrl = 'URL'): Issue[] {
-  const searching = 'Some data may have no copy on the available volumes. The search for it is running.';
-  if (lost === undefined) return [issue('data.searching', {}, searching)];
+/** The message of the error is left out, because it can quote anything in the store. */
+function searching(failure: CopysetError | undefined): Issue {
+  const state = failure === undefined ? 'is running' : `has failed (${failure.code}), and is repeated: ${failure.hint}`;
+  return issue(
+    'data.searching',
+    {},
+    `Some data may have no copy on the available volumes. The search for it ${state}.`,
+  );
+}
+
+function lostData(lost: LostData, backupUrl = 'URL'): Issue[] {
   if (lost.objects === 0) return [];
   const buckets = bucketsOf(lost.examples);
   const [bucket = 'BUCKET'] = buckets;

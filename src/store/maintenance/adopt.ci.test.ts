@@ -2,7 +2,9 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { FaultSchedule } from '../../base/fault-schedule.ts';
 import { newId } from '../../base/ids.ts';
 import { silentLog } from '../../base/observe/log.ts';
@@ -15,8 +17,10 @@ import { entryOf } from '../startup/prepare-store.ts';
 import { withVolumeFaults } from '../volume/faults/faulty-volume.ts';
 import { lockPath } from '../volume/file/paths.ts';
 import type { Volume } from '../volume/volume.ts';
+import { wrapVolume } from '../volume/wrap-volume.ts';
 import { reopenVolumes } from './adopt.ts';
 import { allDuties } from './duties.ts';
+import { TakeBack } from './take-back.ts';
 
 let path: string;
 
@@ -62,6 +66,26 @@ it('a volume that returns but hangs while it is closed is used again after a lat
   hang.resolve();
   await expect.poll(() => round(false).then(() => registered.volume)).toBeDefined();
   await expect(registered.volume?.check()).resolves.toBeUndefined();
+  await directory.close();
+});
+
+it('a lost volume that is back but fails its check is reported until it is forgotten', async () => {
+  const check = () => Promise.reject(new CopysetError('disk.io', 'a bad sector'));
+  const shared = { clock: systemClock, random: systemRandom, log: silentLog };
+  const meter = (volume: Volume) => wrapVolume(volume, { check });
+  const directory = await openDirectory({ home: openOsDisk(path), path, initialVolumes: 1, ...shared, meter });
+  const [known] = directory.known as [KnownVolume];
+  const memory = await startMemoryStorage({ volumes: 3 });
+  memory.registry.set({ ...entryOf(known, systemClock, {}), state: 'lost', cause: 'offline' }, undefined);
+  const storage = { ...memory, layouts: memory.repair.layouts };
+  const positions = { forget: async () => {}, compare: async () => {} };
+  const takeBack = new TakeBack({ storage, directory, positions, duties: allDuties, log: silentLog, onReturn() {} });
+  const round = () => takeBack.round(new AbortController().signal);
+
+  // The second round falls into the pause between two attempts.
+  for (const _ of [1, 2]) await expect(round()).rejects.toThrow('is back, but cannot be used: a bad sector');
+  memory.registry.delete(known.id);
+  await round();
   await directory.close();
 });
 

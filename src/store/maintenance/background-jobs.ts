@@ -30,7 +30,7 @@ import { LogTrimmer } from './log-trimmer.ts';
 import { startMovers } from './move-buckets.ts';
 import { removeOrphanRecords } from './orphan-records.ts';
 import { PendingQuotas } from './pending-quotas.ts';
-import { repairRound } from './repair.ts';
+import { type RepairShare, repairRound } from './repair.ts';
 import { ScrubSchedule } from './scrub-schedule.ts';
 import { suggestsDamage } from './scrubber.ts';
 import { SharedDisks } from './shared-disks.ts';
@@ -177,7 +177,18 @@ function startRepairing(options: BackgroundOptions, runner: JobRunner): Backgrou
   const { storage, jobs, duties } = options;
   const { queue } = storage.repair;
   runner.every('summary of repairs', { ...everywhere, pauseMs: () => queue.pauseMs }, (call) => queue.round(call));
-  const share = { isOwn: (id: VolumeId) => duties.fills(id), bytesPerSecond: options.repairRate };
+  // The round of the repair may move partitions for days, and would report a failure of the queue only then.
+  let queueFailure: CopysetError | undefined;
+  runner.every('repair queue', { ...everywhere, pauseMs: watchPauseMs }, async () => {
+    if (queueFailure !== undefined) throw queueFailure;
+  });
+  const share: RepairShare = {
+    isOwn: (id) => duties.fills(id),
+    bytesPerSecond: options.repairRate,
+    onQueuePass: (failure) => {
+      queueFailure = failure;
+    },
+  };
   return runner.every(
     'repair',
     { ...urgent, pauseMs: repairPauseMs, stalledAfterMs: hourMs, advancedAtMs: () => jobs.advancedAtMs('repair') },
@@ -361,5 +372,6 @@ function startScrubbing(options: BackgroundOptions, runner: JobRunner): ScrubSch
   // Every attempt lists the volumes, so the pause after a failure may grow to an hour.
   const pauseMs = () => (schedule.isUnfinished ? Math.min(hourMs, scrubPeriodMs) : scrubPauseMs);
   runner.every('scrubber', { ...listing, pauseMs, advancedAtMs }, (call) => schedule.round(call));
+  runner.every('scrub of a volume', { ...everywhere, pauseMs: watchPauseMs }, async () => schedule.checkAttempts());
   return schedule;
 }

@@ -7,6 +7,7 @@ import { damage, putBlock, volumeOf } from '../../../test/support/replicated-blo
 import { present } from '../../base/assert.ts';
 import { type JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import { placeBucket } from '../catalog/buckets.ts';
+import { allRepairs } from '../catalog/records/repair-entry.ts';
 import { enqueueRepairs, scanRepairQueue } from '../catalog/repair-queue.ts';
 import { changeVolumes } from '../replica/change-volumes.ts';
 import { wanted } from '../replica/core/wanted.ts';
@@ -14,6 +15,7 @@ import { readHoldings } from '../replica/holdings.ts';
 import { isOnlyOn, seemsIntact } from '../replica/readability.ts';
 import { scrubsPerFullCheck } from '../replica/scrub-fragments.ts';
 import { sealBlock } from '../volume/stored-form.ts';
+import { wrapVolume } from '../volume/wrap-volume.ts';
 import { countLost } from './loss-search.ts';
 import { findMissingSince } from './missing-copies.ts';
 import { startMove } from './move-buckets.ts';
@@ -172,6 +174,19 @@ describe('an object', () => {
     expect(await lostObjects()).toBe(1);
     expect(await site.places()).toBe('a0! b1! c2! d3 e4 f5');
   });
+});
+
+test('a repair queue that cannot be read is reported before the partitions have moved', async () => {
+  await site.store(whole);
+  await site.plan('gbcdef');
+  const reported = Promise.withResolvers<unknown>();
+  const target = site.volume('g');
+  const slow = wrapVolume(target, { put: (...given) => reported.promise.then(() => target.put(...given)) });
+  present(site.storage.registry.get(target.id), 'a volume').volume = slow;
+  await site.storage.kv.commit({ put: [{ key: allRepairs.from, value: Uint8Array.of(0) }] });
+  const repairing = repairAll(site.storage, job, { onQueuePass: reported.resolve });
+  await expect(repairing).rejects.toBeDefined();
+  expect(await reported.promise).toMatchObject({ code: 'format.damaged' });
 });
 
 test('a small block with only one parity fragment is not lost, and is repaired', async () => {

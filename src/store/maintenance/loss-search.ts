@@ -11,7 +11,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { emptyBytes } from '../../base/bytes.ts';
 import { deadline } from '../../base/clock.ts';
-import { throwIfBug } from '../../base/errors.ts';
+import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { LostData, LostObject } from '../../clients/admin/object-data.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
@@ -136,6 +136,8 @@ type Result = Progress & { readonly tookMs: number; readonly validUntilMs: numbe
  * position is stored, because another process could not tell whether the volumes had returned in between.
  */
 export class LossSearch {
+  /** Why the last search has failed, if it has. */
+  failure: CopysetError | undefined;
   readonly #storage: Storage;
   readonly #jobs: Jobs;
   readonly #findGarbage: FindGarbage;
@@ -162,6 +164,7 @@ export class LossSearch {
     if (!this.#isAtRisk) {
       this.#unfinished = undefined;
       this.#last = undefined;
+      this.failure = undefined;
       return nothingLost;
     }
     const { revision } = await kv.status(options);
@@ -196,9 +199,15 @@ export class LossSearch {
   }
 
   async #search(initial: Risk, job: JobControl): Promise<void> {
-    for (let risk = initial; !(await this.#searchWhileSteady(risk, job)) && this.#isAtRisk; ) {
-      const holdings = await summarizeHoldings(this.#storage, job);
-      risk = await findRisk(this.#storage, { signal: job.signal, holdings });
+    try {
+      for (let risk = initial; !(await this.#searchWhileSteady(risk, job)) && this.#isAtRisk; ) {
+        const holdings = await summarizeHoldings(this.#storage, job);
+        risk = await findRisk(this.#storage, { signal: job.signal, holdings });
+      }
+      this.failure = undefined;
+    } catch (error) {
+      this.failure = toCopysetError(error);
+      throw error;
     }
   }
 

@@ -7,7 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { allDone } from '../../base/async/promises.ts';
 import { partitionCount, partitionOf } from '../../base/block-name.ts';
 import { settlesWithin } from '../../base/clock.ts';
-import { throwIfBug } from '../../base/errors.ts';
+import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import { repairMemory } from '../../base/memory-needs.ts';
@@ -38,6 +38,8 @@ export type RepairShare = {
   readonly isOwn?: (id: VolumeId) => boolean;
   /** The most that is written to one volume per second. By default, there is no limit. */
   readonly bytesPerSecond?: number | undefined;
+  /** Gets the error of each pass over the queue that fails while partitions move, and undefined when that is over. */
+  readonly onQueuePass?: ((failure: CopysetError | undefined) => void) | undefined;
 };
 
 /**
@@ -138,7 +140,7 @@ export async function repairAll(storage: Storage, job: JobControl, share: Repair
   const restMs = () => Math.min(rest.maxMsIfLong, rest.factor * readingMs) - queuePauseMs;
   const [{ stuck }, report] = await allDone([
     moving,
-    repeatWhile(storage, moving, { ...call, restMs }, async () => {
+    repeatWhile(storage, moving, { ...call, restMs, onRun: share.onQueuePass }, async () => {
       const beganMs = repair.clock.monotonicMs();
       const { entries, targets } = await countOwnRepairs(storage, call);
       readingMs = await timeForLongQueue(storage, beganMs, call);
@@ -151,22 +153,34 @@ export async function repairAll(storage: Storage, job: JobControl, share: Repair
   return stuck === 0 && report.left > 0 && report.left === report.unreadable;
 }
 
-/** Runs `work` again and again while `other` runs, and once more afterwards. Only that last run's outcome counts. */
+/** Runs `work` again and again while `other` runs, and once more afterwards. `onRun` gets the failures before that. */
 async function repeatWhile<T>(
   storage: Storage,
   other: Promise<unknown>,
-  { restMs, ...call }: QueueOptions & { readonly restMs: () => number },
+  {
+    restMs,
+    onRun,
+    ...call
+  }: QueueOptions & { readonly restMs: () => number; readonly onRun: RepairShare['onQueuePass'] },
   work: () => Promise<T>,
 ): Promise<T> {
   const { kv, clock } = storage.repair;
   const { signal } = call;
   const endsWithin = (ms: number) => settlesWithin(other, ms, { clock, signal });
+  const noteFailure = (error: unknown) => {
+    throwIfBug(error);
+    onRun?.(toCopysetError(error));
+  };
   const workAndRest = async () => {
     const { revision } = await kv.status({ signal });
-    await work().catch(throwIfBug);
+    await work().then(() => onRun?.(undefined), noteFailure);
     await restUnlessUrgent(storage, { ms: restMs(), revision, endsWithin }, call);
   };
-  while (!(await endsWithin(queuePauseMs))) await workAndRest().catch(throwIfBug);
+  try {
+    while (!(await endsWithin(queuePauseMs))) await workAndRest().catch(noteFailure);
+  } finally {
+    onRun?.(undefined);
+  }
   return work();
 }
 

@@ -44,7 +44,7 @@ async function start(scrubPeriodMs = dayMs) {
     const jobs = new Jobs(clock);
     const storage = { ...memory, layouts: memory.repair.layouts };
     const schedule = new ScrubSchedule({ storage, jobs, scrubPeriodMs, duties: { isCoordinator: () => true } });
-    return { jobs, round: () => schedule.round({}).catch(throwIfBug) };
+    return { jobs, schedule, round: () => schedule.round({}).catch(throwIfBug) };
   };
   const scrubs = () => memory.registry.all().map(({ entry }) => entry.scrubs ?? 0);
   return { kv: memory.kv, repair: memory.repair, clock, run, reads, faults, startProcess, scrubs };
@@ -84,6 +84,19 @@ test('a volume that has not answered is continued after a minute', async () => {
   await run(clock.sleep(60_000));
   await run(round());
   expect([reads, scrubs()]).toEqual([Array(3).fill(blocks), [1, 1, 1]]);
+});
+
+test('a volume that keeps failing is reported while the others are still being scrubbed', async () => {
+  const { clock, run, reads, faults, startProcess } = await start();
+  reads[0] = blocks - 5;
+  faults.push(...Array(20).fill(new CopysetError('request.aborted', 'the engine gives up')));
+  const { schedule, round } = startProcess();
+  const scrubbing = round();
+  await run(clock.sleep(30 * readMs));
+  expect(() => schedule.checkAttempts()).toThrow('cannot be scrubbed: the engine gives up');
+  faults.length = 0;
+  await run(scrubbing);
+  schedule.checkAttempts();
 });
 
 test('a copy whose read times out twice is replaced, and the scrub moves on', async () => {

@@ -7,7 +7,7 @@ import { allDone } from '../../base/async/promises.ts';
 import { type BlockAddress, decodeAddress, encodeAddress } from '../../base/block-address.ts';
 import { shareOfNamesBefore } from '../../base/block-name.ts';
 import { deadline, settlesWithin } from '../../base/clock.ts';
-import { throwIfBug } from '../../base/errors.ts';
+import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import { JobPosition } from '../catalog/job-positions.ts';
@@ -46,6 +46,8 @@ type OwnVolume = {
 export class ScrubSchedule {
   readonly #options: ScheduleOptions;
   readonly #own = new Map<VolumeId, OwnVolume>();
+  /** The volumes of the running round whose last attempt has failed, and that have not advanced since. */
+  readonly #failures = new Map<VolumeId, CopysetError>();
   #dueMs: number;
   #isUnfinished = false;
   #comparison: Comparison | undefined;
@@ -66,6 +68,12 @@ export class ScrubSchedule {
 
   async compareSilentHolders(call: CallOptions): Promise<void> {
     if (this.#comparison?.isDone === false) await continueComparison(this.#options.storage, this.#comparison, call);
+  }
+
+  /** Throws if a volume keeps failing during a round, which would report that only after the other volumes. */
+  checkAttempts(): void {
+    for (const [id, cause] of this.#failures)
+      throw new CopysetError(cause.code, `volume ${id} cannot be scrubbed: ${cause.message}`, { cause });
   }
 
   async round(call: CallOptions): Promise<void> {
@@ -153,7 +161,7 @@ export class ScrubSchedule {
         await this.#noticeVolumes(job).catch(throwIfBug);
       }
     } finally {
-      await allDone([...attempts.values()]);
+      await allDone([...attempts.values()]).finally(() => this.#failures.clear());
     }
   }
 
@@ -166,14 +174,20 @@ export class ScrubSchedule {
     const budgetMs = () => (endMs - clock.wallMs()) / Math.max(1, volume.blocks * (1 - verifiedShare(position)));
     const onCopy = (address: BlockAddress) => {
       position = { beganAtMs, after: encodeAddress(address) };
+      this.#failures.delete(own.id);
       return own.stored.advance(position, job);
     };
     own.retryAtMs = Number.POSITIVE_INFINITY;
     try {
       const options = { ...job, after: after && decodeAddress(after), isRetry: own.wasCutShort, onCopy, budgetMs };
-      if (!(await verifyVolume(storage, volume, pace, options))) return;
+      const isWhole = await verifyVolume(storage, volume, pace, options);
+      this.#failures.delete(own.id);
+      if (!isWhole) return;
       await recordScrub(storage, own.id, job);
       position = { beganAtMs, isVerified: true };
+    } catch (error) {
+      this.#failures.set(own.id, toCopysetError(error));
+      throw error;
     } finally {
       // This save has its own time limit, because the job's signal has aborted if the server is stopping.
       using limit = deadline(clock, lastSaveMs, 'saving the position of a scrub');

@@ -1,8 +1,11 @@
 import { expect, test } from 'vitest';
+import { SimTime } from '../../../test/support/sim-clock.ts';
 import { systemClock } from '../../base/clock.ts';
-import { createLog } from '../../base/observe/log.ts';
+import { JobRunner } from '../../base/jobs/runner.ts';
+import { createLog, silentLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
 import { dayMs } from '../../base/units.ts';
+import { dateKey } from '../catalog/records/date.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { type ClockVote, StoreDate } from './store-date.ts';
 
@@ -34,6 +37,17 @@ function newStore() {
     };
   };
 }
+
+test('a record of the date that cannot be read is reported', async () => {
+  const time = new SimTime();
+  const parts = { clock: time.clock(), log: silentLog, kv: new MemoryKv({ random: seededRandom(1) }) };
+  const date = await StoreDate.open(parts);
+  await parts.kv.commit({ put: [{ key: dateKey, value: Uint8Array.of(0) }] });
+  await using runner = new JobRunner(parts);
+  date.start(runner);
+  await time.run(parts.clock.sleep(180_000), dayMs, 'the test');
+  expect(runner.failing()).toMatchObject([{ name: 'date' }]);
+});
 
 test('a stop of two weeks counts; after a longer one, only running time does, also across restarts', async () => {
   const start = newStore();

@@ -10,7 +10,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { type Clock, maxNodeSkewMs, withWallClock } from '../../base/clock.ts';
-import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { BackgroundJob, JobRunner, Round } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { dayMs } from '../../base/units.ts';
@@ -101,7 +101,10 @@ export class StoreDate {
   /** Starts the job that calls `round`. */
   start(runner: JobRunner): BackgroundJob {
     // The counted date runs on while the catalog is away or read-only, and `status` reports both.
-    const round: Round = ({ signal }) => this.round({ signal }).catch(throwIfBug);
+    const unlessAway = (error: unknown) => {
+      if (toCopysetError(error).kind !== 'wait') throw error;
+    };
+    const round: Round = ({ signal }) => this.round({ signal }).catch(unlessAway);
     return runner.every('date', { on: 'every-node', withOldCatalog: 'run', pauseMs }, round);
   }
 

@@ -35,6 +35,8 @@ type Returned = { readonly registered: RegisteredVolume; readonly lost: VolumeEn
 export class TakeBack {
   readonly #options: TakeBackOptions;
   readonly #retryAtMs = new Map<VolumeId, number>();
+  /** Why volumes that are at their path again cannot be used. */
+  readonly #failures = new Map<VolumeId, CopysetError>();
   readonly #pauses = new ReturnPauses();
   readonly #mustCompare = new Set<VolumeId>();
 
@@ -42,8 +44,23 @@ export class TakeBack {
     this.#options = options;
   }
 
+  /** Rejects while a volume is back but cannot be used, after it has taken back the others. */
   async round(signal: AbortSignal): Promise<void> {
-    const { storage, positions, duties, log, onReturn } = this.#options;
+    await this.#takeBackAll(signal);
+    for (const [id, cause] of this.#failures) {
+      const entry = this.#options.storage.registry.get(id)?.entry;
+      if (entry !== undefined && stateOnReturn(entry) !== undefined && this.#options.duties.mayOpen(entry)) {
+        const problem = `lost volume ${id} is back, but cannot be used: ${cause.message}`;
+        throw new CopysetError(cause.code, `${problem}. Repair it, or remove it with \`copyset volume forget\``, {
+          cause,
+        });
+      }
+      this.#failures.delete(id);
+    }
+  }
+
+  async #takeBackAll(signal: AbortSignal): Promise<void> {
+    const { storage, directory, positions, duties, log, onReturn } = this.#options;
     const { clock } = storage.repair;
     const expected = storage.registry
       .all()
@@ -54,12 +71,17 @@ export class TakeBack {
       .filter(({ entry }) => clock.monotonicMs() >= (this.#retryAtMs.get(entry.id) ?? 0));
     const attempts = expected.map(async (registered) => {
       const { id: volume, path } = registered.entry;
+      let isPresent = false;
+      this.#failures.delete(volume);
       try {
-        return await this.#open(registered, signal);
-      } catch (error) {
+        isPresent = !directory.isOpening(volume) && (await isBack(directory, registered.entry));
+        return isPresent ? await this.#open(registered, signal) : undefined;
+      } catch (thrown) {
+        const error = toCopysetError(thrown);
         this.#retryAtMs.set(volume, clock.monotonicMs() + retryMs);
-        if (!signal.aborted)
-          log.warn('Lost volume cannot be used yet.', { volume, path, error: toCopysetError(error) });
+        // `status` already shows a volume that is away, or that was lost because it refuses writes.
+        if (isPresent && !refusesWrites(registered.checkError)) this.#failures.set(volume, error);
+        else if (!signal.aborted) log.warn('Lost volume cannot be used yet.', { volume, path, error });
         return undefined;
       }
     });
@@ -73,17 +95,16 @@ export class TakeBack {
     onReturn();
   }
 
-  /** Returns undefined if the volume is not back. */
+  /** Returns undefined while the volume is still being opened. */
   async #open(registered: RegisteredVolume, signal: AbortSignal): Promise<Returned | undefined> {
     const { storage, directory } = this.#options;
     const { clock } = storage.repair;
     const lost = registered.entry;
     const { id, path } = lost;
-    if (directory.isOpening(id) || !(await isBack(directory, lost))) return undefined;
     const volume = await directory.open(lost, { signal });
     // The volume is still being opened, so a later round will take it back.
     if (volume === undefined && directory.isOpening(id)) return undefined;
-    if (volume === undefined) throw new CopysetError('volume.gone', `${path} cannot be opened as a volume`);
+    if (volume === undefined) throw new CopysetError('volume.gone', `${path} cannot be opened, and the log says why`);
     try {
       using limit = deadline(clock, volumeTimeoutMs, 'the check of a volume', { signal });
       await volume.check(limit);

@@ -126,11 +126,13 @@ test.each(['a restart', 'a failure'])('after %s, the search believes nothing fro
   hooks.beforePage = failAt(3, 'closed');
   expect(await earlier.current()).toBeUndefined();
   await expect.poll(() => jobs.running(), patiently).toEqual([]);
+  expect(earlier.failure?.code).toBe('closed');
   for (const holder of holders(lost[0] as BlockAddress)) setOffline(holder, false);
   await storage.kv.commit({ put: [await copyOf(storage.kv, hex8(0), '!')] });
   loseCopyset();
   const search = cause === 'a restart' ? new LossSearch(storage, jobs) : earlier;
   expect(await vi.waitUntil(() => search.current(), patiently)).toMatchObject({ objects: lost.length + 1 });
+  expect(search.failure).toBeUndefined();
 });
 
 test('an unreadable block starts a search only if the last collection cannot tell that it is garbage', async () => {

@@ -27,6 +27,7 @@ import type { GroupParts } from '../group/parts.ts';
 import { peersOf, removedError } from '../group/site-list.ts';
 import type { PeerMethod, Peers } from '../peers.ts';
 import type { ForcedOptions } from '../replication.ts';
+import { isSiteFailure } from '../roles/agree.ts';
 import { askToHandOver, type ExchangeParts, learnFrom, serveAttachments } from './exchange.ts';
 import { AttachmentRecords } from './records.ts';
 import { isNewer, movedTo, withoutFormerSite } from './versions.ts';
@@ -74,6 +75,8 @@ export class Attachments {
   /** The running exchanges, and when each hosting site was last found down. Both are keyed by site name. */
   readonly #exchanges = new Map<string, Promise<void>>();
   readonly #downAtMs = new Map<string, number>();
+  /** The errors of the last exchanges, by site name. */
+  readonly #failures = new Map<string, CopysetError>();
   #targets: TargetChecks | undefined;
   #job: BackgroundJob | undefined;
 
@@ -259,22 +262,26 @@ export class Attachments {
       return running;
     });
     await this.#records.share(group, options);
+    for (const { name } of peersOf(group)) {
+      const cause = this.#failures.get(name);
+      if (cause !== undefined)
+        throw new CopysetError(cause.code, `Cannot copy the targets and edges of site ${name}: ${cause.message}`, {
+          cause,
+        });
+    }
     return exchanges;
   }
 
-  /**
-   * Learns what the site knows. It never rejects, because the group's greetings already report sites that do not
-   * answer.
-   */
+  /** Learns what the site knows. The next round throws its error, unless the group's greetings already report it. */
   async #exchange(site: string): Promise<void> {
-    const { log } = this.#parts;
     const { signal } = this.#stopping;
     try {
       await learnFrom(this.#parts, site, { signal });
       this.#downAtMs.delete(site);
-    } catch (thrown) {
-      const error = toCopysetError(thrown);
-      log[error.kind === 'bug' ? 'error' : 'debug']('Cannot read the targets and edges of a site.', { site, error });
+      this.#failures.delete(site);
+    } catch (error) {
+      if (isSiteFailure(error)) this.#failures.delete(site);
+      else this.#failures.set(site, toCopysetError(error));
     }
   }
 }
