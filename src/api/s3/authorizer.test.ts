@@ -207,6 +207,18 @@ describe('anonymous requests', () => {
     expect((await send(s3Api, ['PUT', '/bucket/key'], { body: 'hello' })).status).toBe(200);
   });
 
+  test('cannot make the server decode aws-chunked in a read', async () => {
+    await using s3Api = await s3ApiWithPolicy([publicRead]);
+    await s3Api.put('/bucket/open/key', 'hello');
+    const headers = [
+      ['x-amz-content-sha256', 'STREAMING-UNSIGNED-PAYLOAD-TRAILER'],
+      ['x-amz-decoded-content-length', '0'],
+      ['x-amz-trailer', 'x-amz-checksum-crc32'],
+    ] as const;
+    const body = '0\r\nx-amz-checksum-crc32:AAAAAA==\r\n\r\n';
+    expect((await send(s3Api, ['GET', '/bucket/open/key'], { headers, body })).code).toBe('InvalidRequest');
+  });
+
   test('read the policy only once', async () => {
     const asked: string[] = [];
     const accessOf = async (bucket: string) => {

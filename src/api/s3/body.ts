@@ -187,7 +187,7 @@ export function readExpectedBody(headers: HeaderFields, mode: PayloadMode, heade
 }
 
 /** Whether the body is sent unchanged, rather than in the aws-chunked encoding. */
-function isPlain({ kind }: PayloadMode): boolean {
+export function isPlain({ kind }: PayloadMode): boolean {
   return kind === 'hashed' || kind === 'unsigned';
 }
 

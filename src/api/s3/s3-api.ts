@@ -10,7 +10,7 @@ import { canonicalPath, splitTarget } from '../../clients/s3/sigv4/canonical.ts'
 import type { LimitCalls } from '../../store/object/limits/contract.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import { type AuthorizedRequest, Authorizer, type AuthorizerOptions } from './authorizer.ts';
-import { expectEmpty, Payload, readExpectedBody } from './body.ts';
+import { expectEmpty, isPlain, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
 import { type EdgeRoute, type EdgeView, routeAtEdge } from './edge-requests.ts';
 import { s3Error, toFailure } from './errors.ts';
@@ -191,6 +191,8 @@ export class S3Api {
     }
     if (operation.body === 'none' && (head.method === 'PUT' || head.method === 'POST'))
       refuseChecksumWithoutBody(headers);
+    if (head.method !== 'PUT' && head.method !== 'POST' && !isPlain(mode))
+      throw s3Error('InvalidRequest', `A ${head.method} request takes no body, so it cannot use aws-chunked`);
     const hasBodyChecksum = operation.body !== 'none' && operation.checksumIsOfObject !== true;
     const { maxBodyBytes, maxDocumentBytes } = this.#limits;
     const expected = readExpectedBody(headers, mode, hasBodyChecksum);

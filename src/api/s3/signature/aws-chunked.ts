@@ -6,6 +6,7 @@ import { ByteQueue, partOf } from '../../../base/byte-queue.ts';
 import type { ByteSink, ByteSource } from '../../../base/byte-source.ts';
 import { hex } from '../../../base/bytes.ts';
 import { sha256, startHash } from '../../../base/hash.ts';
+import { isHeaderName, isHeaderValue } from '../../../base/header-syntax.ts';
 import { ChunkChain, type ChunkSeed } from '../../../clients/s3/sigv4/signing-key.ts';
 import { s3Error } from '../errors.ts';
 import { sameSignature } from './authenticate.ts';
@@ -204,10 +205,9 @@ class TrailerSection {
   }
 
   take(line: string): void {
-    const match = /^([!#$%&'*+\-.^_`|~0-9A-Za-z]+):[ \t]*(.*?)[ \t]*$/.exec(line);
-    if (match === null || this.#signature !== undefined) throw refused('it is malformed');
-    const [, name, value] = match as unknown as [string, string, string];
-    const lower = name.toLowerCase();
+    const [, name = '', sent = ''] = /^([^:]*):(.*)/s.exec(line) ?? [];
+    if (!isHeaderName(name) || !isHeaderValue(sent) || this.#signature !== undefined) throw refused('it is malformed');
+    const [lower, value] = [name.toLowerCase(), sent.trim()];
     if (lower === signatureName && this.#expectsSignature) this.#signature = value;
     else if (!this.#announced.includes(lower)) throw refused(`x-amz-trailer did not announce ${lower}`);
     else if (this.#values.has(lower)) throw refused(`${lower} came twice`);
