@@ -147,9 +147,12 @@ test('the name of a file cannot multiply the fields of a form', async () => {
   expect(errorCode(reply)).toBe('MaxPostPreDataLengthExceededError');
 });
 
+/** The reply repeats this key, and escapes each quote to six bytes. */
+const longKey = '"'.repeat(1500);
+
 /** Occupies the root key's memory for replies until the server stops. */
 async function leaveLargeReplyUnread(s3: TestS3Api): Promise<void> {
-  const ask = { method: 'POST', target: '/bucket?delete', body: deletion(['"'.repeat(3000 * KiB)]) };
+  const ask = { method: 'POST', target: '/bucket?delete', body: deletion(Array(1000).fill(longKey)) };
   const notReading = await s3.connect();
   notReading.pause();
   notReading.sendHead(ask.method, ask.target, s3.sign(ask).headers);
@@ -159,7 +162,7 @@ async function leaveLargeReplyUnread(s3: TestS3Api): Promise<void> {
 test('the reply to a write counts against the memory of a client that does not read it', async () => {
   await using s3 = await startTestS3Api({ limits: { heldResponseBytes: KiB, maxResponseWaitMs: 50 } });
   await leaveLargeReplyUnread(s3);
-  const second = async () => errorCode(await s3.post('/bucket?delete', deletion(['"'.repeat(20 * KiB)])));
+  const second = async () => errorCode(await s3.post('/bucket?delete', deletion(Array(14).fill(longKey))));
   await expect.poll(second, { timeout: 20_000 }).toBe('SlowDown');
 });
 

@@ -88,7 +88,7 @@ describe('reading', () => {
   });
 
   test('a million references are parsed quickly', () => {
-    expect(read(`<R><A>${'&lt;'.repeat(1_000_000)}</A></R>`).textOf('A')?.length).toBe(1_000_000);
+    expect(read(`<R>${'&#32;'.repeat(1_000_000)}<A>&lt;</A></R>`).textOf('A')).toBe('<');
   });
 
   test('repeated and unknown elements are refused by name', () => {

@@ -1,6 +1,6 @@
 /**
- * Parses XML documents from clients, and writes XML documents. The parser refuses a DOCTYPE and limits the depth and
- * the number of elements. The caller must limit the size.
+ * Parses XML documents from clients, and writes XML documents. The parser refuses a DOCTYPE, and limits the depth, the
+ * number of elements and the length of their texts. The caller must limit the size.
  */
 import { SaxesParser } from 'saxes';
 import { computeInSteps } from '../../base/async/steps.ts';
@@ -42,6 +42,8 @@ export class XmlElement {
 
 const maxDepth = 8;
 const maxElements = 100_000;
+/** Replies and errors quote these texts, and escaping can make them six times as long. */
+const maxTextLength = 4096;
 const bytesPerYield = 4096;
 const yieldsPerFlattening = 64;
 
@@ -87,7 +89,18 @@ export function* parsingXml(pieces: readonly Uint8Array[], root: string): Comput
   }
   const [document] = top.children;
   if (document?.name !== root) throw s3Error('MalformedXML', `The document must be a <${root}>`);
+  limitTexts(document, true);
   return document;
+}
+
+/** White space between elements may have any length. */
+function limitTexts(element: XmlElement, isRoot = false): void {
+  const { name, text, children } = element;
+  for (const child of children) limitTexts(child);
+  if (text.length <= maxTextLength) return;
+  if ((!isRoot && children.length === 0) || text.trim() !== '')
+    throw s3Error('MalformedXML', `The text of <${name}> has more than ${maxTextLength} characters`);
+  element.text = '';
 }
 
 /**

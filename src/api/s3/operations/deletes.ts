@@ -45,6 +45,8 @@ const deleteObject = {
 } as const satisfies Operation<ObjectTarget>;
 
 const maxKeys = 1000;
+/** The reply repeats each key and version id, even an invalid one. Valid ones are shorter than this. */
+const maxObjectLength = 1536;
 const maxParallel = 16;
 /** Deletes that wait for a standby spend their time on the link, so more of them run at once. */
 const maxParallelWithStandby = 128;
@@ -71,6 +73,8 @@ const deleteObjects = {
     if (objects.length === 0 || objects.length > maxKeys) {
       throw s3Error('MalformedXML', `<Delete> must contain 1 to ${maxKeys} objects`);
     }
+    if (objects.some(({ children }) => children.reduce((sum, { text }) => sum + text.length, 0) > maxObjectLength))
+      throw s3Error('KeyTooLongError', `The values of an <Object> have more than ${maxObjectLength} characters`);
     const isQuiet = document.textOf('Quiet') === 'true';
     const isFenced = readFence(call.headers) !== undefined;
     const { replicaOf, hasStandby, removesOnlyAtHome } = await call.store.headBucket(call.target.bucket, call);
