@@ -11,6 +11,9 @@ type Match = { readonly operator: 'eq' | 'starts-with'; readonly field: string; 
 /** The fields that a policy need not name. */
 const exemptFields = ['policy', 'x-amz-signature', 'signature', 'awsaccesskeyid'];
 
+/** Each of hundreds of conditions may test every item of a list of content types, so a longer list meets none. */
+const maxTypes = 16;
+
 /** Throws unless the form meets its policy. Returns the sizes that the policy allows for the file. */
 export function checkPolicy({ fields: sent, target }: Form, nowMs: number): SizeRange {
   const { expiresAtMs, conditions } = parsePolicy(sent.get('policy') ?? '');
@@ -32,8 +35,8 @@ export function checkPolicy({ fields: sent, target }: Form, nowMs: number): Size
 function isMet({ operator, field, value }: Match, given: string): boolean {
   if (operator === 'eq') return given === value;
   // Browsers use the last type of a list, so `image/png,text/html` must not pass as an image.
-  const items = field === 'content-type' ? given.split(',').map((item) => item.trim()) : [given];
-  return items.every((item) => item.startsWith(value));
+  const items = field === 'content-type' ? given.split(',', maxTypes + 1).map((item) => item.trim()) : [given];
+  return items.length <= maxTypes && items.every((item) => item.startsWith(value));
 }
 
 function parsePolicy(base64: string) {

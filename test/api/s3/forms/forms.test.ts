@@ -123,6 +123,7 @@ describe.each(['fast', 'portable'] as const)('with the %s HTTP server', (httpSer
     const cases: [Submission, string][] = [
       [{ fields: { key: 'other' } }, '403 AccessDenied'],
       [{ fields: { 'Content-Type': 'image/png, text/html' } }, '403 AccessDenied'],
+      [{ fields: { 'Content-Type': Array(17).fill('image/png').join() } }, '403 AccessDenied'],
       [{ fields: { 'Content-Type': undefined } }, '403 AccessDenied'],
       [{ fields: { acl: 'public-read' } }, '403 AccessDenied'],
       [{ fields: { 'X-Amz-Signature': '0'.repeat(64) } }, '403 SignatureDoesNotMatch'],
