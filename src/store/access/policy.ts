@@ -53,6 +53,8 @@ type AccessRequest = {
 
 /** The size limit of a policy. Source: "Bucket policies", Amazon S3 User Guide. */
 const maxPolicyBytes = 20 * 1024;
+/** Each such pattern is compared with every action, without a pause. */
+const maxWildcardActions = 256;
 /** The language version of a policy that has no `Version` element. This version does not support variables. */
 const defaultVersion = '2008-10-17';
 const versions = ['2012-10-17', defaultVersion];
@@ -120,6 +122,10 @@ function parseDocument(text: string, { isStored }: ParseOptions, scopeOf: (state
   if (!versions.includes(version as string)) throw malformed(`Version must be ${versions.join(' or ')}`);
   const statements = listOf(document.Statement).map((each) => fields(each, 'a Statement'));
   if (statements.length === 0) throw malformed('it needs a Statement');
+  const named = statements.flatMap((each) => listOf(each.Action ?? each.NotAction));
+  const patterns = named.filter((each) => typeof each === 'string' && /[*?]/.test(each) && !otherAction.test(each));
+  if (!isStored && patterns.length > maxWildcardActions)
+    throw malformed(`more than ${maxWildcardActions} of its actions have a wildcard; use fewer, or list their names`);
   const hasVariables = version !== defaultVersion;
   return { statements: statements.flatMap((each) => parseStatement(each, scopeOf(each), { hasVariables, isStored })) };
 }
