@@ -1,6 +1,7 @@
 /**
- * Sends every operation in its costliest forms to real servers, and bounds the longest step of their main threads and
- * the growth of their memory. The bounds are the same at every size. `--reporter verbose` prints the measurements.
+ * Sends every operation in its costliest forms, and malformed input, to real servers. It bounds the longest step of
+ * their main threads and the growth of their memory. The bounds are the same at every size. `--reporter verbose` prints
+ * the measurements.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { pageEntries } from '../../support/costly/inputs.ts';
@@ -8,6 +9,7 @@ import { sized } from '../../support/size.ts';
 import type { Case } from './case.ts';
 import { cases } from './cases.ts';
 import { hubCases } from './hub-cases.ts';
+import { malformedCases } from './malformed-cases.ts';
 import type { Cost } from './probe.ts';
 import { wrongDocumentCases } from './setting-cases.ts';
 import { measure, startWorld, type World } from './world.ts';
@@ -32,7 +34,7 @@ beforeAll(async () => {
 });
 afterAll(() => world?.[Symbol.asyncDispose]());
 
-for (const each of [...wrongDocumentCases, ...cases]) {
+for (const each of [...wrongDocumentCases, ...malformedCases, ...cases]) {
   test(`${each.operation} ${each.variant ?? ''}`.trim(), async () => {
     const { run, confirm } = await each.prepare(world);
     const costs = await measure(world, run);

@@ -15,6 +15,8 @@ export type Request = {
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
   readonly isUnsigned?: boolean;
+  /** The value of x-amz-content-sha256, which is `UNSIGNED-PAYLOAD` by default. */
+  readonly payload?: string;
   readonly signal?: AbortSignal;
 };
 
@@ -37,7 +39,7 @@ export class Tenant {
   }
 
   /** A request to the Hub API gets a token instead of a signature. */
-  headOf({ method, path, query = {}, headers = {}, body = '', isUnsigned }: Request) {
+  headOf({ method, path, query = {}, headers = {}, body = '', isUnsigned, payload = 'UNSIGNED-PAYLOAD' }: Request) {
     const names = Object.keys(query).sort();
     const search = names.map((name) => `${name}=${encode(query[name] ?? '')}`).join('&');
     const target = path.split('/').map(encode).join('/') + (search && `?${search}`);
@@ -46,7 +48,7 @@ export class Tenant {
     const [, hubBucket] = /^\/_hf\/([^/]+)/.exec(path) ?? [];
     if (hubBucket !== undefined)
       head.headers.push(['authorization', `Bearer ${makeToken(this.key, this.key.secretAccessKey, hubBucket)}`]);
-    const signed = () => sign(this.key, { ...head, payload: 'UNSIGNED-PAYLOAD', amzDate: amzDate(Date.now()) });
+    const signed = () => sign(this.key, { ...head, payload, amzDate: amzDate(Date.now()) });
     return { method, target, headers: (isUnsigned || hubBucket !== undefined ? head : signed()).headers.flat() };
   }
 
