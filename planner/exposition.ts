@@ -8,7 +8,7 @@ export type Sample = {
 };
 
 const sampleForm = /^([a-zA-Z_:][\w:]*)(?:\{(.*)\})?\s+(\S+)(?:\s+-?\d+)?$/;
-const labelForm = /([a-zA-Z_]\w*)="((?:[^"\\]|\\.)*)"/g;
+const labelForm = /\b([a-zA-Z_]\w*)="((?:[^"\\]|\\.)*)"/g;
 
 /** Throws `request.invalid` that names the line. */
 export function parseExposition(text: string): Sample[] {

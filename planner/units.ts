@@ -56,7 +56,7 @@ function ratesOf(amounts: Readonly<Record<string, number>>): Record<string, numb
 
 /** Throws `request.invalid` with an example that would be parsed. */
 export function parseQuantity(given: unknown, unit: Unit, name: string): number {
-  const [, number, suffix = ''] = /^\s*(\d+(?:\.\d+)?(?:e-?\d+)?)\s*(\S*)\s*$/i.exec(String(given)) ?? [];
+  const [, number, suffix = ''] = /^(\d+(?:\.\d+)?(?:e-?\d+)?)\s*(.*)/is.exec(String(given).trim()) ?? [];
   const [, factor] = Object.entries(units[unit]).find(([name]) => name.toLowerCase() === suffix.toLowerCase()) ?? [];
   if (number !== undefined && factor !== undefined) return Number(number) * factor;
   throw new CopysetError('request.invalid', `${name} is "${String(given)}"; write it like ${examples[unit]}`);

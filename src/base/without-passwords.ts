@@ -21,7 +21,7 @@ export function hasPassword(text: string): boolean {
   if (!/^[a-z0-9]+:\/\//.test(text)) return false;
   const query = new URLSearchParams(text.slice(text.indexOf('?') + 1));
   const inner = [...query.values()].filter((value) => value.includes('://'));
-  return text.search(secretParameter) >= 0 || [text.replace(/\?.*=.*/s, ''), ...inner].some(hasLogin);
+  return text.search(secretParameter) >= 0 || [text.replace(/^([^?]*)\?[^=]*=.*/s, '$1'), ...inner].some(hasLogin);
 }
 
 /** A path may contain `@` as well, so `HOST:PORT/` before it is not taken for a user and a password. */

@@ -13,5 +13,6 @@ export function withLock(environment: Environment, bucket: string, { fence, toke
 
 /** Returns the fence for each bucket. A write can carry only one, so the innermost lock of a bucket is used. */
 export function fencesOf({ COPYSET_LOCKS: locks = '' }: Environment): ReadonlyMap<string, string> {
-  return new Map(Array.from(locks.matchAll(/([^ /]+)\/(\S+)/g), ([, bucket = '', fence = '']) => [bucket, fence]));
+  const held = locks.matchAll(/(?:^| )([^ /]+)\/(\S+)/g);
+  return new Map(Array.from(held, ([, bucket = '', fence = '']) => [bucket, fence]));
 }

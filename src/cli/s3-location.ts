@@ -53,7 +53,7 @@ export function prefixBelow(key: string): string {
 
 /** The prefix that a key or a prefix is listed under: `a/` for `a/b` and for `a/b/`. */
 export function parentOf({ bucket, key }: { readonly bucket: string; readonly key: string }) {
-  return { bucket, key: key.replace(/[^/]*\/?$/, '') };
+  return { bucket, key: key.slice(0, key.slice(0, -1).lastIndexOf('/') + 1) };
 }
 
 /** Whether one prefix lies within the other, or both are the same. */

@@ -4,6 +4,7 @@ import { root } from '../process.ts';
 import { bannedUses, noLeftovers, noModuleState } from './bans.ts';
 import { layering, noCycles } from './layering.ts';
 import { noPacking } from './packing.ts';
+import { slowPatterns } from './patterns.ts';
 import { sizes } from './sizes.ts';
 import { parseSource, type Rule, type Source, type Violation } from './source.ts';
 import { noTestsOfWording } from './wording.ts';
@@ -21,10 +22,12 @@ const rules: readonly Rule[] = [
   noTestsOfWording,
 ];
 
-/** All source files except generated ones. */
-async function readTree(): Promise<Source[]> {
+const verdictsFile = `${root}node_modules/.cache/recheck.json`;
+
+/** Leaves out generated files. */
+async function readTree(files: string): Promise<Source[]> {
   const sources: Source[] = [];
-  for await (const path of glob('{src,planner,console,deploy,tools,test,bench}/**/*.{ts,tsx}', { cwd: root })) {
+  for await (const path of glob(files, { cwd: root })) {
     if (!path.includes('/generated/')) sources.push(parseSource(path, await readFile(root + path, 'utf8')));
   }
   return sources.sort((left, right) => (left.path < right.path ? -1 : 1));
@@ -35,7 +38,10 @@ export function findViolations(sources: readonly Source[]): Violation[] {
 }
 
 if (import.meta.main) {
-  const violations = findViolations(await readTree());
+  const sources = await readTree('{src,planner,console,deploy,tools,test,bench}/**/*.{ts,tsx}');
+  const launchers = await readTree('bin/*.mjs');
+  const slow = await slowPatterns([...sources, ...launchers], verdictsFile);
+  const violations = [...findViolations(sources), ...slow];
   for (const { path, line, message } of violations) console.error(`${path}:${line} ${message}`);
   process.exitCode = violations.length === 0 ? 0 : 1;
 }

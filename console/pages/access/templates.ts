@@ -56,7 +56,7 @@ export function reformat(policy: string, indent = 0): string {
 /** Returns the template that gives exactly this policy, if there is one. */
 export function templateOf(policy: string): Template | undefined {
   const compact = reformat(policy);
-  const [, bucket = '', keys = ''] = /"arn:aws:s3:::([^/"]+)\/((?:[^"\\]|\\.)*)\*"/.exec(compact) ?? [];
+  const [, bucket = '', keys = ''] = /(?<!\\)"arn:aws:s3:::([^/"]+)\/((?:[^"\\]|\\.)*)\*"/.exec(compact) ?? [];
   const prefix = (JSON.parse(`"${keys}"`) as string).replace(/\$\{([*?$])\}/g, '$1');
   const names = Object.keys(templateNames) as Template['name'][];
   return names.map((name) => ({ name, bucket, prefix })).find((template) => policyOf(template) === compact);

@@ -43,7 +43,7 @@ function PublicBadge({ bucket }: BucketProps) {
 function EditPolicy({ bucket, current, onClose }: Editor<string>) {
   const [text, setText] = useState(current);
   const isEmpty = text.trim() === '';
-  const isForEverybody = /"Principal"\s*:\s*(\{\s*"AWS"\s*:\s*\[?\s*)?"\*"/.test(text) && text.includes('"Allow"');
+  const isForEverybody = /"Principal"\s*:\s*(\{\s*"AWS"\s*:\s*(\[\s*)?)?"\*"/.test(text) && text.includes('"Allow"');
   const statement = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: `arn:aws:s3:::${bucket}/*` };
   const publicRead = JSON.stringify({ Version: '2012-10-17', Statement: [statement] }, undefined, 2);
   return (

@@ -214,6 +214,7 @@ export const refusedHeaders: readonly RefusedHeader[] = [
  * Matches any name in `refusedHeaders`. A single expression is used for speed, because every header of every request is
  * tested.
  */
+// Harmless pattern: It is anchored, and its computed parts are fixed words.
 const refusedNames = new RegExp(`^(?:${refusedHeaders.map(({ name }) => name.replace(/[^-]$/, '$&$')).join('|')})`);
 
 function refuseHeaders(operation: AnyOperation, { headers }: RequestHead, isRead: boolean): void {

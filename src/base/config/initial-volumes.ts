@@ -51,7 +51,7 @@ function absolute(text: string): string | undefined {
 
 /** Returns undefined if the list is empty, is too long or contains a path twice. */
 function validateSpecs(specs: readonly VolumeSpec[]): readonly VolumeSpec[] | undefined {
-  const paths = new Set(specs.map((spec) => spec.path.replace(/\/+$/, '')));
+  const paths = new Set(specs.map((spec) => spec.path.replace(/(?<!\/)\/+$/, '')));
   const hasPaths = specs.every((spec) => spec.path !== undefined);
   return hasPaths && specs.length > 0 && specs.length <= maxVolumes && paths.size === specs.length ? specs : undefined;
 }

@@ -137,5 +137,6 @@ function textOf(name: keyof ServerValues, value: unknown): string {
       .map((item) => type.print([item]))
       .sort()
       .join();
-  return type.print(value).replace(/(:\/\/[^?]*)\?.*/, '$1');
+  const text = type.print(value);
+  return text.includes('://') ? text.replace(/\?.*/, '') : text;
 }

@@ -119,6 +119,7 @@ export const accessKeyId: ValueType<string> = {
 };
 
 const host = String.raw`(\[[\da-fA-F.:]+\]|[^@/?#:,[\]]*)(:\d+)?`;
+// Harmless pattern: Its input is the operator's own setting.
 const databaseUrl = new RegExp(
   String.raw`^(postgres(ql)?://([^/?#]*@)?|etcd://([^@/]*@)?)${host}(,${host})*(/[^@?#]*)?(\?.*)?$`,
 );
@@ -162,7 +163,7 @@ export const cacheUrls: ValueType<readonly string[]> = {
 
 /** Returns the URL without its user name, password and query parameters. */
 export function printCacheUrl(url: string): string {
-  return url.replace(/:\/\/[^/]*@/, '://').replace(/\/?(\?.*)?$/, '');
+  return url.replace(/:\/\/[^/]*@/, '://').replace(/\/?(\?.*)?$/s, '');
 }
 
 /** A secret access key, which consists of printable ASCII characters other than spaces and double quotes. */
@@ -287,7 +288,8 @@ function within(value: number, min: number, max: number): number | undefined {
 export function readValue<T>(type: ValueType<T>, text: string, origin: string): T {
   const value = type.read(text);
   if (value !== undefined) return value;
-  const shown = text.replace(/:\/\/.*@/s, '://…@');
+  const [start, end] = [text.indexOf('://'), text.lastIndexOf('@')];
+  const shown = start >= 0 && end > start ? `${text.slice(0, start)}://…${text.slice(end)}` : text;
   const found = type.hidden ? 'not a valid secret' : `"${shown}"`;
   const explanation = type.advice === undefined ? '' : `; ${type.advice}`;
   const advice = shown === text ? explanation : '. In a password, write / as %2F, ? as %3F, # as %23 and @ as %40';

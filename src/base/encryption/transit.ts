@@ -32,7 +32,7 @@ export class Transit implements KeySource {
   readonly #kept = new Map<string, { readonly key: Uint8Array; readonly untilMs: number }>();
 
   constructor(options: TransitOptions) {
-    this.url = options.url.replace(/\/+$/, '');
+    this.url = options.url.replace(/(?<!\/)\/+$/, '');
     this.#options = options;
   }
 

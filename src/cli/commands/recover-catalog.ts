@@ -41,7 +41,7 @@ export const catalogRecover = defineCommand({
 
 /** A URL with a password becomes a placeholder. */
 function printableUrl(url = ''): string {
-  return /\/\/[^/]*:[^/]*@|password=/.test(url) ? 'DATABASE_URL' : shellWord(url);
+  return /\/\/[^/:]*:[^/]*@|password=/.test(url) ? 'DATABASE_URL' : shellWord(url);
 }
 
 function describe({ message, steps }: Advice): string {

@@ -120,7 +120,7 @@ function isFolder({ key }: S3Location): boolean {
 
 /** Without its final slash, the folder of a checkpoint names an object that will never exist. */
 async function refuseBareFolder(client: S3Client, path: S3Location, options: CallOptions): Promise<void> {
-  if (isFolder(path) || !/\d[^/]*$/.test(path.key)) return;
+  if (isFolder(path) || !/\d[^\d/]*$/.test(path.key)) return;
   // The request fails if no rule matches, if the key may not list, and at servers that know no checkpoints.
   const progress = await client.checkpointProgress(path.bucket, `${path.key}/`, options).catch(() => undefined);
   if (progress === undefined) return;
@@ -131,7 +131,7 @@ async function refuseBareFolder(client: S3Client, path: S3Location, options: Cal
 /** A single object follows its rule if the access key may list it. The Python package decides in the same way. */
 async function followsRule(client: S3Client, { path }: Goal, options: CallOptions): Promise<boolean> {
   if (isFolder(path)) return true;
-  if (!/\d[^/]*$/.test(path.key)) return false;
+  if (!/\d[^\d/]*$/.test(path.key)) return false;
   try {
     await client.checkpointProgress(path.bucket, path.key, options);
     return true;

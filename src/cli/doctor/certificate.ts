@@ -28,7 +28,7 @@ export async function checkCertificate(
 
 /** Returns the earliest expiry time in the chain, which also contains the certificates of intermediate authorities. */
 function expiryOf(chain: string): number {
-  const certificates = chain.match(/-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----/gs) ?? [];
+  const certificates = chain.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   return Math.min(...certificates.map((pem) => new X509Certificate(pem).validToDate.getTime()));
 }
 

@@ -143,10 +143,10 @@ export function hdfsTarget({ client, pathOf, urlOf }: HdfsDirectory, context: Tr
 export const renamedDirectory = 'copyset-renamed';
 
 /**
- * An encoded name that is longer than this is split into nested directories. Their names end with `+`, which never
+ * An encoded name that is longer than one piece is split into nested directories. Their names end with `+`, which never
  * occurs in an encoded name.
  */
-const pieceLength = 200;
+const piece = /.{1,200}/g;
 
 export type Named<T> = { readonly item: T; readonly file: string; readonly isRenamed: boolean };
 
@@ -176,6 +176,6 @@ export async function* withFileNames<T extends { readonly name: string; readonly
 function encodedName(name: string): string {
   const encoded = encodeURIComponent(name).replace(/^\.+$|^\.(?=snapshot$)/, (dots) => '%2E'.repeat(dots.length));
   // An object whose key is the exported prefix itself has an empty name.
-  const pieces = encoded.match(new RegExp(`.{1,${pieceLength}}`, 'g')) ?? ['%'];
+  const pieces = encoded.match(piece) ?? ['%'];
   return `${renamedDirectory}/${pieces.join('+/')}`;
 }

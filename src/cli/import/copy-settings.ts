@@ -41,7 +41,7 @@ const leftOut = [
   {
     setting: 'notification',
     text: 'event notifications',
-    has: /Configuration>.*<Event>/s,
+    has: /<Event>/,
     reason: 'their targets belong to the source; set them again',
   },
   { setting: 'replication', text: 'replication rules', has: /<Rule>/, reason: 'no other service gets copies' },

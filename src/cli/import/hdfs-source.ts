@@ -76,8 +76,8 @@ export type HdfsDirectory = Disposable & {
 export async function openHdfsDirectory(url: string): Promise<HdfsDirectory> {
   const location = parseHdfsLocation(url);
   const client = await openHdfsLocation(location);
-  const base = url.replace(/\?.*/, '').replace(/\/+$/, '');
-  const directory = location.path.replace(/\/+$/, '');
+  const base = url.replace(/\?.*/, '').replace(/(?<!\/)\/+$/, '');
+  const directory = location.path.replace(/(?<!\/)\/+$/, '');
   return {
     client,
     pathOf: (name) => `${directory}/${name}`,

@@ -34,6 +34,7 @@ export function nameFilter(filters: {
 }
 
 function expressionOf(pattern: string): RegExp {
+  // Harmless pattern: Its input is an argument of the command.
   const parts = pattern.split(/(\*+|\?|\[!?[^\]]+\])/).map((part, at) => {
     if (at % 2 === 0) return RegExp.escape(part);
     if (part === '?') return '.';
@@ -41,5 +42,6 @@ function expressionOf(pattern: string): RegExp {
     const isNegated = part.startsWith('[!');
     return `[${isNegated ? '^' : ''}${part.slice(isNegated ? 2 : 1, -1).replaceAll(/[\\^[]/g, '\\$&')}]`;
   });
+  // Harmless pattern: Each `*` that the user types adds a degree, but only that user's command waits.
   return new RegExp(`^${parts.join('')}$`, 'su');
 }

@@ -96,6 +96,7 @@ function likenessOf(first: Placed): (other: Placed) => boolean {
   const names = namesOf(first);
   const known = names.flatMap((name) => name || []).toSorted((left, right) => right.length - left.length);
   if (known.length === 0) return () => false;
+  // Harmless pattern: It is a list of a few escaped names.
   const pieces = first.message.split(new RegExp(`(?<!\\w)(${known.map(escaped).join('|')})(?!\\w)`));
   return (other) => {
     const otherNames = namesOf(other);

@@ -153,10 +153,7 @@ async function run(
   } catch (cause) {
     throwIfAborted(signal);
     const { code, stderr = '' } = cause as { code?: string | number | null; stderr?: string };
-    const said = stderr
-      .replaceAll(hide, '')
-      .trim()
-      .replaceAll(/\s*\n\s*/g, ' ');
+    const said = stderr.replaceAll(hide, '').trim().replaceAll(/\s+/g, ' ');
     const ending = code === null ? 'it was killed or took too long' : `exit code ${code}`;
     const reason = code === 'ENOENT' ? `${program} is not in PATH` : said || ending;
     throw new CopysetError('precondition_failed', `${failure}: ${reason}`, { cause });

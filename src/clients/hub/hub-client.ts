@@ -45,7 +45,9 @@ const maxPages = 5000;
 const types = repositoryTypes.join('|');
 /** The paths of the API, and those of files. The paths of a CDN name no namespace. */
 const namespacePaths = [
+  // Harmless pattern: It is anchored, and its computed parts are fixed words.
   new RegExp(`^/api/(?:resolve-cache/)?(?:${types}|organizations)/([^/]+)`),
+  // Harmless pattern: It is anchored, and its computed parts are fixed words.
   new RegExp(`^(?:/(?:${types}))?/([^/]+)(?:/[^/]+)?/resolve/`),
 ];
 
@@ -66,7 +68,7 @@ export class HubClient {
     const url = URL.parse(endpoint);
     if (url === null || !/^https?:$/.test(url.protocol))
       throw new CopysetError('request.invalid', `${endpoint} is not the URL of a hub, such as https://huggingface.co`);
-    this.endpoint = url.origin + url.pathname.replace(/\/+$/, '');
+    this.endpoint = url.origin + url.pathname.replace(/(?<!\/)\/+$/, '');
     this.#options = options;
     const check = async (target: URL, call: CallOptions) => {
       const namespace = namespaceInUrl(target, this.endpoint);
@@ -184,7 +186,7 @@ export class HubClient {
       try {
         const response = await this.#requests.get(url, request);
         const value = parse(await readText(response.body, request.what), request.what);
-        const link = /<([^>]+)>\s*;\s*rel="?next\b/.exec(headerOf(response.headers, 'link'))?.[1];
+        const link = /<([^<>]+)>\s*;\s*rel="?next\b/.exec(headerOf(response.headers, 'link'))?.[1];
         const next = link === undefined ? undefined : nextUrl(response.url, link, request);
         onAttempt?.(undefined);
         return { value, next };

@@ -68,9 +68,10 @@ export function parseS3Url(text: string): URL {
 /** Reads the first profile that has a key from a file in the format of `~/.aws/credentials`. */
 export async function readProfile(file: string): Promise<{ credentials: S3Credentials; region?: string }> {
   const names = ['aws_access_key_id', 'aws_secret_access_key', 'aws_session_token', 'region'];
-  for (const profile of (await readText(file)).split(/^\s*\[/m)) {
+  for (const profile of (await readText(file)).split(/^[ \t]*\[/m)) {
     const [accessKeyId, secretAccessKey, sessionToken, region] = names.map(
-      (name) => new RegExp(`^\\s*${name}\\s*=[ \\t]*(\\S+)`, 'm').exec(profile)?.[1],
+      // Harmless pattern: It is anchored, and its computed parts are fixed words.
+      (name) => new RegExp(`^[ \\t]*${name}[ \\t]*=[ \\t]*(\\S+)`, 'm').exec(profile)?.[1],
     );
     if (accessKeyId === undefined || secretAccessKey === undefined) continue;
     const credentials = { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) };

@@ -42,6 +42,7 @@ const parameters: Readonly<Record<string, string>> = {
 
 const table = routes.map((route) => {
   const expand = (name: string) => parameters[name] ?? `/(?<${name.slice(2)}>[^/]+)`;
+  // Harmless pattern: It is anchored, and only its last parameter can contain more than one slash.
   return { route, pattern: new RegExp(`^${route.path.replaceAll('.', '\\.').replace(/\/:\w+\??/g, expand)}$`) };
 });
 

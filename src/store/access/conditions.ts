@@ -181,11 +181,11 @@ function nullCondition(key: ContextKey, values: readonly string[], refuse: (reas
   return { key, holds };
 }
 
-const variables = /\$\{([^{}]*)\}/;
+const variables = /\$\{([^{}]*)\}/g;
 
 /** Returns the condition key of each variable in the text, with undefined for each unsupported variable. */
 export function variablesIn(text: string): readonly (ContextKey | undefined)[] {
-  return [...text.matchAll(new RegExp(variables, 'g'))].map(([, name = '']) => {
+  return [...text.matchAll(variables)].map(([, name = '']) => {
     const key = escapedLiterals.includes(name) ? 'aws:username' : contextKeyOf(name);
     return key === undefined || isTagKey(key) ? undefined : key;
   });

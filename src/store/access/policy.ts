@@ -338,7 +338,7 @@ function includesPrincipal({ principals, effect }: Statement, principal: string 
   if (principals.includes('*')) return true;
   if (principal === undefined) return false;
   if (principals.includes(principal) || principals.includes('users')) return true;
-  return effect === 'Deny' && principals.includes(principal.replace(/:(user|role)\/.*$/, ':root'));
+  return effect === 'Deny' && principals.includes(principal.replace(/:(user|role)\/.*/s, ':root'));
 }
 
 function parseJson(text: string): unknown {
@@ -355,7 +355,7 @@ function parseJson(text: string): unknown {
  */
 function rejectRepeatedNames(json: string): void {
   const openObjects: Set<string>[] = [];
-  for (const [token, text = '', colon] of json.matchAll(/("(?:[^"\\]|\\.)*")\s*(:)?|[{}]/g)) {
+  for (const [token, text = '', colon] of json.matchAll(/("(?:[^"\\]|\\.)*"?)\s*(:)?|[{}]/g)) {
     if (token === '{') openObjects.push(new Set());
     if (token === '}') openObjects.pop();
     if (colon === undefined) continue;

@@ -55,6 +55,7 @@ export async function readAddresses(directory: string): Promise<Addresses | unde
   if (bytes === undefined) return undefined;
   const text = fromUtf8(bytes) ?? '';
   const read = (name: string) =>
+    // Harmless pattern: Its input is a small file that this program has written.
     readValue(address, new RegExp(`"${name}":\\s*"([^"]*)"`).exec(text)?.[1] ?? '', `${name} in ${path}`);
   return { listen: read('listen'), adminListen: read('adminListen'), metricsListen: read('metricsListen') };
 }

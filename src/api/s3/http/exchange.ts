@@ -536,7 +536,7 @@ function checkForwardedHead({ method, target, headers }: RequestHead): void {
  * servers must accept it (RFC 9112, section 3.2.2). The host can be dropped, because the Host header repeats it.
  */
 function originForm(target: string): string {
-  const [, rest] = /^https?:\/\/[^/?]*(.*)$/i.exec(target) ?? [];
+  const [, rest] = /^https?:\/\/[^/?]*(.*)$/is.exec(target) ?? [];
   if (rest === undefined) return target;
   return rest.startsWith('/') ? rest : `/${rest}`;
 }

@@ -41,6 +41,7 @@ export class ProgramText {
   /** Returns the places of a stack trace that are in files of the program, as `src/FILE:LINE`. */
   placesIn(stack: unknown): string[] {
     if (typeof stack !== 'string') return [];
+    // Harmless pattern: Its input is a stack trace from the server's log, and only the command waits.
     return [...stack.matchAll(/^ {4}at .*\/(src\/[\w./-]+):(\d{1,4}):\d+\)?(?: \{)?$/gm)]
       .filter(([, file = '']) => this.#files.has(file))
       .map(([, file, line]) => `${file}:${line}`);

@@ -114,6 +114,7 @@ async function findDoubts(client: S3Client, bucket: string, prefix: string, opti
 }
 
 /** No job needs logs or folder markers in order to resume. */
+// Harmless pattern: It is quadratic in the length of one key or path, and only the command waits.
 const dispensable = /(\/|\.(log|out|err)|\.tfevents\.[^/]*)$/;
 
 type Checking = {

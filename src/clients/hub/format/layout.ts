@@ -78,6 +78,7 @@ export function revisionPrefix(place: RepositoryPlace, commit: string): string {
   return `${repositoryPrefix(place)}${commit}/`;
 }
 
+// Harmless pattern: It is anchored, and its computed parts are fixed words.
 const documentKey = new RegExp(
   `^(?:private/)?(?:${repositoryTypes.join('|')})/[^/]+/[^/]+/\\.hub/(?:repository\\.json$|commits/)`,
 );
@@ -87,6 +88,7 @@ export function isDocumentKey(key: string): boolean {
   return documentKey.test(key);
 }
 
+// Harmless pattern: It is anchored, and its computed parts are fixed words.
 const repositoryKeyStart = new RegExp(`^(?:private/)?(?:${repositoryTypes.join('|')})/[^/]+/[^/]+/`);
 
 /** Whether the key is below the prefix of some repository. */
@@ -102,5 +104,5 @@ export const hashMetadata = 'hub-hash';
 
 /** Returns the value of `HF_ENDPOINT` for a bucket. `endpoint` is the URL of the S3 API. */
 export function hubEndpoint(endpoint: string, bucket: string): string {
-  return `${endpoint.replace(/\/+$/, '')}/_hf/${bucket}`;
+  return `${endpoint.replace(/(?<!\/)\/+$/, '')}/_hf/${bucket}`;
 }

@@ -51,7 +51,7 @@ function activeByAge(volumes: readonly VolumeEntry[]): VolumeEntry[] {
 /** The copy is inside the volume, because the store may have no right to write anywhere else. */
 export function copyUrl(volumeUrl: string, rootKeyId: string): string {
   if (!isUrl(volumeUrl)) return join(volumeUrl, folder, rootKeyId);
-  return volumeUrl.replace(/\/*(?=\?|$)/, `/${folder}/${rootKeyId}`);
+  return volumeUrl.replace(/(?<!\/)\/*(?=\?|$)/, `/${folder}/${rootKeyId}`);
 }
 
 /** `url` is the path or URL of the volume, and `workDir` a local directory for scratch files. */

@@ -50,8 +50,9 @@ export function findRival(chosen: Checkpoint, checkpoints: readonly Checkpoint[]
 /** A resumed job of Lightning may save its step again, with the next version or the next epoch in the name. */
 function attemptOf({ path }: Checkpoint) {
   const { name, version } = versionOf(path);
-  const epoch = /(?<=epoch=)\d{1,9}(?=[^/]*\.ckpt\/?$)/;
-  return { name: name.replace(epoch, ''), epoch: Number(epoch.exec(name)?.[0] ?? 0), version };
+  const at = /\.ckpt\/?$/.test(name) ? name.lastIndexOf('/', name.length - 2) + 1 : name.length;
+  const [folder, file, epoch] = [name.slice(0, at), name.slice(at), /(?<=epoch=)\d{1,9}/];
+  return { name: folder + file.replace(epoch, ''), epoch: Number(epoch.exec(file)?.[0] ?? 0), version };
 }
 
 function* aboutOrder(chosen: Checkpoint, { checkpoints, folder, urlOf }: Evidence): Generator<Doubt> {

@@ -24,7 +24,7 @@ const trained = /last|latest|best|final|optim|(\bep|(?<!-of)[-_]0)\d+\./i;
 /** These are weights even in a folder whose name suggests data or results. */
 const shard = /\.distcp$|\/(pytorch_|adapter_)?model(-\d+-of-\d+)?\.(safetensors|bin|pt)$/;
 /** The name of a checkpoint may have a metric such as `eval_loss=0.3`, which does not make it an output. */
-const scored = /\.ckpt(\/|$)|(eval|samples)[\w/]*[-_=]\d+\.\d/i;
+const scored = /\.ckpt(\/|$)|(eval|samples)[\w/]{0,64}[-_=]\d+\.\d/i;
 const copy = /(?<![a-z])(best|final|exports?|exported|merged|converted|consolidated|ema|hf)(?![a-z])/i;
 
 /** The first expression that matches finds the step. */

@@ -77,13 +77,14 @@ export function isMirror({ document }: Repository): boolean {
 /** Whether the operator allows to fetch the repository. */
 export function isAllowed({ repositories }: MirrorSettings, { type, id }: RepositoryName): boolean {
   const name = type === 'models' ? id : `${type}/${id}`;
+  // Harmless pattern: The option allows at most one `*` between two slashes.
   const toRegExp = (pattern: string) => new RegExp(`^${pattern.split('*').map(escapeDots).join('[^/]*')}$`, 'i');
   return repositories.length === 0 || repositories.some((pattern) => toRegExp(pattern).test(name));
 }
 
 /** Whether the operator lets the mirror fetch any kernel in the namespace. */
 export function isPublisherAllowed(settings: MirrorSettings, namespace: string): boolean {
-  const repositories = settings.repositories.map((pattern) => pattern.replace(/[^/]+$/, '*'));
+  const repositories = settings.repositories.map((pattern) => pattern.replace(/\/[^/]+$/, '/*'));
   return isAllowed({ ...settings, repositories }, { type: 'kernels', id: `${namespace}/any` });
 }
 

@@ -50,7 +50,7 @@ export function isHolderOf(holder: BucketRecord, bucket: BucketRecord): boolean 
 }
 
 function cut(name: string, length: number): string {
-  return name.slice(0, length).replace(/[.-]+$/, '');
+  return name.slice(0, length).replace(/(?<![.-])[.-]+$/, '');
 }
 
 /**

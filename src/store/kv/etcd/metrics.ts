@@ -37,6 +37,7 @@ function requestMetrics(address: string, tls: EndpointOptions['tls'], signal: Ab
 }
 
 export function metricIn(metrics: string, name: string): string | undefined {
+  // Harmless pattern: It is anchored, and its computed parts are fixed words.
   return new RegExp(`^${name} (\\S+)$`, 'm').exec(metrics)?.[1];
 }
 

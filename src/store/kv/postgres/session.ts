@@ -279,7 +279,7 @@ export class Session {
 }
 
 /** One URL can name several servers, as libpq accepts it: `postgres://user@host1:5432,host2:5432/database`. */
-const urlPattern = /^(postgres(?:ql)?:\/\/(?:[^/?#]*@)?)([^/?#]*)(.*)$/;
+const urlPattern = /^(postgres(?:ql)?:\/\/(?:[^/?#]*@)?)([^/?#]*)(.*)$/s;
 
 /** Splits a URL that names several servers into one URL for each server. */
 export function serverUrls(url: string): readonly string[] {

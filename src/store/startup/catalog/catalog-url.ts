@@ -58,7 +58,7 @@ async function openSocket(path: string): Promise<Kv> {
 
 /** Removes the user, the password and the parameters from a URL, so that it can appear in messages and files. */
 export function withoutSecrets(url: string): string {
-  return url.replace(/^([a-z]+:\/\/)[^/]*@/, '$1').replace(/\?.*$/, '');
+  return url.replace(/^([a-z]+:\/\/)[^/]*@/, '$1').replace(/\?.*/s, '');
 }
 
 type TlsFiles = { readonly ca: string; readonly certificate: string | null; readonly key: string | null };
@@ -76,7 +76,7 @@ function readTls(files: TlsFiles): Promise<EtcdTls> {
 
 /** Parses `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT/PREFIX?ca=FILE&certificate=FILE&key=FILE`. */
 export async function etcdOptions(url: string, suffix: string): Promise<EtcdKvOptions> {
-  const parts = /^etcd:\/\/(?:([^:@/]*):([^@/]*)@)?([^/?]*)\/?([^?]*)\??(.*)$/.exec(url) ?? [];
+  const parts = /^etcd:\/\/(?:([^:@/]*):([^@/]*)@)?([^/?]*)\/?([^?]*)\??(.*)$/s.exec(url) ?? [];
   const [, name, password = '', hosts = '', prefix = '', query = ''] = parts;
   const parameters = new URLSearchParams(query);
   const files = { ca: parameters.get('ca'), certificate: parameters.get('certificate'), key: parameters.get('key') };
@@ -88,7 +88,7 @@ export async function etcdOptions(url: string, suffix: string): Promise<EtcdKvOp
     name === undefined ? undefined : { name: decodeURIComponent(name), password: decodeURIComponent(password) };
   return {
     endpoints: hosts.split(','),
-    prefix: utf8(`${(suffix === '' ? prefix : prefix.replace(/\/+$/, '')) || 'copyset'}${suffix}/`),
+    prefix: utf8(`${(suffix === '' ? prefix : prefix.replace(/(?<!\/)\/+$/, '')) || 'copyset'}${suffix}/`),
     callTimeoutMs: etcdTimeoutMs,
     tls,
     user,

@@ -193,7 +193,7 @@ async function describeProcess(pid: number): Promise<{ name: string; workingDire
     );
   }
   const { stdout } = spawnSync('lsof', ['-a', '-p', String(pid), '-d', 'cwd', '-Fcn'], { encoding: 'utf8' });
-  const [, name, workingDirectory] = /^c(.+)$[\s\S]*^n(.+)$/m.exec(stdout ?? '') ?? [];
+  const [name, workingDirectory] = [/^c(.+)/m, /^n(.+)/m].map((field) => field.exec(stdout ?? '')?.[1]);
   return name === undefined || workingDirectory === undefined ? undefined : { name, workingDirectory };
 }
 

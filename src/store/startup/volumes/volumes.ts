@@ -94,7 +94,7 @@ export async function refuseNested(path: string, drivers: VolumeDrivers | undefi
  * parameters.
  */
 export function placesAbove(path: string): string[] {
-  const pattern = isUrl(path) ? /^([a-z0-9]+:\/\/[^/?]*\/?)([^?]*)(.*)$/ : /^(\/)(.*)()$/s;
+  const pattern = isUrl(path) ? /^([a-z0-9]+:\/\/[^/?]*\/?)([^?]*)(.*)$/s : /^(\/)(.*)()$/s;
   const [, root = '', names = '', parameters = ''] = pattern.exec(path) ?? [];
   const parents = names.split('/').filter((name) => name !== '');
   const found: string[] = [];

@@ -20,7 +20,7 @@ export type VolumePlace = {
 const maxPrefixBytes = 512;
 
 export function placeVolume(client: S3Client, bucket: string, folder: string): VolumePlace {
-  const bare = folder.replace(/^\/+|\/+$/g, '');
+  const bare = folder.replace(/^\/+|(?<!\/)\/+$/g, '');
   if (Buffer.byteLength(bare) > maxPrefixBytes || bare.split('/').some((part) => part === '.' || part === '..')) {
     throw new CopysetError(
       'request.invalid',
