@@ -102,6 +102,7 @@ export const s3Codes = {
     status: 503,
     text: 'The server is busy, or your team has reached one of its limits; reduce the request rate and try again',
   },
+  TooManyBuckets: { status: 400, text: 'The site has reached its limit of buckets' },
   TooManyLocks: { status: 403, text: 'The access key holds too many Copyset locks' },
   XAmzContentSHA256Mismatch: { status: 400, text: 'The body does not match x-amz-content-sha256' },
 } as const satisfies Record<string, Entry>;
@@ -224,6 +225,7 @@ const subjects: Readonly<Record<string, S3Code>> = {
   'request.invalid upload_size': 'InvalidRequest',
   'request.invalid bucket-name': 'InvalidBucketName',
   'request.invalid incomplete-body': 'IncompleteBody',
+  'request.too_large buckets': 'TooManyBuckets',
   'request.too_large key': 'KeyTooLongError',
   'request.too_large quota': 'QuotaExceeded',
 };

@@ -7,6 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError, needsForce } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
+import { planNewBucket } from '../../store/catalog/bucket-count.ts';
 import { sharedSettings } from '../../store/catalog/bucket-travel.ts';
 import { isEmpty } from '../../store/catalog/buckets.ts';
 import { requireNoRules } from '../../store/catalog/checkpoints.ts';
@@ -198,8 +199,9 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
       linkKey(id, site),
       linkReportKey(id, { from: site, to: self.name }),
     ]);
-    const put = [{ key, value: bucketCodec.encode(value) }];
-    return { commit: { expect: [asRead(key, stored)], put, delete: stale }, value };
+    const count = stored === undefined ? await planNewBucket(kv, id, options) : { expect: [], put: [] };
+    const put = [{ key, value: bucketCodec.encode(value) }, ...count.put];
+    return { commit: { expect: [asRead(key, stored), ...count.expect], put, delete: stale }, value };
   };
   const bucket = await transact(kv, attempt, options);
   if (onlyChecks === true) return;

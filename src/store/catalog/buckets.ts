@@ -6,9 +6,10 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import { successor } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
-import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketIds } from '../../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
+import { planNewBucket, planRemovedBucket } from './bucket-count.ts';
 import { type BucketRecord, bucketCodec, bucketKey, bucketRange, listedBucketDecoder } from './records/bucket.ts';
 import { movePut } from './records/move.ts';
 import { quotaShareKeys, quotaSharesOf } from './records/quota-share.ts';
@@ -18,6 +19,7 @@ import {
   absent,
   deleteRange,
   emptyRange,
+  maxAttempts,
   readRecord,
   type Stored,
   scanRecords,
@@ -27,10 +29,24 @@ import {
 import { removeUploadsOf } from './uploads.ts';
 import { classesOfBucket } from './used-classes.ts';
 
-export async function addBucket(kv: Kv, bucket: BucketRecord, options: CallOptions = {}): Promise<void> {
+/** With `isLimited`, it rejects with `request.too_large` if the site has too many buckets. */
+export async function addBucket(
+  kv: Kv,
+  bucket: BucketRecord,
+  options: CallOptions & { readonly isLimited?: boolean } = {},
+): Promise<void> {
   const key = bucketKey(bucket.name);
-  const result = await kv.commit({ expect: [absent(key)], put: [{ key, value: bucketCodec.encode(bucket) }] }, options);
-  if (!result.committed) throw new CopysetError('already_exists', `bucket ${bucket.name} already exists`);
+  const exists = () => new CopysetError('already_exists', `bucket ${bucket.name} already exists`);
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    const count = await planNewBucket(kv, bucket.id, options).catch(async (error: unknown) => {
+      throw isCopysetError(error, 'request.too_large') && (await kv.get(key, options)) ? exists() : error;
+    });
+    const put = [{ key, value: bucketCodec.encode(bucket) }, ...count.put];
+    const result = await kv.commit({ expect: [absent(key), ...count.expect], put }, options);
+    if (result.committed) return;
+    if (result.failed === 0) throw exists();
+  }
+  throw new CopysetError('busy', 'too many buckets are being created at once; try again');
 }
 
 /** With `bucketIds`, a bucket that has taken one of those names since then counts as missing. */
@@ -110,9 +126,10 @@ export async function removeBucket(kv: Kv, name: string, options: CallOptions = 
           'not_empty',
           `bucket ${name} has objects or old versions; \`copyset rm -r --versions s3://${name}\` deletes them`,
         );
-      const expect = [unchanged(bucket), emptyRange(versions)];
+      const count = await planRemovedBucket(kv, bucket.record.id, options);
+      const expect = [unchanged(bucket), emptyRange(versions), ...count.expect];
       const shares = bucket.record.quotaBytes === undefined ? [] : quotaShareKeys(bucket.record.id);
-      return { commit: { expect, delete: [bucket.key, ...shares] }, value: bucket.record };
+      return { commit: { expect, put: count.put, delete: [bucket.key, ...count.delete, ...shares] }, value: bucket.record };
     },
     options,
   );

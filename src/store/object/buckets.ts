@@ -71,7 +71,7 @@ export async function createBucket(
   };
   const record =
     request.hasObjectLock === true ? { ...bucket, versioning: 'enabled' as const, objectLock: {} } : bucket;
-  await addBucket(context.kv, record, request);
+  await addBucket(context.kv, record, { ...request, isLimited: true });
   return bucketInfo(record);
 }
 

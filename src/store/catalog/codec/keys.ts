@@ -33,6 +33,7 @@ export const keyPrefixes = {
   jobPosition: 'X',
   dataKey: 'Y',
   staged: 'Z',
+  bucketCount: 'a',
   damage: 'b',
   catalogCopy: 'c',
   usedKeys: 'm',

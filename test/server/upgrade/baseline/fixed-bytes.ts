@@ -11,6 +11,7 @@ import { attachmentKey } from '../../../../src/store/catalog/records/attachment.
 import { backupJobsKey, backupRunKey, storeRestoreKey } from '../../../../src/store/catalog/records/backup-run.ts';
 import { bucketKey } from '../../../../src/store/catalog/records/bucket.ts';
 import { bucketChangesKey } from '../../../../src/store/catalog/records/bucket-changes.ts';
+import { bucketCountKey } from '../../../../src/store/catalog/records/bucket-count.ts';
 import { logBatchKey, logCursorKey, logHeadKey } from '../../../../src/store/catalog/records/bucket-log.ts';
 import { catalogCopyKey } from '../../../../src/store/catalog/records/catalog-copy.ts';
 import { contentCountKey } from '../../../../src/store/catalog/records/content-count.ts';
@@ -121,6 +122,7 @@ const keys: Readonly<Record<RecordKind, readonly Uint8Array[]>> = {
   jobPosition: [jobPositionKey('move', bucket), quotaNoteKey(bucket, 1, 2)],
   dataKey: [dataKeyKey],
   staged: [stagedBlockKey(bucket, { ...version, ...block, source: 'a' })],
+  bucketCount: [bucketCountKey(15)],
   damage: [damageKey],
   catalogCopy: [catalogCopyKey(volume)],
   usedKeys: [usedKeysKey],

@@ -1,0 +1,12 @@
+/** A counter of buckets. The site has as many buckets as all counters together; see ../bucket-count.ts. */
+import { uintField } from '../codec/fields.ts';
+import { keyOf, rangeOf } from '../codec/keys.ts';
+import { defineRecord, required } from '../codec/record.ts';
+
+export const bucketCountCodec = defineRecord('count of buckets', 1, { buckets: required(1, uintField) });
+
+export function bucketCountKey(counter: number): Uint8Array {
+  return keyOf('bucketCount', Uint8Array.of(counter));
+}
+
+export const allBucketCounts = rangeOf('bucketCount');
