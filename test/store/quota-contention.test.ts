@@ -1,6 +1,5 @@
 /** Writers on many nodes fill one bucket. They do nothing but commit, which is the worst case for conflicts. */
 import { expect, test } from 'vitest';
-import { removeBucket } from '../../src/store/catalog/buckets.ts';
 import { quotaCheck, quotaUsage } from '../../src/store/catalog/quotas.ts';
 import { quotaShareCodec, quotaSharesOf } from '../../src/store/catalog/records/quota-share.ts';
 import type { Stamps } from '../../src/store/catalog/stamps.ts';
@@ -68,10 +67,10 @@ test('a write and the check before it read two pages each, however many nodes th
   expect([await site.run(site.put(stamps, 'a', 900)), site.counts.entries]).toEqual([true, 64]);
 });
 
-test('one object can take the space of all pages, and deleting the bucket deletes them', async () => {
+test('one object can take the space of all pages, and removing the quota deletes them', async () => {
   const site = await startQuotaSite({ nodes: 20 });
   await site.run(site.limit(10_000));
-  await removeBucket(site.catalog, 'models');
+  await site.run(site.limit(undefined));
   expect(await sharesIn(site)).toEqual([]);
 
   const other = await startQuotaSite({ nodes: 20 });

@@ -10,14 +10,12 @@ import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketIds } from '../../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import { planNewBucket, planRemovedBucket } from './bucket-count.ts';
-import { type BucketRecord, bucketCodec, bucketKey, bucketRange, listedBucketDecoder } from './records/bucket.ts';
+import { type BucketRecord, bucketCodec, bucketKey, bucketRange, hasQuota, listedBucketDecoder } from './records/bucket.ts';
 import { movePut } from './records/move.ts';
-import { quotaShareKeys, quotaSharesOf } from './records/quota-share.ts';
 import { versionsIn } from './records/version.ts';
 import { isReplicated } from './replicated.ts';
 import {
   absent,
-  deleteRange,
   emptyRange,
   maxAttempts,
   readRecord,
@@ -106,9 +104,12 @@ export async function placeBucket(
 
 const maxRemovedUploads = 20;
 
-/** Removes a bucket that has no objects. As in S3, unfinished uploads do not prevent this; they are aborted. */
+/**
+ * Removes a bucket that has no objects. As in S3, unfinished uploads do not prevent this; they are aborted. A bucket with
+ * a quota stays, because a tenant could otherwise create it again without one.
+ */
 export async function removeBucket(kv: Kv, name: string, options: CallOptions = {}): Promise<void> {
-  const { id, quotaBytes } = await transact(
+  const { id } = await transact(
     kv,
     async () => {
       const bucket = await findBucket(kv, name, options);
@@ -119,6 +120,12 @@ export async function removeBucket(kv: Kv, name: string, options: CallOptions = 
             'If its objects were deleted by mistake, `copyset undo` in a replica brings them back',
           { details: { what: 'replicated' } },
         );
+      if (hasQuota(bucket.record))
+        throw new CopysetError(
+          'request.invalid',
+          `bucket ${name} has a quota; an operator must run \`copyset bucket quota ${name} none\` before it is deleted`,
+          { details: { what: 'bucket_state' } },
+        );
       const versions = versionsIn(bucket.record.id);
       const { entries } = await kv.range({ ...versions, limit: 1 }, options);
       if (entries.length > 0)
@@ -128,16 +135,12 @@ export async function removeBucket(kv: Kv, name: string, options: CallOptions = 
         );
       const count = await planRemovedBucket(kv, bucket.record.id, options);
       const expect = [unchanged(bucket), emptyRange(versions), ...count.expect];
-      const shares = bucket.record.quotaBytes === undefined ? [] : quotaShareKeys(bucket.record.id);
-      return { commit: { expect, put: count.put, delete: [bucket.key, ...count.delete, ...shares] }, value: bucket.record };
+      return { commit: { expect, put: count.put, delete: [bucket.key, ...count.delete] }, value: bucket.record };
     },
     options,
   );
   // The bucket is already gone. Garbage collection removes the uploads that this cleanup leaves.
   await removeUploadsOf(kv, id, { ...options, limit: maxRemovedUploads }).catch(throwIfBug);
-  // The further pages of a quota do not fit into the commit. A background job removes those that stay.
-  if (quotaBytes !== undefined)
-    await deleteRange(kv, quotaSharesOf(id), [absent(quotaShareKeys(id)[0] as Uint8Array)], options).catch(throwIfBug);
 }
 
 export async function isEmpty(kv: Kv, { id }: BucketRecord, options: CallOptions = {}): Promise<boolean> {

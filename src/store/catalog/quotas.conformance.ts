@@ -4,7 +4,7 @@ import { systemClock } from '../../base/clock.ts';
 import { isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
-import { addBucket, changeBucket, findBucket, removeBucket } from './buckets.ts';
+import { addBucket, changeBucket, findBucket } from './buckets.ts';
 import { quotaUsage, setQuota, type Usage } from './quotas.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { quotaSharesOf } from './records/quota-share.ts';
@@ -179,11 +179,11 @@ export function quotaSettingTests(open: () => Promise<Kv>): void {
     await bucket.usage();
   });
 
-  test('deleting the bucket deletes its shares', async () => {
+  test('removing the quota deletes its shares', async () => {
     const bucket = await openBucket(open);
     await bucket.limit(100);
     const { id } = (await bucket.bucket()).record;
-    await removeBucket(bucket.kv, 'models');
+    await bucket.limit(undefined);
     expect((await bucket.kv.range({ ...quotaSharesOf(id), limit: 1 })).entries).toEqual([]);
   });
 }

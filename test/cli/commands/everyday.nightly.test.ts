@@ -49,6 +49,8 @@ test('the printed lines are enough for the commands of objects and for those of 
   expect(await run('bucket create s3://second')).toEqual(succeeds('second'));
   expect((await run('bucket ls')).shown).toMatch(/^models .* 1 +5 B /m);
   expect(await run('bucket quota second 20MB')).toEqual(succeeds('19 MiB'));
+  expect((await run('rb s3://second')).shown).toContain('`copyset bucket quota second none`');
+  await run('bucket quota second none');
   expect(await run('rb s3://second')).toEqual(succeeds('deleted'));
 });
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { elementTexts, errorCode, startTestS3Api } from '../../../../test/support/s3-api.ts';
 import { systemClock } from '../../../base/clock.ts';
-import { setQuota } from '../../../store/catalog/quotas.ts';
+import { requestQuota, setQuota } from '../../../store/catalog/quotas.ts';
 
 test('a bucket refuses what exceeds its quota, in the way that clients do not repeat', async () => {
   await using s3Api = await startTestS3Api();
@@ -28,4 +28,15 @@ test('the parts of an unfinished upload count, so that its completion needs no m
   const complete = () =>
     s3Api.post(`/bucket/big?uploadId=${id}`, `<CompleteMultipartUpload>${parts}</CompleteMultipartUpload>`);
   expect((await complete()).status).toBe(200);
+});
+
+test.each([setQuota, requestQuota])('a tenant cannot shed a quota by deleting its bucket (%#)', async (limit) => {
+  await using s3Api = await startTestS3Api();
+  const { kv } = s3Api.storage.context;
+  await limit(kv, 'bucket', 10, { clock: systemClock });
+  const refused = await s3Api.delete('/bucket');
+  expect([refused.status, errorCode(refused)]).toEqual([409, 'InvalidBucketState']);
+  expect(refused.text).toContain('copyset bucket quota bucket none');
+  await setQuota(kv, 'bucket', undefined, { clock: systemClock });
+  expect((await s3Api.delete('/bucket')).status).toBe(204);
 });

@@ -105,9 +105,9 @@ export function removeHeld(
   return transact(kv, attempt, options);
 }
 
-/** Deletes the holder if it is empty. A rejoin that is still running creates it again when it needs it. */
+/** Deletes the holder if it is empty and has no quota. A rejoin that is still running creates it again if needed. */
 export async function removeIfEmpty(kv: Kv, { name }: BucketRecord, options: CallOptions): Promise<void> {
   await removeBucket(kv, name, options).catch((error: unknown) => {
-    if (!isCopysetError(error, 'not_empty', 'not_found')) throw error;
+    if (!isCopysetError(error, 'not_empty', 'not_found', 'request.invalid')) throw error;
   });
 }
