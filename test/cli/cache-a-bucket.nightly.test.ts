@@ -154,7 +154,7 @@ describeClient('MinIO', await programsOf('minio', [minioService.condaPackage]), 
     expect(await runHere(...args)).toMatchObject({ code: 3, err: expect.stringContaining('exceeds the quota') });
     expect(await keys()).toEqual(['run/old', 'run/weights']);
 
-    await runHere('bucket', 'quota', 'tight', '13MiB', ...here());
+    await runHere('bucket', 'quota', 'tight', '13320KiB', ...here());
     const killed = new CopysetProgram([...args, '--parallel', '1']);
     let reads = 0;
     proxy.decide = ({ method, target }) => {

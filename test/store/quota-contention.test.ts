@@ -9,14 +9,14 @@ import { bucketId, fits, guard, newVersion, type QuotaSite, startQuotaSite } fro
 
 const sharesIn = (site: QuotaSite) => collectRecords(site.catalog, quotaShareCodec, quotaSharesOf(bucketId));
 
-/** Each writer adds objects of 500 to 1,500 bytes until it is refused. */
+/** Each writer adds objects of 5,000 to 15,000 bytes until it is refused. */
 async function fill(site: QuotaSite, writers: readonly Stamps[], quotaBytes: number) {
   await site.run(site.limit(quotaBytes));
   Object.assign(site.counts, { commits: 0, failed: 0, entries: 0 });
   const written = { bytes: 0, objects: 0 };
   const write = async (node: Stamps, writer: number) => {
     for (let count = 0; ; count++) {
-      const bytes = 500 + site.random.integer(1001);
+      const bytes = 10 * (500 + site.random.integer(1001));
       if (!(await site.put(node, `${writer}/${count}`, bytes))) return bytes;
       written.bytes += bytes;
       written.objects += 1;
@@ -31,21 +31,21 @@ async function fill(site: QuotaSite, writers: readonly Stamps[], quotaBytes: num
 
 test('writers on 100 nodes fill a quota, and repeat fewer than a tenth of their commits', async () => {
   const site = await startQuotaSite({ nodes: 100 });
-  expect((await fill(site, site.stamps, 10_000_000)).repeatedShare).toBeLessThan(0.1);
+  expect((await fill(site, site.stamps, 100_000_000)).repeatedShare).toBeLessThan(0.1);
 });
 
 test('eight writers on one node use the pages of all idle nodes, and rarely conflict', async () => {
   const site = await startQuotaSite({ nodes: 16 });
-  expect((await fill(site, Array(8).fill(site.stamps[5]), 2_000_000)).repeatedShare).toBeLessThan(0.15);
+  expect((await fill(site, Array(8).fill(site.stamps[5]), 20_000_000)).repeatedShare).toBeLessThan(0.15);
 });
 
 test('the space that one node frees, as lifecycle rules do, serves the writers on all nodes', async () => {
   const site = await startQuotaSite({ nodes: 50 });
-  await site.run(site.limit(800_000));
+  await site.run(site.limit(8_000_000));
   const keysOf = (writer: number, count: number) => Array.from({ length: count }, (_, at) => `${writer}/${at}`);
   const write = (count: number) =>
     site.stamps.map(async (node, writer) => {
-      for (const key of keysOf(writer, count)) expect(await site.put(node, key, 1000)).toBe(true);
+      for (const key of keysOf(writer, count)) expect(await site.put(node, key, 10_000)).toBe(true);
     });
   const expire = async (stamps: Stamps) => {
     for (const key of site.stamps.flatMap((_, writer) => keysOf(writer, 16)))
@@ -60,11 +60,11 @@ test('the space that one node frees, as lifecycle rules do, serves the writers o
 
 test('a write and the check before it read two pages each, however many nodes there are', async () => {
   const site = await startQuotaSite({ nodes: 256 });
-  await site.run(site.limit(256_000));
+  await site.run(site.limit(2_560_000));
   const stamps = site.stamps[255] as Stamps;
   site.counts.entries = 0;
-  await site.run(quotaCheck(site.kv, (await site.bucket()).record, { bytes: 900, replacedBytes: 0, stamps }, {}));
-  expect([await site.run(site.put(stamps, 'a', 900)), site.counts.entries]).toEqual([true, 64]);
+  await site.run(quotaCheck(site.kv, (await site.bucket()).record, { bytes: 9000, replacedBytes: 0, stamps }, {}));
+  expect([await site.run(site.put(stamps, 'a', 9000)), site.counts.entries]).toEqual([true, 64]);
 });
 
 test('one object can take the space of all pages, and removing the quota deletes them', async () => {
@@ -85,10 +85,10 @@ test('one object can take the space of all pages, and removing the quota deletes
 
 test('a small site keeps all space in one page of 16 shares', async () => {
   const site = await startQuotaSite({ nodes: 3 });
-  await site.run(site.limit(1700));
-  await site.run(site.put(site.stamps[2] as Stamps, 'a', 100));
+  await site.run(site.limit(34_000));
+  await site.run(site.put(site.stamps[2] as Stamps, 'a', 2000));
   const shares = await sharesIn(site);
-  expect([shares.length, shares.reduce((sum, { freeBytes }) => sum + freeBytes, 0)]).toEqual([16, 1600]);
+  expect([shares.length, shares.reduce((sum, { freeBytes }) => sum + freeBytes, 0)]).toEqual([16, 32_000]);
 });
 
 test('a write succeeds if the quota is removed while its body arrives', async () => {

@@ -8,16 +8,20 @@ import { CopysetError, isCopysetError } from '../../src/base/errors.ts';
 import { newId, type UploadId } from '../../src/base/ids.ts';
 import { pick } from '../../src/base/random.ts';
 import { changeBucket } from '../../src/store/catalog/buckets.ts';
-import { putPart, removeUpload } from '../../src/store/catalog/parts.ts';
+import { addUpload, putPart, removeUpload } from '../../src/store/catalog/parts.ts';
 import { planUsage, quotaUsage } from '../../src/store/catalog/quotas.ts';
 import { uploadCodec, uploadsIn } from '../../src/store/catalog/records/upload.ts';
-import { versionCodec, versionKey, versionsIn } from '../../src/store/catalog/records/version.ts';
+import { allVersions, versionCodec, versionKey, versionsIn } from '../../src/store/catalog/records/version.ts';
 import { type Stamps, versionIdOf } from '../../src/store/catalog/stamps.ts';
 import { collectRecords, transact, unchanged } from '../../src/store/catalog/stored.ts';
-import { addUpload, findUpload, markCompleting, uploadedBytes } from '../../src/store/catalog/uploads.ts';
+import { findUpload, markCompleting, uploadedBytes } from '../../src/store/catalog/uploads.ts';
 import { putVersion, removeVersion } from '../../src/store/catalog/versions.ts';
 import { type Commit, withCommit } from '../../src/store/kv/kv.ts';
 import { bucketId, fits, guard, newVersion, type QuotaSite, startQuotaSite } from '../support/quota-site.ts';
+
+/** The keys have one length, so that each record counts this much. */
+const recordBytes = 1024 + 2 * 8;
+const keyOf = (name: string) => name.padEnd(8, '-');
 
 class Race {
   site!: QuotaSite;
@@ -30,15 +34,16 @@ class Race {
   async check({ put = [] }: Commit, { receives }: { readonly receives: boolean }): Promise<void> {
     const { catalog } = this.site;
     const versions = await collectRecords(catalog, versionCodec, versionsIn(bucketId));
-    let bytes = versions.reduce((sum, version) => sum + version.bytes, 0);
+    let bytes = versions.reduce((sum, version) => sum + (version.isDeleteMarker ? recordBytes : version.bytes), 0);
     for (const { id } of await collectRecords(catalog, uploadCodec, uploadsIn(bucketId)))
-      bytes += await uploadedBytes(catalog, id);
+      bytes += recordBytes + await uploadedBytes(catalog, id);
     const { key, record } = await this.site.bucket();
     const room = (record.quotaBytes ?? Number.POSITIVE_INFINITY) - bytes;
     const objects = versions.filter(({ isDeleteMarker }) => !isDeleteMarker).length;
     if (record.quotaBytes !== undefined) expect(await quotaUsage(catalog, record)).toEqual({ bytes, objects });
     if (put.some((each) => equalBytes(each.key, key))) expect(bytes).toBe(this.#usedBytes);
-    if (!receives && bytes > this.#usedBytes) expect(room).toBeGreaterThanOrEqual(0);
+    const addsMarker = put.some(({ key, value }) => key[0] === allVersions.from[0] && versionCodec.decode(value).isDeleteMarker);
+    if (!receives && !addsMarker && bytes > this.#usedBytes) expect(room).toBeGreaterThanOrEqual(0);
     this.#usedBytes = bytes;
     this.#rooms.push(room);
   }
@@ -56,16 +61,16 @@ class Race {
 
   /** Some sizes fit into a share, some into a page, and some need many pages. */
   #size(): number {
-    return 1 + this.site.random.integer(pick(this.site.random, [10, 200, 3000]));
+    return recordBytes * (1 + this.site.random.integer(pick(this.site.random, [10, 200, 3000])));
   }
 
   async add(node: Stamps): Promise<void> {
     const bytes = this.#size();
-    await this.#judged(bytes, () => this.site.put(node, `new/${this.#names++}`, bytes));
+    await this.#judged(bytes, () => this.site.put(node, keyOf(`new/${this.#names++}`), bytes));
   }
 
   async replace(node: Stamps): Promise<void> {
-    await this.site.put(node, `old/${this.site.random.integer(3)}`, this.#size());
+    await this.site.put(node, keyOf(`old/${this.site.random.integer(3)}`), this.#size());
   }
 
   async remove(stamps: Stamps): Promise<void> {
@@ -79,14 +84,15 @@ class Race {
 
   async upload(stamps: Stamps): Promise<void> {
     const { kv, random } = this.site;
-    const [bucket, id, key, bytes] = [await this.site.bucket(), newId<UploadId>(random), 'parts', this.#size()];
-    if (!(await addUpload(kv, bucket, { id, bucketId, key, startedAtMs: 0, metadata: {} }))) return;
+    const [bucket, id, key, bytes] = [await this.site.bucket(), newId<UploadId>(random), keyOf('parts'), this.#size()];
+    const begun = addUpload(kv, { bucket, upload: { id, bucketId, key, startedAtMs: 0, metadata: {} }, stamps });
+    if (!(await fits(begun)) || !(await begun)) return;
     const upload = await findUpload(kv, bucket.record, key, { id });
     const part = { uploadId: id, bucketId, key, number: 1, bytes, etag: '', modifiedAtMs: 0, classId: 3, blocks: [] };
     const isStored = await this.#judged(bytes, () => fits(putPart(kv, { bucket, upload, stamps, part, guard })));
     if (!isStored || random.integer(2) === 0) return removeUpload(kv, { bucket, upload, stamps });
     const ended = {
-      endedPartBytes: bytes,
+      endedUploadBytes: recordBytes + bytes,
       expect: [unchanged(await markCompleting(kv, upload))],
       delete: [upload.key],
     };
@@ -97,11 +103,11 @@ class Race {
   async receive(stamps: Stamps): Promise<void> {
     const { kv } = this.site;
     const identity = { ...stamps.next(), site: stamps.origin, isNull: false };
-    const version = { ...newVersion(`received/${this.#names++}`, this.#size()), ...identity };
+    const version = { ...newVersion(keyOf(`got/${this.#names++}`), this.#size()), ...identity };
     await transact(kv, async () => {
       const bucket = await this.site.bucket();
       if (bucket.record.pausedUntilMs !== undefined) throw new CopysetError('busy', 'writes are paused');
-      const usage = await planUsage(kv, bucket.record, { added: [version], isReceived: true, stamps });
+      const usage = await planUsage(kv, bucket.record, { added: [version], mayExceed: true, stamps });
       const put = [{ key: versionKey(bucketId, version), value: versionCodec.encode(version) }, ...usage.put];
       return { commit: { expect: [unchanged(bucket), ...usage.expect], put }, value: undefined };
     });
@@ -114,7 +120,8 @@ class Race {
       if (random.integer(12) === 0) throw new CopysetError('closed', 'the node has died');
       return kv.commit(commit);
     });
-    await this.site.limit(pick(random, [undefined, 1000, 4000, 4000, 8000, 8000]), mortal);
+    const records = pick(random, [undefined, 1000, 4000, 4000, 8000, 8000]);
+    await this.site.limit(records && records * recordBytes, mortal);
   }
 }
 
@@ -124,7 +131,7 @@ test.each([1, 2, 3, 4, 5, 6, 7, 8])('a quota with a page for each node stays exa
   const site = await startQuotaSite({ nodes: 9, seed, onCommit: (commit) => race.check(commit, { receives }) });
   race.site = site;
   if (seed % 4 < 2) await changeBucket(site.catalog, 'models', (record) => ({ ...record, versioning: 'enabled' }));
-  await site.run(site.limit(4000));
+  await site.run(site.limit(4000 * recordBytes));
   const steps = [
     'add',
     'add',

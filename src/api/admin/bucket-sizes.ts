@@ -10,7 +10,7 @@ import type { BucketStatus } from '../../clients/admin/contract.ts';
 import { isEmpty } from '../../store/catalog/buckets.ts';
 import { quotaUsage } from '../../store/catalog/quotas.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import { countedVersionDecoder, versionsIn } from '../../store/catalog/records/version.ts';
+import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
 import { scanRecords } from '../../store/catalog/stored.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 
@@ -28,6 +28,8 @@ const versionsPerRest = 1_000;
 const restMs = 5;
 /** A bucket that is known to be large is still counted this far, which shows at once that it was emptied. */
 const probedVersions = 1_000;
+
+const sizeDecoder = versionCodec.only('isDeleteMarker', 'bytes');
 
 export class BucketSizes {
   readonly #storage: Storage;
@@ -81,7 +83,7 @@ export class BucketSizes {
     const { kv, clock } = this.#storage.context;
     let [versions, objects, usedBytes] = [0, 0, 0];
     const range = { ...versionsIn(id), pageSize: (limit ?? Number.POSITIVE_INFINITY) + 1 };
-    for await (const { record } of scanRecords(kv, countedVersionDecoder, range, options)) {
+    for await (const { record } of scanRecords(kv, sizeDecoder, range, options)) {
       if (versions++ === limit) break;
       objects += record.isDeleteMarker ? 0 : 1;
       usedBytes += record.bytes;

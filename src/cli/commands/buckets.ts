@@ -155,7 +155,7 @@ const bucketPlacement = defineCommand({
 
 const bucketQuota = defineCommand({
   name: 'bucket quota',
-  text: 'limit the size of a bucket, including all versions and unfinished uploads',
+  text: 'limit the size of a bucket, including all versions, unfinished uploads and metadata',
   arguments: [
     { name: 'bucket', text: 'name of the bucket' },
     { name: 'size', text: 'such as 500GiB or 2TB; `none` removes the limit' },

@@ -214,8 +214,8 @@ export type BucketStatus = {
   /** The placement rule: the number of copies per kind of storage, such as `hdfs=1`; a code's kind; or `any`. */
   readonly placement: string;
   /**
-   * The logical size of all versions, including unfinished uploads if the bucket has a quota. It is undefined only if
-   * `listBuckets` was called with `withoutCounting`.
+   * The logical size of all versions. If the bucket has a quota, it is what counts against that, including unfinished
+   * uploads and the metadata of tiny objects. It is undefined only if `listBuckets` was called with `withoutCounting`.
    */
   readonly usedBytes?: number | undefined;
   readonly objects?: number | undefined;

@@ -1,5 +1,4 @@
 /** Refuses an upload that cannot fit into the bucket's quota, while the client can still be told why. */
-import { isCopysetError } from '../../base/errors.ts';
 import { hubError } from './errors.ts';
 import type { HubBucket } from './hub-bucket.ts';
 
@@ -10,9 +9,4 @@ export async function requireRoom({ store, name, options }: HubBucket, files: re
   if (freeBytes === undefined || bytes <= freeBytes) return;
   const problem = `The upload needs at least ${bytes} bytes, but the quota of bucket ${name} leaves ${freeBytes}`;
   throw hubError('TooLarge', `${problem}. Old revisions keep their files; remove them with \`copyset hub prune\``);
-}
-
-/** Whether the store has refused a write because of the quota. */
-export function isQuotaError(error: unknown): boolean {
-  return isCopysetError(error, 'request.too_large') && error.details.reason === 'quota';
 }

@@ -10,7 +10,7 @@ import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketIds } from '../../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import { planNewBucket, planRemovedBucket } from './bucket-count.ts';
-import { type BucketRecord, bucketCodec, bucketKey, bucketRange, hasQuota, listedBucketDecoder } from './records/bucket.ts';
+import { type BucketRecord, bucketCodec, bucketKey, bucketRange, tracksUsage, listedBucketDecoder } from './records/bucket.ts';
 import { movePut } from './records/move.ts';
 import { versionsIn } from './records/version.ts';
 import { isReplicated } from './replicated.ts';
@@ -120,7 +120,7 @@ export async function removeBucket(kv: Kv, name: string, options: CallOptions = 
             'If its objects were deleted by mistake, `copyset undo` in a replica brings them back',
           { details: { what: 'replicated' } },
         );
-      if (hasQuota(bucket.record))
+      if (tracksUsage(bucket.record))
         throw new CopysetError(
           'request.invalid',
           `bucket ${name} has a quota; an operator must run \`copyset bucket quota ${name} none\` before it is deleted`,

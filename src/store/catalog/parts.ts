@@ -1,21 +1,34 @@
 /**
- * Records the parts of multipart uploads and aborts uploads. A part counts against the quota of its bucket from the
- * commit that records it until the commit that ends its upload.
+ * Begins multipart uploads, records their parts, and aborts them. An upload and each of its parts count against the
+ * quota of their bucket from the commit that records them until the commit that ends the upload.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Kv, Put } from '../kv/kv.ts';
 import { findBucket, listBuckets } from './buckets.ts';
+import { partCharge, uploadCharge } from './charges.ts';
 import { planUsage } from './quotas.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { type PartRecord, partCodec, partKey } from './records/part.ts';
-import { type UploadRecord, uploadCodec, uploadsIn } from './records/upload.ts';
+import { type UploadRecord, uploadCodec, uploadKey, uploadsIn } from './records/upload.ts';
 import { isReplica, isWriter } from './replicated.ts';
 import type { Stamps } from './stamps.ts';
 import { asRead, maxAttempts, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
-import { markCompleting, reloadUpload, removeParts, uploadedBytes } from './uploads.ts';
+import { chargeWithParts, markCompleting, reloadUpload, removeParts } from './uploads.ts';
 import { type PlacementGuard, reloadBucket, resumeWrites } from './versions.ts';
+
+type NewUpload = { readonly bucket: Stored<BucketRecord>; readonly upload: UploadRecord; readonly stamps: Stamps };
+
+/** Returns false if the bucket or its quota has changed since it was read. */
+export async function addUpload(kv: Kv, request: NewUpload, options: CallOptions = {}): Promise<boolean> {
+  const { bucket, upload, stamps } = request;
+  if ((await resumeWrites(kv, bucket, stamps, options)) !== bucket) return false;
+  const usage = await planUsage(kv, bucket.record, { uploadBytes: uploadCharge(upload), stamps }, options);
+  const put = [{ key: uploadKey(bucket.record.id, upload.key, upload.id), value: uploadCodec.encode(upload) }];
+  const commit = { expect: [unchanged(bucket), ...usage.expect], put: [...put, ...usage.put] };
+  return (await kv.commit(commit, options)).committed;
+}
 
 export type UploadChange = {
   readonly bucket: Stored<BucketRecord>;
@@ -64,8 +77,8 @@ async function planPartUsage(
   if (bucket.quotaBytes === undefined) return { expect: [], put: [] };
   const key = partKey(part.uploadId, part.number);
   const replaced = await readRecord(kv, partCodec, key, options);
-  const partBytes = part.bytes - (replaced?.record.bytes ?? 0);
-  const { expect, put } = await planUsage(kv, bucket, { partBytes, stamps }, options);
+  const uploadBytes = partCharge(part) - (replaced === undefined ? 0 : partCharge(replaced.record));
+  const { expect, put } = await planUsage(kv, bucket, { uploadBytes, stamps }, options);
   return { expect: [asRead(key, replaced), ...expect], put };
 }
 
@@ -82,8 +95,8 @@ export async function removeUpload(kv: Kv, request: UploadChange, options: CallO
     bucket = await resumeWrites(kv, bucket, request.stamps, options);
     const hasQuota = bucket.record.quotaBytes !== undefined;
     if (hasQuota) upload = await markCompleting(kv, upload, options);
-    const partBytes = hasQuota ? -(await uploadedBytes(kv, upload.record.id, options)) : 0;
-    const usage = await planUsage(kv, bucket.record, { partBytes, stamps: request.stamps }, options);
+    const uploadBytes = hasQuota ? -(await chargeWithParts(kv, upload.record, options)) : 0;
+    const usage = await planUsage(kv, bucket.record, { uploadBytes, stamps: request.stamps }, options);
     const expect = [unchanged(upload), unchanged(bucket), ...usage.expect];
     const result = await kv.commit({ expect, put: usage.put, delete: [upload.key] }, options);
     if (result.committed) return;

@@ -19,9 +19,9 @@ import { deleteMarker } from './versions.ts';
 const id = '00000000000000aa' as BucketId;
 const clock = { wallMs: () => 1000 };
 const name = { stamp: 5_000_000, site: 1 };
-const version = { ...deleteMarker('key'), ...name, isDeleteMarker: false, isNull: false, modifiedAtMs: 0, bytes: 60 };
+const version = { ...deleteMarker('key'), ...name, isDeleteMarker: false, isNull: false, modifiedAtMs: 0, bytes: 6000 };
 
-/** Opens a replicated bucket with a webhook and a quota of 100 bytes, whose changes have this cause. */
+/** Opens a replicated bucket with a webhook and a quota of 10,000 bytes, whose changes have this cause. */
 async function open(cause: Cause) {
   const kv = new MemoryKv({ random: seededRandom(1) });
   const stamps = new Stamps(clock);
@@ -29,7 +29,7 @@ async function open(cause: Cause) {
   const sites = { self: 'a', selfNumber: 1, home: 'a', replicas: ['b'], epoch: 1, changeCount: 1, lineage: id };
   const notifications = [{ id: 'all', webhook: 'hook', arn: 'arn', events: ['s3:ObjectCreated:*'] }];
   await addBucket(kv, { id, name: 'models', createdAtMs: 0, ...rule, sites, notifications });
-  await setQuota(kv, 'models', 100, { clock });
+  await setQuota(kv, 'models', 10_000, { clock });
   const { record: bucket } = await findBucket(kv, 'models');
   const commit = async (change: RecordChange) => {
     const plan = await planVersions(kv, bucket, { cause, changes: [change], stamps, event: putEvent(undefined) }, {});
@@ -61,7 +61,7 @@ const probes = {
   obeysHold: ({ addAndRemove }) => rejectsWith('object.locked', addAndRemove({ lock: { hasLegalHold: true } })),
   obeysCompliance: ({ addAndRemove }) =>
     rejectsWith('object.locked', addAndRemove({ lock: { retention: { mode: 'COMPLIANCE', untilMs: 2000 } } })),
-  obeysQuota: ({ add }) => rejectsWith('request.too_large', add({ bytes: 101 })),
+  obeysQuota: ({ add }) => rejectsWith('request.too_large', add({ bytes: 10_001 })),
   leavesTombstone: ({ addAndRemove, has }) => addAndRemove().then(() => has(tombstonesIn(id))),
   leavesEvent: ({ add, has }) => add().then(() => has(allEvents)),
   recordsKey: async ({ kv, add }) => {
@@ -94,7 +94,7 @@ describe.each(Object.keys(effects) as Cause[])('the cause %s', (cause) => {
   test("counts usage, and reserves the site's own stamp of a removed version", async () => {
     const { kv, bucket, add, commit, isStampReserved } = await open(cause);
     const stored = await add();
-    expect(await quotaUsage(kv, bucket)).toEqual({ bytes: 60, objects: 1 });
+    expect(await quotaUsage(kv, bucket)).toEqual({ bytes: 6000, objects: 1 });
     await commit(removing(stored));
     expect(await kv.get(stored.key)).toBeUndefined();
     expect(await quotaUsage(kv, bucket)).toEqual({ bytes: 0, objects: 0 });

@@ -96,8 +96,10 @@ type PlanRequest = {
   /** The event reports the first change. */
   readonly event?: EventCause | undefined;
   readonly bypassesGovernance?: boolean | undefined;
-  /** The size of all parts of the upload that this commit ends. They no longer count against the quota. */
-  readonly endedPartBytes?: number | undefined;
+  /** What the upload that this commit ends has counted against the quota, together with its parts. */
+  readonly endedUploadBytes?: number | undefined;
+  /** The change adds a delete marker above an object. A full quota does not prevent that. */
+  readonly hidesObject?: boolean;
 };
 
 export type VersionPlan = {
@@ -108,7 +110,7 @@ export type VersionPlan = {
 
 /**
  * Returns the operations that make the changes. They expect every record that they replace or remove. The commit must
- * also expect that `bucket` is unchanged, and must not add or remove versions while the bucket's writes are paused.
+ * also expect that `bucket` is unchanged, and must not be made while the bucket's writes are paused.
  * Rejects with `object.locked` or, for a full quota, with `request.too_large`.
  */
 export async function planVersions(
@@ -117,13 +119,14 @@ export async function planVersions(
   request: PlanRequest,
   options: CallOptions,
 ): Promise<VersionPlan> {
-  const { changes, stamps, endedPartBytes = 0 } = request;
+  const { changes, stamps, endedUploadBytes = 0 } = request;
   const rules: Rules = causes[request.cause];
   checkLocks(rules, bucket, request);
   const added = changes.flatMap(({ after }) => after ?? []);
   const removed = changes.flatMap(({ before }) => before?.record ?? []);
   const keysStillUsed = rules.keys ? await recordKeyUse(kv, added, { signal: options.signal }) : [];
-  const counted = { added, removed, partBytes: -endedPartBytes, stamps, isReceived: rules.usage === 'count' };
+  const mayExceed = rules.usage === 'count' || request.hidesObject === true;
+  const counted = { added, removed, uploadBytes: -endedUploadBytes, stamps, mayExceed };
   const usage = await planUsage(kv, bucket, counted, options);
   const removals = changes.filter(({ after }) => after === undefined);
   await reserveStamps(kv, bucket, request, options);

@@ -12,6 +12,7 @@ import { compareBytes, equalBytes, successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Commit, Expectation, Kv, Revision } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
+import { type CountedVersion, counted, countedVersionDecoder } from './charges.ts';
 import { openCursor, removeCursor } from './cursors.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import {
@@ -22,13 +23,7 @@ import {
   quotaNotesOf,
   type Subtotal,
 } from './records/quota-count.ts';
-import {
-  type CountedVersion,
-  countedVersionDecoder,
-  type VersionRecord,
-  versionKey,
-  versionsIn,
-} from './records/version.ts';
+import { type VersionRecord, versionKey, versionsIn } from './records/version.ts';
 import { operationsPerContent, planCharge, removeContentCounts } from './shared-content.ts';
 import type { Stamps } from './stamps.ts';
 import { absent, asRead, deleteRange, readRecord, transact, unchanged } from './stored.ts';
@@ -55,10 +50,7 @@ export async function planNote(
 ) {
   const key = quotaNoteKey(bucket.id, stamps?.nodeNumber ?? 0, stamps?.nextTurn(notesPerNode) ?? 0);
   const previous = await readRecord(kv, quotaNoteCodec, key, call);
-  const noted = (version: VersionRecord) => {
-    const { bytes, isDeleteMarker, contentId } = version;
-    return { key: versionKey(bucket.id, version), bytes, isDeleteMarker, contentId };
-  };
+  const noted = (version: VersionRecord) => ({ key: versionKey(bucket.id, version), ...counted(version) });
   const note = { serial: (previous?.record.serial ?? 0) + 1, added: added.map(noted), removed: removed.map(noted) };
   return { expect: [asRead(key, previous)], put: [{ key, value: quotaNoteCodec.encode(bucket, note) }], delete: [] };
 }
@@ -73,7 +65,7 @@ function cursorNameOf({ id }: BucketRecord): string {
   return `quota ${id}`;
 }
 
-export function objectsIn(versions: readonly CountedVersion[]): number {
+export function objectsIn(versions: readonly Pick<CountedVersion, 'isDeleteMarker'>[]): number {
   return versions.filter(({ isDeleteMarker }) => !isDeleteMarker).length;
 }
 
@@ -139,7 +131,7 @@ export class QuotaCount {
       const pages: Page[] = [{ to: subtotal.from, revision: subtotal.revision }];
       while (pages.length <= pagesPerStep && !equalBytes(subtotal.from, to)) {
         const { entries, more, revision } = await kv.range({ from: subtotal.from, to, limit: pageSize }, call);
-        const versions = entries.map(({ value }) => countedVersionDecoder.decode(value));
+        const versions = entries.map(({ value }) => counted(countedVersionDecoder.decode(value)));
         await this.#charge('added', versions);
         const last = entries.at(-1);
         subtotal.from = more && last !== undefined ? successor(last.key) : to;

@@ -5,7 +5,7 @@ import { isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import { addBucket, changeBucket, findBucket } from './buckets.ts';
-import { quotaUsage, setQuota, type Usage } from './quotas.ts';
+import { quotaUsage, setQuota } from './quotas.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { quotaSharesOf } from './records/quota-share.ts';
 import { versionCodec, versionsIn } from './records/version.ts';
@@ -16,6 +16,8 @@ import { type NewVersion, putVersion, removeVersion } from './versions.ts';
 const guard = { classId: 3, epoch: Uint8Array.of(7) };
 const stamps = new Stamps(systemClock);
 const writers = 32;
+/** All sizes in these tests are multiples of this one, which is larger than any of their records. */
+const unit = 2048;
 
 /**
  * Retries a change that failed with too many conflicts, as clients do. In every conflict, one of the writers succeeds.
@@ -39,11 +41,11 @@ async function openBucket(open: () => Promise<Kv>) {
   return {
     kv,
     bucket,
-    limit: (bytes: number | undefined) => setQuota(kv, 'models', bytes, { clock: systemClock }),
+    limit: (units: number | undefined) => setQuota(kv, 'models', units && units * unit, { clock: systemClock }),
     /** Writes an object. Returns false if the quota rejects it. */
-    put: async (key: string, bytes: number): Promise<boolean> => {
+    put: async (key: string, units: number): Promise<boolean> => {
       const none = { isDeleteMarker: false, classId: 3, blocks: [], metadata: {} };
-      const version: NewVersion = { key, etag: '', homeEpoch: 0, bytes, ...none };
+      const version: NewVersion = { key, etag: '', homeEpoch: 0, bytes: units * unit, ...none };
       try {
         const outcome = await retryOnConflict(async () =>
           putVersion(kv, { bucket: await bucket(), version, stamps, guard }),
@@ -57,13 +59,16 @@ async function openBucket(open: () => Promise<Kv>) {
     remove: (key: string, versionId?: string) =>
       retryOnConflict(async () => removeVersion(kv, await bucket(), key, { stamps, versionId })),
     /** Computes the usage from the version records, and checks that the quota shares agree. */
-    usage: async (): Promise<Usage> => {
+    usage: async () => {
       const { record } = await bucket();
       const versions = await collectRecords(kv, versionCodec, versionsIn(record.id));
       const bytes = versions.reduce((sum, version) => sum + version.bytes, 0);
-      const objects = versions.filter(({ isDeleteMarker }) => !isDeleteMarker).length;
-      if (record.quotaBytes !== undefined) expect(await quotaUsage(kv, record)).toEqual({ bytes, objects });
-      return { bytes, objects };
+      const markers = versions.filter(({ isDeleteMarker }) => isDeleteMarker);
+      const markerBytes = markers.reduce((sum, { key }) => sum + 1024 + 2 * key.length, 0);
+      const objects = versions.length - markers.length;
+      if (record.quotaBytes !== undefined)
+        expect(await quotaUsage(kv, record)).toEqual({ bytes: bytes + markerBytes, objects });
+      return { units: bytes / unit, objects };
     },
   };
 }
@@ -82,7 +87,7 @@ export function quotaConformance(name: string, open: () => Promise<Kv>): void {
         return count;
       });
       expect(written.reduce((sum, count) => sum + count)).toBe(50);
-      expect(await bucket.usage()).toEqual({ bytes: 500, objects: 50 });
+      expect(await bucket.usage()).toEqual({ units: 500, objects: 50 });
       const fullest = written.indexOf(Math.max(...written));
       await bucket.remove(`${fullest}/0`);
       expect([await bucket.put('a', 11), await bucket.put('a', 10), await bucket.put('b', 1)]).toEqual([
@@ -103,10 +108,10 @@ export function quotaSettingTests(open: () => Promise<Kv>): void {
     await bucket.limit(2000);
     await eachWriter(async (writer) => {
       for (let round = 0; round < 6; round++) {
-        await bucket.put(`${(writer * 7 + round) % 20}`, (writer * 37 + round * 101) % 300);
+        await bucket.put(`${(writer * 7 + round) % 20}`, 1 + ((writer * 37 + round * 101) % 300));
         if (round % 3 === 2) await bucket.remove(`${(writer + round) % 20}`, 'null');
         const usage = await quotaUsage(bucket.kv, (await bucket.bucket()).record);
-        expect(usage?.bytes).toBeLessThanOrEqual(2000);
+        expect(usage?.bytes).toBeLessThanOrEqual(2000 * unit);
       }
     });
     await bucket.usage();
@@ -117,7 +122,7 @@ export function quotaSettingTests(open: () => Promise<Kv>): void {
     const bucket = await openBucket(open);
     for (const key of ['a', 'b', 'c']) await bucket.put(key, 100);
     await bucket.limit(150);
-    expect(await bucket.usage()).toEqual({ bytes: 300, objects: 3 });
+    expect(await bucket.usage()).toEqual({ units: 300, objects: 3 });
     expect([await bucket.put('d', 1), await bucket.put('a', 100), await bucket.put('a', 99)]).toEqual([
       false,
       true,
@@ -128,14 +133,14 @@ export function quotaSettingTests(open: () => Promise<Kv>): void {
     await bucket.remove('c');
     expect([await bucket.put('d', 52), await bucket.put('d', 51)]).toEqual([false, true]);
     await bucket.limit(300);
-    expect([await bucket.usage(), await bucket.put('e', 150)]).toEqual([{ bytes: 150, objects: 2 }, true]);
+    expect([await bucket.usage(), await bucket.put('e', 150)]).toEqual([{ units: 150, objects: 2 }, true]);
     await bucket.limit(undefined);
     expect(await bucket.put('f', 1000)).toBe(true);
     await bucket.limit(2000);
-    expect(await bucket.usage()).toEqual({ bytes: 1300, objects: 4 });
+    expect(await bucket.usage()).toEqual({ units: 1300, objects: 4 });
   });
 
-  test('counts old versions, but not delete markers', async () => {
+  test('counts old versions, and a delete marker even if the quota is full', async () => {
     const bucket = await openBucket(open);
     await changeBucket(bucket.kv, 'models', (record) => ({ ...record, versioning: 'enabled' }));
     await bucket.limit(100);
@@ -145,7 +150,7 @@ export function quotaSettingTests(open: () => Promise<Kv>): void {
       true,
     ]);
     await bucket.remove('a');
-    expect(await bucket.usage()).toEqual({ bytes: 100, objects: 2 });
+    expect(await bucket.usage()).toEqual({ units: 100, objects: 2 });
   });
 
   test('writes wait while the objects are counted, and continue if the count was interrupted', async () => {

@@ -1,20 +1,21 @@
 /**
- * Bucket quotas, which limit the logical bytes of all versions and of the parts of unfinished uploads. Versions
- * with the same content id count once (shared-content.ts).
+ * Bucket quotas, which limit the bytes of all versions and of unfinished uploads; charges.ts says how much each counts.
+ * The data of versions with the same content id counts once (shared-content.ts).
  *
  * The free space of a quota is divided among several counters, called shares (records/quota-share.ts). Every commit
  * that changes the usage also updates the shares that it uses, on the condition that they have not changed since they
- * were read. The quota is therefore never exceeded. quota-pages.ts chooses the shares.
+ * were read. No race can therefore exceed the quota. quota-pages.ts chooses the shares.
  *
  * The usage of buckets without a quota is not tracked. So a first quota is *pending* until quota-count.ts has counted
  * the versions. While the shares are written, the bucket refuses writes with `busy`.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, maxNodeSkewMs } from '../../base/clock.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { becauseOf } from '../../base/obstacles.ts';
 import type { Commit, Expectation, Kv, Put } from '../kv/kv.ts';
 import { changeBucket, findBucket } from './buckets.ts';
+import { counted } from './charges.ts';
 import { objectsIn, planNote, QuotaCount, removeNotes } from './quota-count.ts';
 import {
   addPages,
@@ -36,7 +37,7 @@ import type { VersionRecord } from './records/version.ts';
 import { planCharge, removeContentCounts } from './shared-content.ts';
 import type { Stamps } from './stamps.ts';
 import { type Stored, scanRecords, transact, unchanged } from './stored.ts';
-import { uploadedBytes } from './uploads.ts';
+import { chargeWithParts } from './uploads.ts';
 
 export type Usage = { readonly bytes: number; readonly objects: number };
 
@@ -50,10 +51,10 @@ const noUpdate: QuotaUpdate = { expect: [], put: [], delete: [] };
 type UsageChange = {
   readonly added?: readonly VersionRecord[];
   readonly removed?: readonly VersionRecord[];
-  /** Versions from another site are counted, but never refused. */
-  readonly isReceived?: boolean;
-  /** The change in the total size of the parts of unfinished uploads. It is negative if parts are removed. */
-  readonly partBytes?: number;
+  /** The change is counted, but never refused. */
+  readonly mayExceed?: boolean;
+  /** The change in what unfinished uploads and their parts count. It is negative if they are removed. */
+  readonly uploadBytes?: number;
   /**
    * They choose shares that other writers are unlikely to use. Without them, the change begins with the first share.
    */
@@ -64,24 +65,25 @@ type UsageChange = {
 export async function planUsage(
   kv: Kv,
   bucket: BucketRecord,
-  { added = [], removed = [], partBytes = 0, stamps, isReceived = false }: UsageChange,
+  { added = [], removed = [], uploadBytes = 0, stamps, mayExceed = false }: UsageChange,
   options: CallOptions = {},
 ): Promise<QuotaUpdate> {
   if (bucket.pendingQuotaBytes !== undefined && added.length + removed.length > 0)
     return planNote(kv, bucket, { added, removed, stamps }, options);
   if (bucket.quotaBytes === undefined) return noUpdate;
-  const { bytes, ...counts } = await planCharge(kv, bucket.id, { added, removed }, options);
-  const change = { bytes: bytes + partBytes, objects: objectsIn(added) - objectsIn(removed) };
+  const versions = { added: added.map(counted), removed: removed.map(counted) };
+  const { bytes, ...counts } = await planCharge(kv, bucket.id, versions, options);
+  const change = { bytes: bytes + uploadBytes, objects: objectsIn(added) - objectsIn(removed) };
   if (change.bytes === 0 && change.objects === 0) return counts;
   const refuseIfFull = (all: Shares) => {
-    if (!isReceived && change.bytes > roomIn(all)) throw quotaExceeded(bucket);
+    if (!mayExceed && change.bytes > roomIn(all)) throw quotaExceeded(bucket);
   };
   const shares = await chooseShares(kv, { bucket: bucket.id, bytes: change.bytes, stamps }, refuseIfFull, options);
   // The quota was removed after the bucket was read. A commit that expects the old record of the bucket will fail.
   if (shares.length === 0) return noUpdate;
   const first = (stamps?.nextTurn(quotaShareCount) ?? 0) % shares.length;
   const records = shares.map(({ record }) => record);
-  const changed = applyChange(records, change, first) ?? (isReceived ? exceed(records, change) : undefined);
+  const changed = applyChange(records, change, first) ?? (mayExceed ? exceed(records, change) : undefined);
   if (changed === undefined) throw new CopysetError('bug', 'the chosen shares of a quota lack the needed space');
   const stored = [...changed].map(([at, record]) => ({ before: shares[at] as Stored<QuotaShare>, record }));
   return {
@@ -192,11 +194,15 @@ export type SizeLimit = { readonly maxBytes: number; check(bytes: number): void 
 function quotaExceeded({ name, quotaBytes }: BucketRecord): CopysetError {
   return new CopysetError(
     'request.too_large',
-    `The quota of bucket ${name} is ${quotaBytes} bytes; delete objects or abort unfinished uploads`,
+    `The quota of bucket ${name} is ${quotaBytes} bytes, and each object counts at least 1 KiB; delete objects or abort unfinished uploads`,
     {
       details: { reason: 'quota' },
     },
   );
+}
+
+export function isQuotaError(error: unknown): boolean {
+  return isCopysetError(error, 'request.too_large') && error.details.reason === 'quota';
 }
 
 /**
@@ -307,7 +313,7 @@ async function writeShares(
   let usage = usageIn(before, bucket.record);
   if (count !== undefined) {
     usage = await count.catchUp();
-    usage = { ...usage, bytes: usage.bytes + (await countPartBytes(kv, bucket.record, onPage, { signal })) };
+    usage = { ...usage, bytes: usage.bytes + (await countUploads(kv, bucket.record, onPage, { signal })) };
   }
   const keys = quotaShareKeys(id);
   const shares = quotaBytes === undefined || usage === undefined ? [] : divide(quotaBytes, usage);
@@ -335,7 +341,7 @@ async function commitWhileUnchanged(kv: Kv, bucket: Stored<BucketRecord>, change
   return (await kv.commit({ ...change, expect: [unchanged(bucket), ...(change.expect ?? [])] }, options)).committed;
 }
 
-async function countPartBytes(
+async function countUploads(
   kv: Kv,
   { id }: BucketRecord,
   onPage: () => Promise<void>,
@@ -343,7 +349,7 @@ async function countPartBytes(
 ): Promise<number> {
   let bytes = 0;
   for await (const { record } of scanRecords(kv, uploadCodec, uploadsIn(id), options)) {
-    bytes += await uploadedBytes(kv, record.id, options);
+    bytes += await chargeWithParts(kv, record, options);
     await onPage();
   }
   return bytes;

@@ -1,14 +1,15 @@
 /**
  * Charges versions that share their content once against a quota. A bucket with a quota has a count for each content
  * id, which changes in the same commit as the versions. The first version is charged, and the last one gives the bytes
- * back, whichever versions those are. So nobody keeps free copies by deleting their original.
+ * back, whichever versions those are. So nobody keeps free copies by deleting their original. Each
+ * version still pays for its own record.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import type { BucketId } from '../../base/ids.ts';
 import type { Commit, Expectation, Kv, Put } from '../kv/kv.ts';
+import { type CountedVersion, versionCharge } from './charges.ts';
 import { contentCountCodec, contentCountKey, contentCountsOf } from './records/content-count.ts';
-import type { CountedVersion } from './records/version.ts';
 import { asRead, readRecord } from './stored.ts';
 
 /** Each content id adds an expectation, and a put or a delete, to a commit. */
@@ -25,11 +26,10 @@ export async function planCharge(
 ) {
   const plan = { bytes: 0, expect: [] as Expectation[], put: [] as Put[], delete: [] as Uint8Array[] };
   const changes = new Map<string, { readonly key: Uint8Array; readonly bytes: number; versions: number }>();
-  const count = ({ contentId, bytes }: CountedVersion, sign: number) => {
-    if (contentId === undefined) {
-      plan.bytes += sign * bytes;
-      return;
-    }
+  const count = (version: CountedVersion, sign: number) => {
+    const { contentId, bytes } = version;
+    plan.bytes += sign * versionCharge(version);
+    if (contentId === undefined) return;
     const versions = sign + (changes.get(hex(contentId))?.versions ?? 0);
     changes.set(hex(contentId), { key: contentCountKey(bucket, contentId), bytes, versions });
   };

@@ -4,6 +4,7 @@ import { equalBytes, successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BucketId, UploadId } from '../../base/ids.ts';
 import type { Kv, Put } from '../kv/kv.ts';
+import { partCharge, uploadCharge } from './charges.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from './records/bucket.ts';
 import {
   allFinishedUploads,
@@ -14,17 +15,6 @@ import {
 import { type PartRecord, partCodec, partKey, partsOf } from './records/part.ts';
 import { type UploadRecord, uploadCodec, uploadKey, uploadsIn } from './records/upload.ts';
 import { commitEach, readRecord, type Stored, scanPages, scanRecords, transact, unchanged } from './stored.ts';
-
-/** Returns false if the bucket was changed or deleted since it was read. */
-export async function addUpload(
-  kv: Kv,
-  bucket: Stored<BucketRecord>,
-  upload: UploadRecord,
-  options: CallOptions = {},
-): Promise<boolean> {
-  const put = [{ key: uploadKey(bucket.record.id, upload.key, upload.id), value: uploadCodec.encode(upload) }];
-  return (await kv.commit({ expect: [unchanged(bucket)], put }, options)).committed;
-}
 
 export async function findUpload(
   kv: Kv,
@@ -101,12 +91,20 @@ export async function removeUploadsOf(
   }
 }
 
-const partSizeDecoder = partCodec.only('bytes');
+const partSizeDecoder = partCodec.only('key', 'bytes');
 
 /** Adds up the sizes of an upload's parts, without keeping the parts in memory. */
 export async function uploadedBytes(kv: Kv, upload: UploadId, options: CallOptions = {}): Promise<number> {
   let bytes = 0;
   for await (const { record } of scanRecords(kv, partSizeDecoder, partsOf(upload), options)) bytes += record.bytes;
+  return bytes;
+}
+
+/** Returns what the upload and its parts count against a quota. */
+export async function chargeWithParts(kv: Kv, upload: UploadRecord, options: CallOptions): Promise<number> {
+  let bytes = uploadCharge(upload);
+  for await (const { record } of scanRecords(kv, partSizeDecoder, partsOf(upload.id), options))
+    bytes += partCharge(record);
   return bytes;
 }
 

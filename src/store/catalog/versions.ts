@@ -26,7 +26,7 @@ import {
 } from './find-version.ts';
 import { changedLock, type LockCheck, lockOfNew, removesOnlyAtHome } from './object-lock.ts';
 import { adding, planRewrite, planVersions, removing, replacing, type VersionPlan } from './plan-versions.ts';
-import { endPause } from './quotas.ts';
+import { endPause, isQuotaError } from './quotas.ts';
 import { type BucketRecord, classOf } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { movePut } from './records/move.ts';
@@ -67,8 +67,8 @@ export type PutVersion = {
    * changed.
    */
   readonly found?: Found | undefined;
-  /** The size of all parts of the upload that this commit ends. They no longer count against the quota. */
-  readonly endedPartBytes?: number;
+  /** What the upload that this commit ends has counted against the quota, together with its parts. */
+  readonly endedUploadBytes?: number;
   /** Without this, the version causes no event. */
   readonly event?: EventCause | undefined;
   /** The stamp, the time and the origin of the version, if they are not to come from `stamps`. */
@@ -164,7 +164,7 @@ async function planNewVersion(
   request: Omit<PutVersion, 'guard'>,
   options: CallOptions,
 ): Promise<PlannedCommit> {
-  const { cause = 'request', stamps, event, endedPartBytes } = request;
+  const { cause = 'request', stamps, event, endedUploadBytes } = request;
   const bucket = request.bucket.record;
   requireSiteFor(bucket, request.condition);
   if (bucket.restore?.isNew === true)
@@ -202,7 +202,8 @@ async function planNewVersion(
   // A new `null` version replaces the old one. Versions with an id replace nothing.
   const replaced = version.isNull ? await findNullVersions(kv, bucket, found, options) : [];
   const changes = [adding(version), ...replaced.map(removing)];
-  const plan = await planVersions(kv, bucket, { cause, changes, stamps, event, endedPartBytes }, options);
+  const hidesObject = version.isDeleteMarker && visibleObject(current) !== undefined;
+  const plan = await planVersions(kv, bucket, { cause, changes, stamps, event, endedUploadBytes, hidesObject }, options);
   const expect = [
     ...stillCurrent(bucket, found),
     ...(held ?? []),
@@ -264,11 +265,7 @@ async function planRemoval(
   options: RemoveVersion,
 ): Promise<PlannedCommit<VersionRecord | undefined>> {
   const { versionId, stamps, condition, bypassesGovernance } = options;
-  if (keepsVersions(bucket.record) && versionId === undefined) {
-    const event = removalEvent('DeleteMarkerCreated', options.origin);
-    const place = options.stamp === undefined ? undefined : { stamp: options.stamp };
-    return planNewVersion(kv, { ...options, bucket, version: deleteMarker(key), event, place }, options);
-  }
+  if (keepsVersions(bucket.record) && versionId === undefined) return planMarker(kv, bucket, key, options);
   requireSiteFor(bucket.record, condition);
   const held = condition?.fences && (await planFences(kv, bucket.record, condition.fences, options));
   if (removesOnlyAtHome(bucket.record)) requireHome(bucket.record);
@@ -286,6 +283,27 @@ async function planRemoval(
   const request = { cause: 'request', changes: versions.map(removing), stamps, event, bypassesGovernance } as const;
   const plan = await planVersions(kv, bucket.record, request, options);
   return { ...plan, version, expect: [...plan.expect, ...(condition === undefined ? [] : isCurrent)] };
+}
+
+/**
+ * A full quota refuses only a marker that hides nothing. The key is then deleted already, so the request succeeds without
+ * one. That does not hold if the bucket has several writers, because another site may have an object to hide.
+ */
+async function planMarker(
+  kv: Kv,
+  bucket: Stored<BucketRecord>,
+  key: string,
+  options: RemoveVersion,
+): Promise<PlannedCommit<VersionRecord | undefined>> {
+  const event = removalEvent('DeleteMarkerCreated', options.origin);
+  const place = options.stamp === undefined ? undefined : { stamp: options.stamp };
+  const found = await findCurrent(kv, bucket.record, key, options);
+  try {
+    return await planNewVersion(kv, { ...options, bucket, version: deleteMarker(key), event, place, found }, options);
+  } catch (error) {
+    if (!isQuotaError(error) || bucket.record.sites?.writers !== undefined) throw error;
+    return { version: undefined, expect: stillCurrent(bucket.record, found), put: [], delete: [] };
+  }
 }
 
 export function deleteMarker(key: string): NewVersion {
@@ -310,8 +328,9 @@ type VersionChange = CallOptions & {
 export async function changeVersion(
   kv: Kv,
   version: Stored<VersionRecord>,
-  { bucket, change, stamps, event, expect = [], signal }: VersionChange,
+  { bucket: read, change, stamps, event, expect = [], signal }: VersionChange,
 ): Promise<VersionRecord | undefined> {
+  const bucket = await resumeWrites(kv, read, stamps, { signal });
   requireHome(bucket.record);
   const { sites } = bucket.record;
   const counted = sites && { homeEpoch: sites.epoch, changeCount: (version.record.changeCount ?? 0) + 1 };

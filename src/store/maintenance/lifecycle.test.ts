@@ -152,17 +152,17 @@ test('a delete marker is removed only if it hides nothing', async () => {
 
 test('old uploads are aborted, and the quota gets back the space of parts and versions', async () => {
   const logs = await start(undefined, { prefix: 'a', abortUploadsAfterDays: 2, expireAfterDays: 2 });
-  await setQuota(logs.kv, bucket, 1000, logs.context);
+  await setQuota(logs.kv, bucket, 200_000, logs.context);
   for (const key of ['a', 'b']) {
     const id = await logs.store.createUpload(bucket, key, { headers });
-    await logs.store.putPart({ bucket, key, id }, 1, bodyOf(new Uint8Array(100)));
-    for (let at = 0; at < 20; at++) await logs.put(`${key}${at}`, 2);
+    await logs.store.putPart({ bucket, key, id }, 1, bodyOf(new Uint8Array(5000)));
+    for (let at = 0; at < 20; at++) await logs.put(`${key}${at}`, 2000);
   }
   await logs.passAt('01-17T23:00');
   await logs.store.createUpload(bucket, 'a new one', { headers });
   await logs.passAt('01-18T00:00');
   expect(await logs.uploads()).toEqual(['a new one', 'b']);
-  expect(await quotaUsage(logs.kv, (await findBucket(logs.kv, bucket)).record)).toEqual({ bytes: 140, objects: 20 });
+  expect(await quotaUsage(logs.kv, (await findBucket(logs.kv, bucket)).record)).toEqual({ bytes: 45_000 + 2 * (1024 + 10), objects: 20 });
   expect((await logs.kv.range({ ...rangeOf('part'), limit: 9 })).entries).toHaveLength(1);
 });
 

@@ -20,7 +20,7 @@ async function startBusyBucket({ sharesContent = false } = {}) {
   const { catalog, clock, random, bucket } = await startQuotaSite({ nodes: 1 });
   const stamps = new Stamps(clock);
   const put = async (key: number) => {
-    const bytes = 1 + random.integer(200);
+    const bytes = 1000 + random.integer(200);
     const contentId = sharesContent && bytes % 2 === 0 ? new Uint8Array(16).fill(bytes) : undefined;
     await putVersion(catalog, {
       bucket: await bucket(),
@@ -47,8 +47,9 @@ async function startBusyBucket({ sharesContent = false } = {}) {
   const expectExact = async () => {
     for (let count = 0; count < 50; count++) await change();
     const versions = await collectRecords(catalog, versionCodec, allVersions);
-    const charged = new Map(versions.map(({ key, contentId, bytes }) => [contentId?.[0] ?? key, bytes]));
-    const bytes = [...charged.values()].reduce((sum, each) => sum + each);
+    const shared = new Map(versions.flatMap(({ contentId, bytes }) => (contentId ? [[contentId[0], bytes]] : [])));
+    const own = versions.map(({ key, contentId, bytes }) => Math.max(contentId ? 0 : bytes, 1024 + 2 * key.length));
+    const bytes = [...shared.values(), ...own].reduce((sum, each) => sum + each);
     expect(await quotaUsage(catalog, (await bucket()).record)).toEqual({ bytes, objects: versions.length });
     for (const left of [allJobPositions, allCursors])
       expect((await kv.range({ ...left, limit: 1 })).entries).toEqual([]);

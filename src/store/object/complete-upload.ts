@@ -7,6 +7,7 @@ import type { ChecksumValue } from '../../base/checksum.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { startHash } from '../../base/hash.ts';
 import { findBucket } from '../catalog/buckets.ts';
+import { partCharge, uploadCharge } from '../catalog/charges.ts';
 import { lockLost } from '../catalog/fences.ts';
 import { findCurrent } from '../catalog/find-version.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
@@ -105,19 +106,19 @@ async function tryCompletion(
   return commitCompletion(context, { bucket, upload, completion, request, isRepeated }, options);
 }
 
-/** Returns the stored parts that the client lists, and the size of all stored parts. */
+/** Returns the stored parts that the client lists, and what the upload and all its parts count against a quota. */
 async function chooseParts(
   { kv, limits }: ObjectContext,
-  { id }: UploadRecord,
+  upload: UploadRecord,
   { parts: named, bytes: expectedBytes }: Completion,
   { steps, signal }: CallOptions & { readonly steps: Steps },
 ) {
   if (named.length === 0) throw refusal('part_order', 'completing an upload needs at least one part');
   const byNumber = new Map<number, PartRecord | undefined>(named.map(({ number }) => [number, undefined]));
-  let recordedBytes = 0;
-  for await (const { record } of scanRecords(kv, partCodec, partsOf(id), { signal })) {
+  let chargedBytes = uploadCharge(upload);
+  for await (const { record } of scanRecords(kv, partCodec, partsOf(upload.id), { signal })) {
     if (steps.isPauseDue()) await steps.pause({ signal });
-    recordedBytes += record.bytes;
+    chargedBytes += partCharge(record);
     if (byNumber.has(record.number)) byNumber.set(record.number, record);
   }
   const chosen: PartRecord[] = [];
@@ -131,7 +132,7 @@ async function chooseParts(
   if (expectedBytes !== undefined && expectedBytes !== bytes) {
     throw refusal('upload_size', `the parts have ${bytes} bytes, not ${expectedBytes}`);
   }
-  return { parts: chosen, recordedBytes };
+  return { parts: chosen, chargedBytes };
 }
 
 function recordedPart({ number, etag, checksum }: CompletedPart, part: PartRecord | undefined): PartRecord {
@@ -220,7 +221,7 @@ async function commitCompletion(
 ): Promise<ObjectInfo | 'lost-race'> {
   const { record } = upload;
   const inSteps = { signal: options.signal, steps: new Steps(context.clock) };
-  const { parts, recordedBytes } = await chooseParts(context, record, completion, inSteps);
+  const { parts, chargedBytes } = await chooseParts(context, record, completion, inSteps);
   const checksum = await checksumOfParts(record, parts, completion.checksum, inSteps);
   if (inSteps.steps.isPauseDue()) await inSteps.steps.pause(options);
   const etag = multipartEtag(parts.map((part) => part.etag));
@@ -256,7 +257,7 @@ async function commitCompletion(
         version: prepared.version,
         ...announced,
         condition,
-        endedPartBytes: recordedBytes,
+        endedUploadBytes: chargedBytes,
         expect: [unchanged(upload)],
         delete: [upload.key],
         putWith,

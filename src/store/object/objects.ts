@@ -4,6 +4,7 @@ import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type BucketCall, findBucket } from '../catalog/buckets.ts';
+import { counted, versionCharge } from '../catalog/charges.ts';
 import { changeEvent, putEvent } from '../catalog/events.ts';
 import { type Fence, planFences } from '../catalog/fences.ts';
 import {
@@ -373,6 +374,7 @@ export async function checkPreconditions(
   const current = found.current?.record;
   condition?.(current?.isDeleteMarker === true ? undefined : current);
   if (bucket.quotaBytes === undefined) return found;
-  const replacedBytes = bucket.versioning === 'enabled' ? 0 : (current?.bytes ?? 0);
+  const replaced = bucket.versioning === 'enabled' ? undefined : current && counted(current);
+  const replacedBytes = replaced === undefined ? 0 : versionCharge(replaced) + (replaced.contentId ? replaced.bytes : 0);
   return { ...found, quota: await quotaCheck(kv, bucket, { bytes, replacedBytes, stamps }, options) };
 }

@@ -1,18 +1,23 @@
-/** Quotas together with multipart uploads. */
+/** Quotas together with multipart uploads and with metadata. */
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { noHeaders as headers } from '../../../test/support/replicated-blocks.ts';
+import { present } from '../../base/assert.ts';
 import { systemClock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
-import { findBucket } from '../catalog/buckets.ts';
+import { changeBucket, findBucket } from '../catalog/buckets.ts';
 import { quotaUsage, setQuota } from '../catalog/quotas.ts';
 import { withCommit } from '../kv/kv.ts';
 import type { UploadPath } from './store.ts';
 
 const exceeded = { details: { reason: 'quota' } };
 const everything = { prefix: '', delimiter: '', after: undefined, limit: 1000 };
+
+/** A record without metadata counts this much if its key has one letter. The sizes below are multiples of it. */
+const unit = 1026;
+const dataOf = (units: number) => bodyOf(new Uint8Array(units * unit));
 
 async function startBucket() {
   const { kv, store } = await startMemoryStorage({ volumes: 3, limits: { minPartBytes: 1 } });
@@ -22,11 +27,10 @@ async function startBucket() {
     kv,
     store,
     record,
-    limit: (bytes: number | undefined) => setQuota(kv, 'models', bytes, { clock: systemClock }),
-    used: async () => (await quotaUsage(kv, await record()))?.bytes,
+    limit: (units: number | undefined) => setQuota(kv, 'models', units && units * unit, { clock: systemClock }),
+    used: async () => ((await quotaUsage(kv, await record()))?.bytes ?? Number.NaN) / unit,
     begin: async (key: string) => ({ bucket: 'models', key, id: await store.createUpload('models', key, { headers }) }),
-    putPart: (path: UploadPath, number: number, bytes: number) =>
-      store.putPart(path, number, bodyOf(new Uint8Array(bytes))),
+    putPart: (path: UploadPath, number: number, units: number) => store.putPart(path, number, dataOf(units)),
   };
 }
 
@@ -35,8 +39,8 @@ test('unfinished uploads cannot exceed the quota together, and an abort makes ro
   await limit(100);
   const uploads = [await begin('a'), await begin('b')];
   const sent = await Promise.allSettled(uploads.flatMap((path) => [1, 2, 3, 4].map((at) => putPart(path, at, 30))));
-  expect([sent.filter(({ status }) => status === 'fulfilled').length, await used()]).toEqual([3, 90]);
-  await expect(store.put('models', 'c', { body: bodyOf(new Uint8Array(11)), headers })).rejects.toMatchObject(exceeded);
+  expect([sent.filter(({ status }) => status === 'fulfilled').length, await used()]).toEqual([3, 92]);
+  await expect(store.put('models', 'c', { body: dataOf(9), headers })).rejects.toMatchObject(exceeded);
   for (const path of uploads) await store.abortUpload(path);
   expect(await used()).toBe(0);
 });
@@ -58,12 +62,12 @@ test('a client that changes the settings of its bucket cannot keep a quota from 
 
 test('a part counts once if it is sent again or completed, and no longer if it is left out', async () => {
   const { store, limit, used, begin, putPart } = await startBucket();
-  await limit(100);
+  await limit(101);
   const path = await begin('a');
   await putPart(path, 1, 60);
   await putPart(path, 2, 40);
   const part = await putPart(path, 1, 60);
-  expect(await used()).toBe(100);
+  expect(await used()).toBe(101);
   await store.completeUpload(path, { parts: [part] });
   expect(await used()).toBe(60);
 });
@@ -71,7 +75,7 @@ test('a part counts once if it is sent again or completed, and no longer if it i
 test('copied parts count, and the object that an upload will replace makes no room yet', async () => {
   const { store, limit, begin, putPart } = await startBucket();
   await limit(100);
-  await store.put('models', 'a', { body: bodyOf(new Uint8Array(60)), headers });
+  await store.put('models', 'a', { body: dataOf(60), headers });
   const path = await begin('a');
   await expect(store.copyPart({ bucket: 'models', key: 'a' }, { ...path, number: 1 })).rejects.toMatchObject(exceeded);
   await expect(putPart(path, 1, 60)).rejects.toMatchObject(exceeded);
@@ -79,7 +83,7 @@ test('copied parts count, and the object that an upload will replace makes no ro
 
 test('a body of unknown size is refused as soon as it exceeds the quota', async () => {
   const { store, limit, begin } = await startBucket();
-  await limit(50_000);
+  await limit(50);
   let sentBytes = 0;
   async function* buffers() {
     for (sentBytes = 0; sentBytes < 1_000_000; sentBytes += 10_000)
@@ -103,7 +107,7 @@ test.each([1, 2, 3, 4, 5, 6])(
     const partsOf = async (path: UploadPath) => (await store.listParts(path, 0, { limit: 10 })).parts;
     const step = async (slot: number, choice: number) => {
       const path = uploads[slot] as UploadPath;
-      if (choice < 12) return void (await putPart(path, 1 + below(3), 1 + below(50)));
+      if (choice < 12) return void (await putPart(path, 1 + below(3), 2 + below(50)));
       if (choice < 14) await store.abortUpload(path);
       else await store.completeUpload(path, { parts: (await partsOf(path)).slice(below(2)) });
       uploads[slot] = await begin(path.key);
@@ -118,7 +122,70 @@ test.each([1, 2, 3, 4, 5, 6])(
     const { versions } = await store.listVersions('models', everything);
     const open = (await store.listUploads('models', everything)).uploads;
     const parts = await Promise.all(open.map(({ key, id }) => partsOf({ bucket: 'models', key, id })));
-    const stored = [...versions, ...parts.flat()].reduce((sum, { bytes }) => sum + bytes, 0);
+    const stored = [...versions, ...parts.flat()].reduce((sum, { bytes }) => sum + bytes / unit, open.length);
     expect([await used(), stored > 0, stored <= 2000]).toEqual([stored, true, true]);
   },
 );
+
+const tags = { large: 'x'.repeat(10 * unit - 'large'.length - 4) };
+const filled = { ...headers, metadata: tags };
+type Bucket = Awaited<ReturnType<typeof startBucket>>;
+
+/** Each entry has a write without data, and the units that it counts. */
+const emptyWrites: Record<string, readonly [(bucket: Bucket, key: string) => Promise<unknown>, number]> = {
+  objects: [({ store }, key) => store.put('models', key, { body: dataOf(0), headers }), 1],
+  'objects with metadata and tags': [
+    ({ store }, key) => store.put('models', key, { body: dataOf(0), headers: filled, tags }),
+    21,
+  ],
+  'objects with a long header': [
+    ({ store }, key) =>
+      store.put('models', key, { body: dataOf(0), headers: { ...headers, contentType: 'x'.repeat(2 * unit) } }),
+    3,
+  ],
+  uploads: [({ store }, key) => store.createUpload('models', key, { headers: filled }), 11],
+  'uploads with a part': [async ({ begin, putPart }, key) => putPart(await begin(key), 1, 0), 2],
+};
+
+test.each(Object.keys(emptyWrites))('empty %s fill a quota, and a new count agrees', async (kind) => {
+  const [write, units] = present(emptyWrites[kind], 'the write');
+  const bucket = await startBucket();
+  await bucket.limit(3 * units);
+  for (const key of ['a', 'b', 'c']) await write(bucket, key);
+  await expect(write(bucket, 'd')).rejects.toMatchObject(exceeded);
+  await bucket.limit(undefined);
+  await bucket.limit(100);
+  expect(await bucket.used()).toBe(3 * units);
+});
+
+test('tags that are added later need room, but an ACL never does', async () => {
+  const { store, limit, used } = await startBucket();
+  await limit(12);
+  for (const key of ['a', 'b']) await store.put('models', key, { body: dataOf(0), headers });
+  await store.changeObject('models', 'a', { tags });
+  await expect(store.changeObject('models', 'b', { tags })).rejects.toMatchObject(exceeded);
+  await store.changeObject('models', 'b', { acl: 'private' });
+  await store.changeObject('models', 'a', { tags: {} });
+  expect(await used()).toBe(2);
+});
+
+test('neither tags nor uploads slip past the count while writes are paused', async () => {
+  const { kv, store, begin } = await startBucket();
+  await store.put('models', 'a', { body: dataOf(0), headers });
+  await changeBucket(kv, 'models', (record) => ({ ...record, pausedUntilMs: systemClock.wallMs() + 60_000 }));
+  await expect(store.changeObject('models', 'a', { tags })).rejects.toMatchObject({ code: 'busy' });
+  await expect(begin('a')).rejects.toMatchObject({ code: 'busy' });
+});
+
+test('delete markers count, but a full bucket accepts every delete, and adds only markers that hide an object', async () => {
+  const { store, limit, used } = await startBucket();
+  await store.changeBucket('models', { versioning: 'enabled' });
+  await limit(3);
+  await store.put('models', 'a', { body: dataOf(0), headers });
+  const isMarked = [];
+  for (const key of ['b', 'b', 'b', 'c', 'a', 'a']) isMarked.push((await store.delete('models', key)).isDeleteMarker);
+  expect([isMarked, await used()]).toEqual([[true, true, false, false, true, false], 4]);
+  for (const { key, versionId } of (await store.listVersions('models', everything)).versions)
+    await store.delete('models', key, { versionId });
+  expect(await used()).toBe(0);
+});

@@ -4,17 +4,18 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { newId, type UploadId } from '../../base/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
+import { partCharge } from '../catalog/charges.ts';
 import { earliestUploadDateMs } from '../catalog/checkpoints.ts';
 import { planFences } from '../catalog/fences.ts';
 import { uploadExpiration } from '../catalog/lifecycle/rules.ts';
-import { putPart, removeUpload } from '../catalog/parts.ts';
+import { addUpload, putPart, removeUpload } from '../catalog/parts.ts';
 import { quotaCheck } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { type PartRecord, partCodec, partKey } from '../catalog/records/part.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import { requireHome, requireWriter } from '../catalog/replicated.ts';
 import { maxAttempts, readRecord, type Stored } from '../catalog/stored.ts';
-import { addUpload, findFinishedUpload, findUpload, listPartsAfter, removeParts } from '../catalog/uploads.ts';
+import { findFinishedUpload, findUpload, listPartsAfter, removeParts } from '../catalog/uploads.ts';
 import { checkChecksumKind, checksumOfContent } from './content/checksums.ts';
 import { allowsDefaultChecksum } from './content/default-checksum.ts';
 import { type WrittenContent, writeContent } from './content/write-content.ts';
@@ -69,7 +70,7 @@ export async function createUpload(
     const encryption = asked && (await wrapContentKey(context, asked, options)).record;
     const startedAtMs = await dateOfWrite(context, bucket.record, path.key, options);
     const record = { ...upload, startedAtMs, bucketId: bucket.record.id, classId: classOf(bucket.record), encryption };
-    if (await addUpload(context.kv, bucket, record, options)) return upload.id;
+    if (await addUpload(context.kv, { bucket, upload: record, stamps: context.stamps }, options)) return upload.id;
   }
   throw new CopysetError('conflict', `bucket ${path.bucket} changed ${maxAttempts} times during one request`);
 }
@@ -110,7 +111,8 @@ async function partQuotaCheck(
 ): ReturnType<typeof quotaCheck> {
   if (bucket.quotaBytes === undefined) return undefined;
   const replaced = await readRecord(kv, partCodec, partKey(id, number), options);
-  return await quotaCheck(kv, bucket, { bytes, replacedBytes: replaced?.record.bytes ?? 0, stamps }, options);
+  const replacedBytes = replaced === undefined ? 0 : partCharge(replaced.record);
+  return await quotaCheck(kv, bucket, { bytes, replacedBytes, stamps }, options);
 }
 
 type OpenUpload = { readonly bucket: Stored<BucketRecord>; readonly upload: Stored<UploadRecord> };

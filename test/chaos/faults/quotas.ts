@@ -25,6 +25,8 @@ import { type Fault, pickIfAny } from './fault.ts';
 const quotaKiB = 200;
 const quotaBytes = quotaKiB * 1024;
 const writers = 6;
+/** An object of this size counts with its data, because its record is smaller. */
+const minBytes = 2_000;
 const manners = ['put', 'overwrite', 'copy', 'upload', 'abandoned upload'] as const;
 
 type Stored = { readonly key: string; readonly id: string; readonly content: Buffer };
@@ -74,7 +76,7 @@ class GreedyClient {
     const manner = old === undefined ? 'put' : pick(this.#random, manners);
     const [replaced, source] = [manner === 'overwrite' ? old : undefined, manner === 'copy' ? old : undefined];
     const key = replaced?.key ?? `object-${this.#keys++}`;
-    const content = source?.content ?? Buffer.from(this.#random.bytes(1 + this.#random.integer(16_000)));
+    const content = source?.content ?? Buffer.from(this.#random.bytes(minBytes + this.#random.integer(14_000)));
     if (replaced?.id === 'null') this.#stored.delete(replaced);
     const answer = await this.#send(manner, key, content, source);
     if (isOverQuota(answer)) {
@@ -131,16 +133,23 @@ class GreedyClient {
     const [listed] = await adminCall((call) => node.admin.listBuckets({ prefix: name }, call));
     if (listed?.usedBytes !== usedBytes)
       world.timeline.report('status', `${name} has ${usedBytes} bytes, but is said to have ${listed?.usedBytes}.`);
-    await this.#anywhere().must('PUT', 'rest', this.#random.bytes(quotaBytes - usedBytes));
+    // Even the smallest object needs room for its record.
+    if (quotaBytes - usedBytes >= recordBytesOf('rest'))
+      await this.#anywhere().must('PUT', 'rest', this.#random.bytes(quotaBytes - usedBytes));
     await expectRefusal(this.#anywhere());
   }
+}
+
+function recordBytesOf(key: string): number {
+  return 1024 + 2 * key.length;
 }
 
 async function sizeOf(bucket: OwnBucket): Promise<number> {
   let bytes = (await bucket.versions()).reduce((sum, version) => sum + version.bytes, 0);
   for (const { key, id } of await bucket.uploads()) {
     const parts = (await bucket.must('GET', `${key}?uploadId=${id}`)).body.toString();
-    for (const [, size] of parts.matchAll(/<Size>(\d+)</g)) bytes += Number(size);
+    bytes += recordBytesOf(key);
+    for (const [, size] of parts.matchAll(/<Size>(\d+)</g)) bytes += Math.max(Number(size), recordBytesOf(key));
   }
   return bytes;
 }

@@ -22,7 +22,7 @@ describe('a backup', () => {
     for (const bytes of [0, 10, 9000]) await backups.put('key', bytes);
     await store.delete('runs', 'key');
     await store.createBucket('limited');
-    await setQuota(kv, 'limited', 1000, context);
+    await setQuota(kv, 'limited', 2000, context);
     await backups.put('other', 900, 'limited');
     const [first, firstState] = [await backups.backUp(), await stateOf(store)];
     await store.delete('runs', 'before versioning', { versionId: 'null' });

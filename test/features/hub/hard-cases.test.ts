@@ -50,7 +50,8 @@ test('a prune keeps a new commit that was unfinished when the prune first saw it
 
 test('in a full bucket, the name of a repository stays taken until its files are deleted', async () => {
   await using hub = await startWithModel();
-  await hub.commit([lines.file('a', 'old')]);
+  // With so many commits to list, the repository's document needs more room than its record.
+  for (let at = 0; at < 15; at++) await hub.commit([lines.file('a', `old ${at}`)]);
   await limit(hub, 1);
   const deleting = pause(hub.store, 'delete', '/a"');
   const removal = hub.remove();

@@ -17,7 +17,7 @@ import { lines, pointerOf, startWithModel, Uploader } from './uploader.ts';
 
 vi.setConfig({ testTimeout: 90_000 });
 
-const unit = 100_000;
+const unit = 1_000_000;
 const weights = randomBytes(unit / 2).toString('hex');
 
 async function startWithWeights(units?: number) {
@@ -33,7 +33,7 @@ async function startWithWeights(units?: number) {
     bucket,
     limit,
     original: { bucket: 'bucket', key: `${revisionPrefix(model, first)}weights` },
-    /** The documents are too small to change this number. */
+    /** The documents and the records are too small to change this number. */
     units: async () => Math.floor(((await quotaUsage(kv, await bucket()))?.bytes ?? -1) / unit),
     counts: async () => (await kv.range({ ...contentCountsOf((await bucket()).id), limit: 1000 })).entries.length,
   });

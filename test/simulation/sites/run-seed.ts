@@ -5,6 +5,7 @@
 import { present } from '../../../src/base/assert.ts';
 import { throwIfBug } from '../../../src/base/errors.ts';
 import { pick } from '../../../src/base/random.ts';
+import { counted, versionCharge } from '../../../src/store/catalog/charges.ts';
 import { quotaUsage, setQuota } from '../../../src/store/catalog/quotas.ts';
 import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
 import type { Simulation } from '../seed-workers.ts';
@@ -126,7 +127,7 @@ class Story {
     const usage = await this.#world.inSite(site, ({ storage }) =>
       quotaUsage(storage.kv, present(record, 'the bucket')),
     );
-    const bytes = versions.reduce((sum, version) => sum + version.bytes, 0);
+    const bytes = versions.reduce((sum, version) => sum + versionCharge(counted(version)), 0);
     if (usage !== undefined && usage.bytes !== bytes)
       throw new Error(`the quota counts ${usage.bytes} of ${bytes} bytes`);
   }

@@ -118,7 +118,7 @@ async function setAsideWithQuota(sites: RolesStory) {
   const { context } = present(sites.site('b').running, 'a site');
   const readHolder = async () => (await findBucket(context.kv, setAsideBucketName(bucket))).record;
   const holder = await readHolder();
-  await setQuota(context.kv, holder.name, 1_000, { clock: context.clock });
+  await setQuota(context.kv, holder.name, 10_000, { clock: context.clock });
   return { context, holder, atReplica, usage: async () => quotaUsage(context.kv, await readHolder()) };
 }
 
@@ -127,7 +127,7 @@ test('a version that is set aside twice counts once against a quota', () =>
     const { atReplica, usage } = await setAsideWithQuota(sites);
     await atReplica.put();
     expect(await findDifferences(sites, true)).toEqual(['key: extra (repaired)']);
-    expect(await usage()).toEqual({ bytes: 100, objects: 1 });
+    expect(await usage()).toEqual({ bytes: 1024 + 2 * 'key'.length, objects: 1 });
   }));
 
 test('a repair waits while the versions that were set aside are counted for a quota', () =>

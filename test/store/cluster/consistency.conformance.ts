@@ -146,14 +146,14 @@ async function hasOneWinner(): Promise<void> {
 async function sharesQuota(): Promise<void> {
   await nodeAt(0).s3.createBucket('limited');
   for (const { s3 } of site.nodes) await s3.list('limited');
-  await nodeAt(1).admin.setQuota({ bucket: 'limited', bytes: 4_500 });
+  await nodeAt(1).admin.setQuota({ bucket: 'limited', bytes: 9_000 });
   const write = (_: unknown, turn: number) =>
-    nodeAt(turn).s3.ask({ method: 'PUT', target: `/limited/${turn}`, body: randomBytes(1_000) });
+    nodeAt(turn).s3.ask({ method: 'PUT', target: `/limited/${turn}`, body: randomBytes(2_000) });
   const answers = await Promise.all(Array.from({ length: 12 }, write));
   const codes = answers.map(({ body }) => findText(body.toString(), 'Code') ?? 'stored').toSorted();
   expect(codes).toEqual([...Array(8).fill('QuotaExceeded'), ...Array(4).fill('stored')]);
   for (const { admin } of site.nodes)
-    expect(await admin.listBuckets()).toContainEqual(expect.objectContaining({ name: 'limited', usedBytes: 4_000 }));
+    expect(await admin.listBuckets()).toContainEqual(expect.objectContaining({ name: 'limited', usedBytes: 8_000 }));
   await nodeAt(2).s3.delete('limited', String(answers.findIndex(({ status }) => status === 200)));
   expect(await write(undefined, 12)).toMatchObject({ status: 200 });
 }

@@ -25,7 +25,7 @@ import { perThread } from '../../../base/per-thread.ts';
 import { errorReply, hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import { findContents, storeIncoming } from '../incoming.ts';
-import { isQuotaError } from '../quota.ts';
+import { isQuotaError } from '../../../store/catalog/quotas.ts';
 import { jsonReply } from '../replies.ts';
 import type { HubCall, Route } from '../route.ts';
 import { slowJsonReply } from '../slow-reply.ts';

@@ -174,11 +174,6 @@ export function lastingIdOf({ id, firstId }: BucketRecord): BucketId {
   return firstId ?? id;
 }
 
-/** A quota that is still pending counts, too. */
-export function hasQuota({ quotaBytes, pendingQuotaBytes }: BucketRecord): boolean {
-  return (quotaBytes ?? pendingQuotaBytes) !== undefined;
-}
-
 export function bucketKey(name: string): Uint8Array {
   return keyOf('bucket', textKey(name));
 }

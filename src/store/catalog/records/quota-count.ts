@@ -34,6 +34,7 @@ const notedVersions = listField(
       bytes: required(2, uintField),
       isDeleteMarker: required(3, flagField),
       contentId: optional(4, bytesField),
+      recordBytes: required(5, uintField),
     }),
   ),
 );

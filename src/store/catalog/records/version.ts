@@ -118,10 +118,6 @@ export const listedVersionDecoder = versionCodec.only(
 );
 export type ListedVersion = ReturnType<typeof listedVersionDecoder.decode>;
 
-/** The fields that a quota needs. */
-export const countedVersionDecoder = versionCodec.only('isDeleteMarker', 'bytes', 'contentId');
-export type CountedVersion = ReturnType<typeof countedVersionDecoder.decode>;
-
 /** Decodes only the fields that reference the blocks of a version. */
 export const contentDecoder = versionCodec.only('classId', 'blocks', 'manifest', 'manifestDepth');
 

@@ -21,7 +21,7 @@ test('a bucket with a quota cannot take the last space of the catalog', async ()
   const put = (bucket: string, key = 'a') => store.put(bucket, key, { body: empty(), headers });
   const begin = async () => ({ bucket: 'large', key: 'a', id: await store.createUpload('large', 'a', { headers }) });
   for (const bucket of ['large', 'small', 'unlimited']) await store.createBucket(bucket);
-  for (const bucket of ['large', 'small']) await setQuota(kv, bucket, 100, context);
+  for (const bucket of ['large', 'small']) await setQuota(kv, bucket, 1e9, context);
   // These uploads leave only one object, but their results stay in the catalog.
   for (let at = 0; at < 10; at++) {
     const upload = await begin();
@@ -57,7 +57,7 @@ test('a bucket whose uploads are slowed down keeps its locks', async () => {
   const shares = new CatalogShares(() => 100_000, { monotonicMs: () => 0 });
   const store = createObjectStore({ ...context, kv: shares.guard(context.kv) });
   await store.createBucket('busy');
-  await setQuota(kv, 'busy', 100, context);
+  await setQuota(kv, 'busy', 1e9, context);
   const lock = { bucket: 'busy', name: 'leader', ttlMs: 15_000 };
   const { token } = await store.acquireLock(lock, { accessKey: 'key' });
   const fill = async () => {

@@ -9,7 +9,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import { becauseOf } from '../../../base/obstacles.ts';
 import { idKey, keyPrefixes, type RecordKind, rangeOf } from '../../catalog/codec/keys.ts';
-import { bucketCodec, hasQuota } from '../../catalog/records/bucket.ts';
+import { bucketCodec, tracksUsage } from '../../catalog/records/bucket.ts';
 import { allFinishedUploads, finishedUploadCodec } from '../../catalog/records/finished-upload.ts';
 import { keptIn } from '../../catalog/records/kept.ts';
 import { allParts, partCodec } from '../../catalog/records/part.ts';
@@ -108,7 +108,7 @@ function bucketWithQuota({ expect = [] }: Commit): BucketId | undefined {
   const found = expect.find((each) => each.kind === 'value' && isOfKind(each.key, 'bucket'));
   if (found?.kind !== 'value') return undefined;
   const bucket = bucketCodec.decode(found.value);
-  return hasQuota(bucket) ? bucket.id : undefined;
+  return tracksUsage(bucket) ? bucket.id : undefined;
 }
 
 function isOfKind(key: Uint8Array, ...kinds: RecordKind[]): boolean {
