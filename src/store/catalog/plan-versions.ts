@@ -8,7 +8,8 @@ import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { type EventCause, eventPuts } from './events.ts';
 import { breaksCompliance, refuseLocked } from './object-lock.ts';
 import { planUsage } from './quotas.ts';
-import type { BucketRecord } from './records/bucket.ts';
+import { type BucketRecord, tracksUsage } from './records/bucket.ts';
+import { finishedUploadKey } from './records/finished-upload.ts';
 import { tombstoneKey, tombstonePut } from './records/tombstone.ts';
 import {
   type Content,
@@ -139,8 +140,22 @@ export async function planVersions(
       ...tombstonePuts(rules, bucket, removals, stamps),
       ...(rules.events && reported !== undefined ? eventPuts(bucket, reported, request) : []),
     ],
-    delete: [...removals.flatMap(({ before }) => before?.key ?? []), ...usage.delete],
+    delete: [
+      ...removals.flatMap(({ before }) => before?.key ?? []),
+      ...usage.delete,
+      ...finishedUploadKeys(bucket, removed),
+    ],
   };
+}
+
+/**
+ * The result of a completed upload repeats the metadata of its version, and no quota counts it. It therefore goes when
+ * that record is changed or removed. Otherwise a tenant could fill the catalog by completing and deleting uploads.
+ */
+function finishedUploadKeys(bucket: BucketRecord, removed: readonly VersionRecord[]): Uint8Array[] {
+  return tracksUsage(bucket)
+    ? [...new Set(removed.flatMap(({ uploadId }) => uploadId ?? []))].map(finishedUploadKey)
+    : [];
 }
 
 function checkLocks({ locks }: Rules, bucket: BucketRecord, { changes, stamps, bypassesGovernance }: PlanRequest) {

@@ -10,7 +10,7 @@ import { findBucket } from '../catalog/buckets.ts';
 import { partCharge, uploadCharge } from '../catalog/charges.ts';
 import { lockLost } from '../catalog/fences.ts';
 import { findCurrent } from '../catalog/find-version.ts';
-import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { type BucketRecord, tracksUsage } from '../catalog/records/bucket.ts';
 import { type PartRecord, partCodec, partsOf } from '../catalog/records/part.ts';
 import { tombstoneKey } from '../catalog/records/tombstone.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
@@ -239,6 +239,7 @@ async function commitCompletion(
       const object = { headers, tags: record.tags, acl: record.acl, lock: record.lock };
       const version = {
         ...newVersion(record.key, object, { content, bytes, etag, checksum }),
+        uploadId: tracksUsage(bucket.record) ? record.id : undefined,
         parts: parts.length,
         partBytes,
         partDigests: checksum?.type === 'composite' ? digestsOf(parts) : undefined,

@@ -9,6 +9,7 @@ import { throwIfBug } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import { changeBucket, findBucket } from '../catalog/buckets.ts';
 import { quotaUsage, setQuota } from '../catalog/quotas.ts';
+import { allFinishedUploads } from '../catalog/records/finished-upload.ts';
 import { withCommit } from '../kv/kv.ts';
 import type { UploadPath } from './store.ts';
 
@@ -177,7 +178,7 @@ test('neither tags nor uploads slip past the count while writes are paused', asy
   await expect(begin('a')).rejects.toMatchObject({ code: 'busy' });
 });
 
-test('delete markers count, but a full bucket accepts every delete, and adds only markers that hide an object', async () => {
+test('delete markers count, and a full bucket adds only those that hide an object', async () => {
   const { store, limit, used } = await startBucket();
   await store.changeBucket('models', { versioning: 'enabled' });
   await limit(3);
@@ -188,4 +189,19 @@ test('delete markers count, but a full bucket accepts every delete, and adds onl
   for (const { key, versionId } of (await store.listVersions('models', everything)).versions)
     await store.delete('models', key, { versionId });
   expect(await used()).toBe(0);
+});
+
+test('the result of a completed upload lasts only as long as the record that pays for it', async () => {
+  const { kv, store, limit, begin, putPart } = await startBucket();
+  await limit(100);
+  const results = async () => (await kv.range({ ...allFinishedUploads, limit: 10 })).entries.length;
+  for (const key of ['a', 'a', 'a', 'b']) {
+    const path = await begin(key);
+    const completion = { parts: [await putPart(path, 1, 0)] };
+    expect(await store.completeUpload(path, completion)).toEqual(await store.completeUpload(path, completion));
+  }
+  expect(await results()).toBe(2);
+  await store.delete('models', 'a');
+  await store.changeObject('models', 'b', { tags: {} });
+  expect(await results()).toBe(0);
 });

@@ -5,7 +5,7 @@ import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { planVersions } from '../../../store/catalog/plan-versions.ts';
-import { type BucketRecord, bucketCodec } from '../../../store/catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec, tracksUsage } from '../../../store/catalog/records/bucket.ts';
 import type { BucketChange } from '../../../store/catalog/records/bucket-log.ts';
 import { tombstoneKey } from '../../../store/catalog/records/tombstone.ts';
 import {
@@ -24,10 +24,13 @@ import { type Effect, planKeeping } from '../undo/keep-removed.ts';
 import type { LinkCommit, LinkRun } from './link-run.ts';
 import { wouldBreakRetention } from './problems.ts';
 
-/** The most operations that one change adds to a commit: two expectations, two puts, a delete, and a count. */
-export function operationsOf({ version, removed }: BucketChange): number {
+/**
+ * The most operations that one change adds to a commit: two expectations, two puts, a delete, and a count. With a
+ * quota, it may also delete the result of an upload.
+ */
+export function operationsOf(bucket: BucketRecord, { version, removed }: BucketChange): number {
   const forContent = mayShareContent((version ?? removed)?.key ?? '') ? operationsPerContent : 0;
-  return (removed === undefined ? 3 : 5) + forContent;
+  return (removed === undefined ? 3 : 5) + forContent + (tracksUsage(bucket) ? 1 : 0);
 }
 
 /** The state of one version in this site, with the stored record that a commit must expect. */

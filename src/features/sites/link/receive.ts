@@ -78,9 +78,9 @@ function* cutIntoUnits(run: LinkRun, steps: readonly Step[]): Generator<Step[]> 
   for (const step of steps) {
     const { version } = step.change;
     const bytes = bucketChangeCodec.encode(step.change).byteLength;
-    const own = operationsOf(step.change) + (mayBeEarly(run, version) ? operationsForEarlyPart : 0);
+    const own = operationsOf(bucket, step.change) + (mayBeEarly(run, version) ? operationsForEarlyPart : 0);
     // An overwrite must be one commit, as it was in the source. So a version needs room for a tombstone after it.
-    const needed = own + (version === undefined ? 0 : operationsOf({ removed: version }));
+    const needed = own + (version === undefined ? 0 : operationsOf(bucket, { removed: version }));
     const isFull = operations + needed > maxOperations || recordBytes + bytes > maxRecordBytesPerUnit;
     const isLarge = contentBytes >= maxContentBytesPerUnit || (version !== undefined && !isSmall(version));
     if (unit.length > 0 && !endsOverwrite(unit.at(-1), step) && (isFull || isLarge)) {

@@ -290,6 +290,7 @@ function restoredFrom(version: VersionRecord, nowMs: number): NewVersion {
     removedAtMs: undefined,
     mayBeDeleted: undefined,
     wasVersioned: undefined,
+    uploadId: undefined,
     undoOf: originalOf(version),
     lock: protectionOf(lock, { nowMs }) === undefined ? undefined : { ...lock, lineage: undefined },
   };

@@ -5,7 +5,7 @@
 
 import { cannedAcls } from '../../../base/acl.ts';
 import { equalBytes, hex, successor } from '../../../base/bytes.ts';
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId, UploadId } from '../../../base/ids.ts';
 import {
   type BlockRef,
   blockRefField,
@@ -13,6 +13,7 @@ import {
   checksumField,
   enumField,
   flagField,
+  idField,
   listField,
   runsField,
   textField,
@@ -101,6 +102,8 @@ const fields = {
   wasVersioned: optional(73, flagField),
   /** Only in a bucket with checkpoint rules: the size of the object that this one has overwritten. */
   replacedBytes: optional(75, uintField),
+  /** Only in a bucket with a quota: the upload that has made this version, and whose result goes with it. */
+  uploadId: optional(76, idField<UploadId>()),
 };
 
 export type VersionRecord = RecordOf<typeof fields>;
