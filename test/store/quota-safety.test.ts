@@ -36,13 +36,15 @@ class Race {
     const versions = await collectRecords(catalog, versionCodec, versionsIn(bucketId));
     let bytes = versions.reduce((sum, version) => sum + (version.isDeleteMarker ? recordBytes : version.bytes), 0);
     for (const { id } of await collectRecords(catalog, uploadCodec, uploadsIn(bucketId)))
-      bytes += recordBytes + await uploadedBytes(catalog, id);
+      bytes += recordBytes + (await uploadedBytes(catalog, id));
     const { key, record } = await this.site.bucket();
     const room = (record.quotaBytes ?? Number.POSITIVE_INFINITY) - bytes;
     const objects = versions.filter(({ isDeleteMarker }) => !isDeleteMarker).length;
     if (record.quotaBytes !== undefined) expect(await quotaUsage(catalog, record)).toEqual({ bytes, objects });
     if (put.some((each) => equalBytes(each.key, key))) expect(bytes).toBe(this.#usedBytes);
-    const addsMarker = put.some(({ key, value }) => key[0] === allVersions.from[0] && versionCodec.decode(value).isDeleteMarker);
+    const addsMarker = put.some(
+      ({ key, value }) => key[0] === allVersions.from[0] && versionCodec.decode(value).isDeleteMarker,
+    );
     if (!receives && !addsMarker && bytes > this.#usedBytes) expect(room).toBeGreaterThanOrEqual(0);
     this.#usedBytes = bytes;
     this.#rooms.push(room);

@@ -10,7 +10,14 @@ import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketIds } from '../../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import { planNewBucket, planRemovedBucket } from './bucket-count.ts';
-import { type BucketRecord, bucketCodec, bucketKey, bucketRange, tracksUsage, listedBucketDecoder } from './records/bucket.ts';
+import {
+  type BucketRecord,
+  bucketCodec,
+  bucketKey,
+  bucketRange,
+  listedBucketDecoder,
+  tracksUsage,
+} from './records/bucket.ts';
 import { movePut } from './records/move.ts';
 import { versionsIn } from './records/version.ts';
 import { isReplicated } from './replicated.ts';
@@ -105,8 +112,8 @@ export async function placeBucket(
 const maxRemovedUploads = 20;
 
 /**
- * Removes a bucket that has no objects. As in S3, unfinished uploads do not prevent this; they are aborted. A bucket with
- * a quota stays, because a tenant could otherwise create it again without one.
+ * Removes a bucket that has no objects. As in S3, unfinished uploads do not prevent this; they are aborted. A bucket
+ * with a quota stays, because a tenant could otherwise create it again without one.
  */
 export async function removeBucket(kv: Kv, name: string, options: CallOptions = {}): Promise<void> {
   const { id } = await transact(

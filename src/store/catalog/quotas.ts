@@ -194,7 +194,8 @@ export type SizeLimit = { readonly maxBytes: number; check(bytes: number): void 
 function quotaExceeded({ name, quotaBytes }: BucketRecord): CopysetError {
   return new CopysetError(
     'request.too_large',
-    `The quota of bucket ${name} is ${quotaBytes} bytes, and each object counts at least 1 KiB; delete objects or abort unfinished uploads`,
+    `The quota of bucket ${name} is ${quotaBytes} bytes, and each object counts at least 1 KiB; ` +
+      'delete objects or abort unfinished uploads',
     {
       details: { reason: 'quota' },
     },

@@ -203,7 +203,12 @@ async function planNewVersion(
   const replaced = version.isNull ? await findNullVersions(kv, bucket, found, options) : [];
   const changes = [adding(version), ...replaced.map(removing)];
   const hidesObject = version.isDeleteMarker && visibleObject(current) !== undefined;
-  const plan = await planVersions(kv, bucket, { cause, changes, stamps, event, endedUploadBytes, hidesObject }, options);
+  const plan = await planVersions(
+    kv,
+    bucket,
+    { cause, changes, stamps, event, endedUploadBytes, hidesObject },
+    options,
+  );
   const expect = [
     ...stillCurrent(bucket, found),
     ...(held ?? []),
@@ -286,8 +291,8 @@ async function planRemoval(
 }
 
 /**
- * A full quota refuses only a marker that hides nothing. The key is then deleted already, so the request succeeds without
- * one. That does not hold if the bucket has several writers, because another site may have an object to hide.
+ * A full quota refuses only a marker that hides nothing. The key is then deleted already, so the request succeeds
+ * without one. That does not hold if the bucket has several writers, because another site may have an object to hide.
  */
 async function planMarker(
   kv: Kv,

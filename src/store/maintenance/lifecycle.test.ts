@@ -162,7 +162,10 @@ test('old uploads are aborted, and the quota gets back the space of parts and ve
   await logs.store.createUpload(bucket, 'a new one', { headers });
   await logs.passAt('01-18T00:00');
   expect(await logs.uploads()).toEqual(['a new one', 'b']);
-  expect(await quotaUsage(logs.kv, (await findBucket(logs.kv, bucket)).record)).toEqual({ bytes: 45_000 + 2 * (1024 + 10), objects: 20 });
+  expect(await quotaUsage(logs.kv, (await findBucket(logs.kv, bucket)).record)).toEqual({
+    bytes: 45_000 + 2 * (1024 + 10),
+    objects: 20,
+  });
   expect((await logs.kv.range({ ...rangeOf('part'), limit: 9 })).entries).toHaveLength(1);
 });
 

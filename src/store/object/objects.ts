@@ -375,6 +375,7 @@ export async function checkPreconditions(
   condition?.(current?.isDeleteMarker === true ? undefined : current);
   if (bucket.quotaBytes === undefined) return found;
   const replaced = bucket.versioning === 'enabled' ? undefined : current && counted(current);
-  const replacedBytes = replaced === undefined ? 0 : versionCharge(replaced) + (replaced.contentId ? replaced.bytes : 0);
+  const replacedBytes =
+    replaced === undefined ? 0 : versionCharge(replaced) + (replaced.contentId ? replaced.bytes : 0);
   return { ...found, quota: await quotaCheck(kv, bucket, { bytes, replacedBytes, stamps }, options) };
 }

@@ -13,14 +13,14 @@ test('concurrent clients cannot exceed the limit of buckets, but a restore or a 
   const racing = Array.from({ length: 40 }, (_, at) => s3Api.storage.store.createBucket(`new-${at}`));
   expect((await Promise.allSettled(racing)).filter(({ status }) => status === 'fulfilled')).toHaveLength(5);
 
-  const refused = await s3Api.put('/another');
+  const refused = await s3Api.put('/another', '');
   expect([refused.status, errorCode(refused)]).toEqual([400, 'TooManyBuckets']);
   // Some clients create their bucket before each upload.
-  expect((await s3Api.put('/bucket')).status).toBe(200);
+  expect((await s3Api.put('/bucket', '')).status).toBe(200);
 
   await restore('restored');
   await s3Api.delete('/old-1');
-  expect((await s3Api.put('/another')).status).toBe(400);
+  expect((await s3Api.put('/another', '')).status).toBe(400);
   await s3Api.delete('/old-2');
-  expect((await s3Api.put('/another')).status).toBe(200);
+  expect((await s3Api.put('/another', '')).status).toBe(200);
 }, 30_000);

@@ -17,11 +17,11 @@ import {
   revisionPrefix,
 } from '../../../clients/hub/format/layout.ts';
 import type { PruneRequest, PruneResult } from '../../../clients/hub/format/prune.ts';
+import { isQuotaError } from '../../../store/catalog/quotas.ts';
 import { isHubError } from '../errors.ts';
 import { type HubBucket, type Repository, unlessDamaged } from '../hub-bucket.ts';
 import { commitIds, foldersBelow, objectsBelow, uploadsBelow } from '../listings.ts';
 import { rememberNamespace } from '../namespaces.ts';
-import { isQuotaError } from '../../../store/catalog/quotas.ts';
 import { commit } from './commit.ts';
 import { abortUpload, deleteBelow, finishRemovals, purgeBelow, removeCommit } from './removal.ts';
 import { changeRepository, findBranch, namedCommits, readAgain, tooManyChanges, type Writer } from './repository.ts';
