@@ -21,13 +21,13 @@ test('a bucket with a quota cannot take the last space of the catalog', async ()
   const put = (bucket: string, key = 'a') => store.put(bucket, key, { body: empty(), headers });
   const begin = async () => ({ bucket: 'large', key: 'a', id: await store.createUpload('large', 'a', { headers }) });
   for (const bucket of ['large', 'small', 'unlimited']) await store.createBucket(bucket);
-  for (const bucket of ['large', 'small']) await setQuota(kv, bucket, 1e9, context);
-  // These uploads leave only one object, but their results stay in the catalog.
+  // These uploads leave only one object. They end before the quota is set, so their results stay in the catalog.
   for (let at = 0; at < 10; at++) {
     const upload = await begin();
     const { etag } = await store.putPart(upload, 1, empty());
     await store.completeUpload(upload, { parts: [{ number: 1, etag }] });
   }
+  for (const bucket of ['large', 'small']) await setQuota(kv, bucket, 1e9, context);
   const open = await begin();
 
   room = 10_000;
