@@ -66,10 +66,8 @@ function readPage(kv: Kv, bucket: BucketId, page: number, options: CallOptions):
 }
 
 /** Reads one snapshot. The result is empty if the quota has been removed. */
-export async function readAllShares(kv: Kv, bucket: BucketId, options: CallOptions): Promise<Shares> {
-  const shares = await readShares(kv, quotaSharesOf(bucket), maxNodes, options);
-  // Further pages were left by an interrupted deletion of a bucket with the same id.
-  return shares.slice(0, pagesOf(shares) * quotaShareCount);
+export function readAllShares(kv: Kv, bucket: BucketId, options: CallOptions): Promise<Shares> {
+  return readShares(kv, quotaSharesOf(bucket), maxNodes, options);
 }
 
 export type Need = {

@@ -4,18 +4,19 @@ import type { VolumeId } from '../../base/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { type RecordKind, rangeOf } from '../catalog/codec/keys.ts';
 import { JobPosition } from '../catalog/job-positions.ts';
-import { setQuota } from '../catalog/quotas.ts';
 import { bucketKey } from '../catalog/records/bucket.ts';
 import { catalogCopyCodec, catalogCopyKey } from '../catalog/records/catalog-copy.ts';
+import { contentCountCodec, contentCountKey } from '../catalog/records/content-count.ts';
 import { cursorCodec } from '../catalog/records/cursor.ts';
 import { removeOrphanRecords } from './orphan-records.ts';
 
-test('positions, quota shares and records of catalog copies go when their bucket or volume is gone', async () => {
+test('positions, counts of content and records of catalog copies go with their bucket or volume', async () => {
   const { kv, store, context, registry } = await startMemoryStorage({ volumes: 3 });
   for (const name of ['kept', 'deleted']) {
     await store.createBucket(name);
-    await setQuota(kv, name, 100, context);
     const { record: bucket } = await findBucket(kv, name);
+    const key = contentCountKey(bucket.id, new Uint8Array(16));
+    await kv.commit({ put: [{ key, value: contentCountCodec.encode({ versions: 1 }) }] });
     await new JobPosition(context, { job: 'example', codec: cursorCodec, bucket }).save({ revision: 1 }, {});
   }
   for (const volume of [registry.all()[0]?.entry.id, '00000000000000ff'] as VolumeId[]) {
@@ -26,5 +27,5 @@ test('positions, quota shares and records of catalog copies go when their bucket
   await store.createBucket('deleted');
   await removeOrphanRecords(kv, {});
   const count = async (kind: RecordKind) => (await kv.range({ ...rangeOf(kind), limit: 100 })).entries.length;
-  expect([await count('jobPosition'), await count('quota'), await count('catalogCopy')]).toEqual([2, 16, 1]);
+  expect([await count('jobPosition'), await count('contentCount'), await count('catalogCopy')]).toEqual([2, 1, 1]);
 });

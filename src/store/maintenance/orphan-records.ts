@@ -11,7 +11,7 @@ import type { Kv } from '../kv/kv.ts';
 
 export async function removeOrphanRecords(kv: Kv, call: CallOptions): Promise<void> {
   await removeOrphanPositions(kv, call);
-  await removeOrphanQuotas(kv, call);
+  await removeOrphanCounts(kv, call);
   // Without its record, a copy of the catalog is only renewed sooner, so this needs no confirmation.
   for await (const page of scanPages(kv, rangeOf('catalogCopy'), call)) {
     for (const { key } of page) {
@@ -22,18 +22,16 @@ export async function removeOrphanRecords(kv: Kv, call: CallOptions): Promise<vo
   }
 }
 
-async function removeOrphanQuotas(kv: Kv, call: CallOptions): Promise<void> {
+async function removeOrphanCounts(kv: Kv, call: CallOptions): Promise<void> {
   const known = new Set((await listBuckets(kv, call)).map(({ id }) => id));
   const isDeleted = absenceCheck(kv, () => listBuckets(kv, call), call);
-  for (const kind of ['quota', 'contentCount'] as const) {
-    const all = rangeOf(kind);
-    for (let { from } = all; ; ) {
-      const [first] = (await kv.range({ from, to: all.to, limit: 1 }, call)).entries;
-      if (first === undefined) break;
-      const id = hex(first.key.subarray(1, 1 + idBytes)) as BucketId;
-      const range = rangeOf(kind, idKey(id));
-      if (!known.has(id) && (await isDeleted(id))) await deleteRange(kv, range, [], call);
-      from = range.to;
-    }
+  const all = rangeOf('contentCount');
+  for (let { from } = all; ; ) {
+    const [first] = (await kv.range({ from, to: all.to, limit: 1 }, call)).entries;
+    if (first === undefined) return;
+    const id = hex(first.key.subarray(1, 1 + idBytes)) as BucketId;
+    const range = rangeOf('contentCount', idKey(id));
+    if (!known.has(id) && (await isDeleted(id))) await deleteRange(kv, range, [], call);
+    from = range.to;
   }
 }
