@@ -31,6 +31,29 @@ export function setReading(socket: Socket, isReading: boolean): void {
   else handle?.readStop();
 }
 
+/**
+ * Stops the reads from the kernel until the returned function is called, even if the socket is resumed. So the socket's
+ * owner can pause and resume it for its own reasons. Node notes in `reading` whether it wants to read.
+ */
+export function holdReads(socket: Socket): () => void {
+  type Handle = { readonly reading: boolean; readStart: () => number; readStop(): number };
+  const { _handle: handle } = socket as unknown as { _handle: Handle | null };
+  if (handle === null) return () => undefined;
+  const { readStart } = handle;
+  handle.readStop();
+  handle.readStart = () => 0;
+  return () => {
+    handle.readStart = readStart;
+    if (handle.reading && !socket.destroyed) handle.readStart();
+  };
+}
+
+/** A paused stream reads up to a mark, and keeps each TLS record in a buffer of its own, even one of a single byte. */
+export function bufferLittle(socket: Socket): void {
+  const { _readableState: state } = socket as { _readableState?: { highWaterMark: number } };
+  if (state !== undefined) state.highWaterMark = 1024;
+}
+
 /** The socket that a server had accepted for this TLS connection. The field is undocumented. */
 export function socketBelow(secure: Socket): Socket {
   const { _parent: accepted } = secure as { _parent?: Socket | null };
@@ -47,12 +70,8 @@ export function socketBelow(secure: Socket): Socket {
 export function readInto(socket: Socket, scratch: Uint8Array, onBytes: (bytes: Uint8Array) => boolean): void {
   const symbols = Object.getOwnPropertySymbols(socket);
   const [buffer, callback] = ['kBuffer', 'kBufferCb'].map((name) => symbols.find((it) => it.description === name));
-  const { _handle: handle, _readableState: state } = socket as {
-    _handle?: { useUserBuffer?(memory: Uint8Array): void } | null;
-    _readableState?: { highWaterMark: number };
-  };
-  // A paused stream reads up to this mark, and keeps each record in a buffer of its own, even one of a single byte.
-  if (state !== undefined) state.highWaterMark = 1024;
+  const { _handle: handle } = socket as { _handle?: { useUserBuffer?(memory: Uint8Array): void } | null };
+  bufferLittle(socket);
   socket.on('data', (bytes: Buffer) => onBytes(bytes) || socket.pause());
   if (!buffer || !callback || !handle?.useUserBuffer || socket.readableLength > 0) return;
   Object.assign(socket, { [buffer]: scratch, [callback]: (bytes: number) => onBytes(scratch.subarray(0, bytes)) });

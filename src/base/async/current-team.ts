@@ -22,6 +22,12 @@ export function currentTeam(): string {
 export const unverified = 'unverified';
 
 /**
+ * Pays for the input of a connection that has no verified request. A flood of such input must not delay `unverified`,
+ * which every request needs.
+ */
+export const unidentified = 'unidentified';
+
+/**
  * Works like `currentTeam`, but may return `unverified`. Use it for a queue through which access keys are looked up, or
  * every request would wait behind the anonymous ones.
  */

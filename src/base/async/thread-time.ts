@@ -10,7 +10,7 @@
 import { afterTurn, type Clock, isRealTime, systemClock } from '../clock.ts';
 import { getOrCreate, memoize } from '../memoize.ts';
 import { perThread } from '../per-thread.ts';
-import { currentParty, isUrgentWork, serverTeam, unverified } from './current-team.ts';
+import { currentParty, isUrgentWork, serverTeam, unidentified, unverified } from './current-team.ts';
 
 const stepMs = 1;
 /** The steps of a turn get as much time as the rest of it took, up to this. So requests cannot starve them. */
@@ -77,6 +77,7 @@ class ThreadTime {
   #isResting = false;
   #turnsSinceConnection = Number.POSITIVE_INFINITY;
   #isTurnPlanned = false;
+  #turn = 0;
   #agedAtMs = 0;
   #hasNewTeam = false;
   #heavyFromMs = Number.POSITIVE_INFINITY;
@@ -87,6 +88,11 @@ class ThreadTime {
 
   get hasWaiters(): boolean {
     return this.#queue.size > 0;
+  }
+
+  /** Counts the turns of the event loop in which time was measured. A turn begins with its steps. */
+  turn(): number {
+    return this.#turn;
   }
 
   /** Charges the time from now on to the current team. */
@@ -108,14 +114,19 @@ class ThreadTime {
     return this.#hasAllowance(this.#accountOf(team));
   }
 
-  /** Charges work that has just ended, unless it is being measured anyway. Returns its duration. */
-  chargeSince(team: string, beganAtMs: number): number {
-    if (this.#payer !== undefined) return this.#clock.monotonicMs() - beganAtMs;
+  /** Charges work that has just ended, except for what was measured anyway. Returns the time for the next call. */
+  chargeSince(team: string, beganAtMs = this.#clock.monotonicMs()): number {
+    if (this.#payer !== undefined) return this.#clock.monotonicMs();
     this.#payer = this.#accountOf(team);
     this.#payer.seenAtMs = beganAtMs;
-    this.#nowMs = beganAtMs;
+    this.#nowMs = Math.max(this.#nowMs, beganAtMs);
     this.#stopMeasuring();
-    return this.#nowMs - beganAtMs;
+    return this.#nowMs;
+  }
+
+  /** Call this in a step that only allows work, which then runs after the steps of this turn. */
+  shortenSteps(ms: number): void {
+    this.#stepsEndAtMs -= ms;
   }
 
   /** Resolves when the caller's next step begins. Whatever started the work must bound the number of callers. */
@@ -228,6 +239,7 @@ class ThreadTime {
     afterTurn(() => {
       this.#settle();
       this.#isTurnPlanned = false;
+      this.#turn += 1;
       this.#turnsSinceConnection += 1;
       this.#usedAllowanceMs = 0;
       this.#stepsEndAtMs = this.#nowMs + Math.min(Math.max(stepMs, this.#nowMs - plannedAtMs), maxStepsMs);
@@ -271,9 +283,9 @@ class ThreadTime {
   }
 }
 
-/** Time is also charged to two parties that are no tenants. */
+/** Time is also charged to three parties that are no tenants. */
 export function isTenant(team: string): boolean {
-  return team !== serverTeam && team !== unverified;
+  return team !== serverTeam && team !== unverified && team !== unidentified;
 }
 
 /** A thread has one event loop, so everything in it shares one scheduler. */

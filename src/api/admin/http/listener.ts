@@ -6,6 +6,7 @@ import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { listenBacklog, paceHandshakes } from '../../../base/handshakes.ts';
 import { http } from '../../../base/node-http.ts';
+import { httpBudgetOf } from '../../../base/read-budget.ts';
 import { isLoopback } from '../../../clients/admin/wire.ts';
 
 export type Handler = (request: IncomingMessage, response: ServerResponse) => Promise<void>;
@@ -43,6 +44,7 @@ export async function listen(handler: Handler, where: ListenOptions, tls?: TlsOp
       ? http.createServer(limits)
       : process.getBuiltinModule('node:https').createServer({ ...limits, ...tls, handshakeTimeout: headTimeoutMs });
   if (tls !== undefined) paceHandshakes(server);
+  server.on(tls === undefined ? 'connection' : 'secureConnection', (socket) => httpBudgetOf(socket, systemClock));
   closers.set(server, serveWithinLimits(server, handler));
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   server.once('error', reject).listen({ ...where, backlog: listenBacklog }, resolve);

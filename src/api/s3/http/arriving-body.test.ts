@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { runForTeam } from '../../../base/async/current-team.ts';
 import { threadTimeOf } from '../../../base/async/thread-time.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { ReadBudget } from '../../../base/read-budget.ts';
 import { KiB } from '../../../base/units.ts';
 import { defaultS3Limits } from '../limits.ts';
 import { ArrivingBody } from './arriving-body.ts';
@@ -11,17 +11,18 @@ import { ClientWait } from './transport.ts';
 const record = new Uint8Array(16 * KiB);
 
 /** The clock advances only by the work of the sinks. */
-function startThread() {
+function startThread(msPerRecord = 0.25) {
   const clock = { ...systemClock, nowMs: 0, monotonicMs: (): number => clock.nowMs };
   const open = (wantedBytes = Infinity) => {
     const clientWait = new ClientWait(clock, defaultS3Limits);
-    const body = new ArrivingBody({ clientWait, proceed: () => undefined, resume: () => undefined }, clock);
+    const budget = new ReadBudget(clock);
+    const body = new ArrivingBody({ clientWait, budget, proceed: () => undefined, resume: () => undefined });
     const write = (bytes: Uint8Array) => {
       sink.wantedBytes -= bytes.byteLength;
-      clock.nowMs += 0.25;
+      clock.nowMs += (msPerRecord * bytes.byteLength) / record.byteLength;
     };
     const sink = { wantedBytes, write };
-    return { body, sink };
+    return { body, sink, budget };
   };
   return { clock, open };
 }
@@ -45,42 +46,40 @@ test('a discarded body never looks complete', async () => {
   await expect(receiving).rejects.toThrow('answered before');
 });
 
-test('framing without any data is charged, and stops the reads', async () => {
+test('a body that waits for its budget does not count as a slow client', async () => {
   const { clock, open } = startThread();
-  const { body, sink } = open();
-  const receiving = runForTeam('a', () => body.receive(sink));
-  const parse = () => {
-    clock.nowMs += 1;
-    return { taken: 64 * KiB };
-  };
-  for (let read = 0; read < 32 && !body.isFull; read++) body.feed(64 * KiB, parse);
-  const charges: unknown[] = [];
-  threadTimeOf(clock).report((...charge) => charges.push(charge));
-  expect(charges).toEqual([['a', 3]]);
+  const { body, sink, budget } = open();
+  const receiving = body.receive(sink);
+  budget.spend(() => {
+    clock.nowMs += 2;
+  });
+  expect([body.isFull, body.waitsForServer]).toEqual([true, true]);
   body.end();
   await receiving;
 });
 
 /** Runs uploads whose sockets always have 2 MiB to read, one for each of `teams`. */
-async function saturate(teams: readonly string[]) {
-  const { clock, open } = startThread();
+async function saturate(teams: readonly string[], msPerRecord?: number) {
+  const { clock, open } = startThread(msPerRecord);
   const uploads = teams.map((team) => {
-    const { body, sink } = open();
-    return { body, receiving: runForTeam(team, () => body.receive(sink)) };
+    const { body, sink, budget } = open();
+    budget.chargeTo(team);
+    return { body, budget, receiving: body.receive(sink) };
   });
-  let longestTurnMs = 0;
+  const turnsMs: number[] = [];
   while (clock.nowMs < 1000) {
     const sinceMs = clock.nowMs;
-    for (const { body } of uploads) for (let read = 0; read < 128 && !body.isFull; read++) body.feedParsed(record);
+    for (const { body, budget } of uploads)
+      for (let read = 0; read < 128 && !body.isFull; read++) budget.spend(() => body.push(record));
     await nextTurn();
-    longestTurnMs = Math.max(longestTurnMs, clock.nowMs - sinceMs);
+    turnsMs.push(clock.nowMs - sinceMs);
   }
   for (const { body } of uploads) body.end();
   await Promise.all(uploads.map(({ receiving }) => receiving));
   await nextTurn();
   const shares: Record<string, number> = {};
   threadTimeOf(clock).report((team, ms) => Object.assign(shares, { [team]: ms / clock.nowMs }));
-  return { longestTurnMs, shares };
+  return { firstTurnMs: turnsMs[0], longestTurnMs: Math.max(...turnsMs.slice(1)), shares };
 }
 
 test('one upload lets the event loop turn often, and its team pays for all work', async () => {
@@ -93,4 +92,9 @@ test('a team with many uploads neither makes turns long nor displaces a team wit
   const { longestTurnMs, shares } = await saturate([...Array(64).fill('many'), ...Array(4).fill('few')]);
   expect(longestTurnMs).toBeLessThan(15);
   expect(shares.few).toBeGreaterThan(0.3);
+});
+
+test('costly bodies that arrive together get only a slice each, once the turn has no allowance left', async () => {
+  const { firstTurnMs } = await saturate(Array(64).fill('a'), 2);
+  expect(firstTurnMs).toBeLessThan(64);
 });

@@ -111,6 +111,7 @@ export class Exchange {
       await this.#fail(outcome.error, outcome);
     }
     this.#signsOfLife?.stop();
+    this.#transport.budget?.forgetTeam();
     this.#admission.end();
     this.#audit?.end();
     this.#context.log(this.#recordOf(outcome));
@@ -126,6 +127,7 @@ export class Exchange {
     }
     this.#transport.noteTeam?.(requester.team);
     assignRequestTo(this.team ?? requester.team, { isUrgent });
+    this.#transport.budget?.chargeTo(this.team ?? requester.team);
     const entering = this.#admission.enter(requester, { isUrgent });
     if (isUrgent) return entering;
     return entering === undefined ? threadTime.turnToStart() : entering.then(() => threadTime.turnToStart());
@@ -318,6 +320,7 @@ export class Exchange {
       queues.likelyClients.learn(sender, team);
       if (team !== anonymousTeam) this.team = team;
       assignRequestTo(team);
+      this.#transport.budget?.chargeTo(team);
     };
     return { onTeam, likelyClient: queues.likelyClients.guess(sender) };
   }

@@ -6,6 +6,7 @@ import { TLSSocket } from 'node:tls';
 import { CopysetError } from '../../../base/errors.ts';
 import type { RequestId } from '../../../base/ids.ts';
 import { http } from '../../../base/node-http.ts';
+import { httpBudgetOf } from '../../../base/read-budget.ts';
 import { closeOnError } from '../../../base/tls-errors.ts';
 import { newQueues } from './admission.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from './client-errors.ts';
@@ -79,7 +80,7 @@ class PortableHttpServer {
     server.on('checkExpectation', (request, response) => this.#start(request, response, false));
     server.on('connect', (_, socket) => this.#refuse(socket.resume() as Socket, tunnelFailure()));
     server.prependListener('connection', (socket: Socket) => this.#accept(socket));
-    server.prependListener(tls === undefined ? 'connection' : 'secureConnection', (socket) => this.#beginHttp(socket));
+    server.on(tls === undefined ? 'connection' : 'secureConnection', (socket) => this.#beginHttp(socket));
     server.on('clientError', (error: ParserError, socket) => {
       const known = socket as Socket;
       this.#connection(known)?.onMalformed(error, (failure) => this.#refuse(known, failure));
@@ -113,6 +114,7 @@ class PortableHttpServer {
   #beginHttp(socket: Socket): void {
     const connection = this.#accept(socket);
     connection.socket = socket;
+    httpBudgetOf(socket, this.#options.clock);
     this.#bySocket.set(socket, connection);
     if (socket instanceof TLSSocket) closeOnError(socket);
   }
@@ -129,9 +131,11 @@ class PortableHttpServer {
 
   #start(request: IncomingMessage, response: ServerResponse, expectsContinue: boolean): void {
     const { clock, limits } = this.#options;
+    const connection = this.#connection(request.socket);
+    // node:http parses the rest of a read even if the connection was closed for having too many requests.
+    if (connection === undefined || !connection.isOpen) return;
     const transport = new PortableTransport(request, response, { clock, limits, expectsContinue });
-    const exchange = new Exchange(this.#context, transport);
-    this.#connection(request.socket)?.run(transport, exchange);
+    connection.run(transport, new Exchange(this.#context, transport));
   }
 }
 

@@ -2,7 +2,6 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
-import { runForTeam } from '../../../base/async/current-team.ts';
 import { threadTimeOf } from '../../../base/async/thread-time.ts';
 import { totalBytes } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
@@ -19,7 +18,8 @@ async function startUpload(clock = systemClock) {
   upload.on('error', () => undefined).end(Buffer.alloc(4 * MiB));
   const [incoming, response] = (await once(server, 'request')) as [IncomingMessage, ServerResponse];
   const options = { clock, limits: defaultS3Limits, expectsContinue: false };
-  return { incoming, body: new PortableTransport(incoming, response, options).readBody() };
+  const transport = new PortableTransport(incoming, response, options);
+  return { incoming, budget: transport.budget, body: transport.readBody() };
 }
 
 test('the memory of a body is freed when the sink has had it', async () => {
@@ -34,8 +34,9 @@ test('the memory of a body is freed when the sink has had it', async () => {
 test('the time of the sink is charged to its team', async () => {
   let nowMs = 0;
   const clock = { ...systemClock, monotonicMs: () => nowMs };
-  const { body } = await startUpload(clock);
-  await runForTeam('vision', () => body.receive({ wantedBytes: Infinity, write: () => void nowMs++ }));
+  const { body, budget } = await startUpload(clock);
+  budget.chargeTo('vision');
+  await body.receive({ wantedBytes: Infinity, write: () => void nowMs++ });
   const charged = new Map<string, number>();
   threadTimeOf(clock).report((team, ms) => charged.set(team, ms));
   expect(charged.get('vision')).toBeGreaterThan(nowMs / 2);

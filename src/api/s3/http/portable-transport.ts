@@ -8,6 +8,7 @@ import { freeIfWhole } from '../../../base/block-memory.ts';
 import type { ByteSource } from '../../../base/byte-source.ts';
 import { type Clock, deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { httpBudgetOf, type ReadBudget } from '../../../base/read-budget.ts';
 import type { S3Limits } from '../limits.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
 import { tlsVersionOf } from '../trusted-proxies.ts';
@@ -28,6 +29,7 @@ export class PortableTransport implements Transport {
   readonly socket: Socket;
   readonly allowsInterim: boolean;
   readonly clientWait: ClientWait;
+  readonly budget: ReadBudget;
   /** Resolves when the response has been sent or the connection is closed. */
   readonly closed: Promise<void>;
   sentBytes = 0;
@@ -55,7 +57,8 @@ export class PortableTransport implements Transport {
     this.#request = request;
     this.#response = response;
     this.clientWait = new ClientWait(clock, limits);
-    this.#body = new ArrivingBody(this, clock);
+    this.budget = httpBudgetOf(request.socket, clock);
+    this.#body = new ArrivingBody(this);
     const { promise, resolve } = Promise.withResolvers<void>();
     this.closed = promise;
     response.once('close', () => this.#onClose(resolve));
@@ -124,7 +127,8 @@ export class PortableTransport implements Transport {
   #listen(): void {
     const [request, body] = [this.#request, this.#body];
     request.on('data', (bytes: Buffer) => {
-      body.feedParsed(bytes);
+      this.budget.noteInput();
+      body.push(bytes);
       freeIfWhole(bytes);
       if (body.isFull) request.pause();
     });

@@ -8,6 +8,7 @@ import type { ByteSource } from '../../../base/byte-source.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { FileSpan } from '../../../base/libc.ts';
+import type { ReadBudget } from '../../../base/read-budget.ts';
 import type { ForwardedReply } from '../../../store/object/forwarded-request.ts';
 import type { S3Limits } from '../limits.ts';
 import type { RequestHead } from '../request.ts';
@@ -24,6 +25,8 @@ export type Transport = {
   readonly client?: Client;
   /** The same object for all requests of a connection. A forwarded request has none. */
   readonly socket?: object;
+  /** The budget of the connection. A forwarded request has none. */
+  readonly budget?: ReadBudget;
   /** Is called when the sender is verified. It throws `busy` if the request must not start. */
   noteTeam?(team: string): void;
   readonly clientWait: ClientWait;

@@ -22,6 +22,7 @@ import { startChecksum } from '../../../../src/base/checksum.ts';
 import { systemClock } from '../../../../src/base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../../src/base/errors.ts';
 import { type Random, seededRandom } from '../../../../src/base/random.ts';
+import { ReadBudget } from '../../../../src/base/read-budget.ts';
 import { KiB } from '../../../../src/base/units.ts';
 import { bodyOf } from '../../../support/bodies.ts';
 import type { TestS3Api } from '../../../support/s3-api.ts';
@@ -59,7 +60,8 @@ export async function checkStages(seed: number): Promise<void> {
   let nowMs = 0;
   const clock = { ...systemClock, monotonicMs: () => nowMs++ / 16 };
   const clientWait = new ClientWait(clock, defaultS3Limits);
-  const body = new ArrivingBody({ clientWait, proceed: () => undefined, resume: () => undefined }, clock);
+  const budget = new ReadBudget(clock);
+  const body = new ArrivingBody({ clientWait, budget, proceed: () => undefined, resume: () => undefined });
   const paced = observed(body, () => (random.integer(16) === 0 ? () => nextTurn() : undefined));
   const pieces: Buffer[] = [];
   const consuming = succeeds(consume(random, payloadOf(upload, paced), pieces)).finally(() => body.discard());
@@ -78,7 +80,7 @@ async function feed(random: Random, wire: Buffer, body: ArrivingBody): Promise<s
     for (let at = 0; at < bytes.length; ) {
       const rest = bytes.subarray(at);
       const { taken, failure, head } = isInBody()
-        ? { ...body.feed(rest.length, () => parser.takeBody(rest, body)), head: undefined }
+        ? { ...parser.takeBody(rest, body), head: undefined }
         : parser.takeHead(rest);
       if (head !== undefined) targets.push(head.target);
       if (failure !== undefined || targets.length === 2) return false;

@@ -28,19 +28,6 @@ test('a new socket continues with the handle of an accepted one and reads into t
 
 const tinyChunks = (text: string) => `${text.replace(/./g, '1\r\n$&\r\n')}0\r\n\r\n`;
 
-test('the tiny chunks of a refused request are not parsed to their end', async () => {
-  await using s3Api = await startTestS3Api({ limits: { lingerMs: 600_000 } });
-  const connection = await s3Api.connect();
-  connection.send(
-    `PUT /bucket/a HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n${tinyChunks('x'.repeat(8000))}`,
-  );
-  expect((await connection.receive()).headers.get('connection')).toBe('close');
-  await s3Api.get('/');
-  expect(connection.isClosed).toBe(false);
-  connection.halfClose();
-  await connection.closed();
-});
-
 test('chunks that wait unparsed stay ahead of the next request and of the end of the input', async () => {
   await using s3Api = await startTestS3Api();
   const connection = await s3Api.connect();

@@ -2,6 +2,7 @@
 import type { Socket } from 'node:net';
 import { CopysetError } from '../../../../base/errors.ts';
 import type { RequestId } from '../../../../base/ids.ts';
+import { ReadBudget } from '../../../../base/read-budget.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from '../client-errors.ts';
 import { Exchange, type ExchangeContext } from '../exchange.ts';
 import type { HttpConnection } from '../http-server.ts';
@@ -25,11 +26,6 @@ export type SharedState = {
 const maxHeldBytes = 64 * 1024;
 /** Each buffered piece counts as at least this many bytes, because its Buffer object needs memory too. */
 const minHeldPieceBytes = 128;
-/**
- * Anybody can send a refused request in tiny chunks, so the rest is dropped unparsed after this much. Such a body never
- * ends, and its connection is closed after the response.
- */
-const maxParsedInVainBytes = 32 * 1024;
 
 /**
  * One client connection. Its requests run one after the other. Pipelined requests are buffered unparsed, and the
@@ -42,6 +38,7 @@ export class FastConnection implements HttpConnection {
   readonly #shared: SharedState;
   readonly #socket: Socket;
   readonly #parser: RequestParser;
+  readonly #budget: ReadBudget;
   readonly #connection: ConnectionContext;
   #current: FastTransport | undefined;
   #exchange: Exchange | undefined;
@@ -63,18 +60,22 @@ export class FastConnection implements HttpConnection {
     const { clock, limits } = shared.context;
     this.#shared = shared;
     this.#parser = new RequestParser(shared.llhttp, limits.maxHeadBytes);
+    this.#budget = new ReadBudget(clock);
     this.sinceMs = clock.monotonicMs();
     const { socket, writer, files, tlsVersion } = open({
       buffer: shared.readBuffer,
       onBytes: (bytes) => this.#onRead(bytes),
     });
     this.#socket = socket;
+    this.#budget.limit(socket);
+    this.#budget.onRenewed = () => this.#onReadable();
     this.#connection = {
       clock,
       limits,
       remoteAddress: this.#socket.remoteAddress ?? '', // The address is undefined if the socket is already closed.
       signal: this.#gone.signal,
       socket,
+      budget: this.#budget,
       writer,
       files,
       tlsVersion,
@@ -154,6 +155,7 @@ export class FastConnection implements HttpConnection {
     this.#isOver = true;
     this.#abort(new CopysetError('request.aborted', 'the client disconnected during its request'));
     this.#parser.close();
+    this.#held = [];
     this.#shared.onClose(this);
     this.#closed.resolve();
   }
@@ -174,9 +176,9 @@ export class FastConnection implements HttpConnection {
   /** The client has closed its sending side. It still gets all responses. */
   #onEnd(): void {
     this.#hasEnded = true;
+    if (this.#held.length > 0) return;
     if (this.#current === undefined) this.#endInput();
-    else if (this.#current.isArriving && this.#held.length === 0)
-      this.#current.failBody(bodyFailure(this.#parser.finish() ?? {}));
+    else if (this.#current.isArriving) this.#current.failBody(bodyFailure(this.#parser.finish() ?? {}));
   }
 
   #endInput(): void {
@@ -188,7 +190,9 @@ export class FastConnection implements HttpConnection {
 
   /** Processes the bytes that the socket has read. Returns whether to continue reading. */
   #onRead(bytes: Uint8Array): boolean {
-    this.#take(bytes);
+    this.#budget.noteInput();
+    const taken = this.#take(bytes);
+    if (taken < bytes.byteLength) this.#hold(Buffer.from(bytes.subarray(taken)));
     // TLS delivers records after a pause. If one of them ends the reason for it, only `resume` starts the socket again.
     this.#resumeReading();
     this.#isPaused = this.#mustPause();
@@ -200,7 +204,7 @@ export class FastConnection implements HttpConnection {
   }
 
   #onReadable(): void {
-    if (this.#held.length > 0 && this.#current?.isArriving && !this.#isOver) this.#takeHeld();
+    if (this.#held.length > 0 && this.#wantsInput && !this.#isOver) this.#takeHeld();
     else this.#resumeReading();
   }
 
@@ -210,21 +214,28 @@ export class FastConnection implements HttpConnection {
     this.#socket.resume();
   }
 
-  #take(bytes: Uint8Array): void {
-    for (let at = 0; at < bytes.byteLength && !this.#isOver; ) {
+  get #wantsInput(): boolean {
+    return this.#budget.renewal === undefined && this.#current?.isArriving !== false;
+  }
+
+  /** Returns the number of bytes that were parsed or dropped. The caller must hold the rest. */
+  #take(bytes: Uint8Array): number {
+    let at = 0;
+    let mayContinue = this.#held.length === 0;
+    while (at < bytes.byteLength && mayContinue && !this.#isOver && this.#wantsInput) {
       const rest = at === 0 ? bytes : bytes.subarray(at);
       const current = this.#current;
-      if (current === undefined) at += this.#takeHead(rest);
-      else if (current.isArriving && this.#held.length === 0) at += this.#takeBody(rest, current);
-      else at += this.#hold(rest);
+      at += current === undefined ? this.#takeHead(rest) : this.#takeBody(rest, current);
+      mayContinue = current?.body.isFull !== true;
+      this.#budget.noteInput();
     }
+    return this.#isOver ? bytes.byteLength : at;
   }
 
   /** Buffers pipelined requests until the current request has been answered, and chunks until they are wanted. */
-  #hold(bytes: Uint8Array): number {
-    this.#held.push(Buffer.from(bytes));
+  #hold(bytes: Buffer): void {
+    this.#held.push(bytes);
     this.#heldBytes += Math.max(bytes.byteLength, minHeldPieceBytes);
-    return bytes.byteLength;
   }
 
   /** Parses a request head, and starts the request once the head is complete. Returns the number of bytes taken. */
@@ -238,12 +249,9 @@ export class FastConnection implements HttpConnection {
   }
 
   #takeBody(bytes: Uint8Array, current: FastTransport): number {
-    const { body, head } = current;
-    if (body.droppedBytes > maxParsedInVainBytes && head.headers.has('transfer-encoding')) return bytes.byteLength;
-    const { taken, failure } = body.feed(bytes.byteLength, () => this.#parser.takeBody(bytes, body));
+    const { taken, failure } = this.#parser.takeBody(bytes, current.body);
     if (failure !== undefined) this.#breakBody(failure, current);
     else if (this.#parser.isComplete) current.arrived();
-    else if (body.isFull && taken < bytes.byteLength) return taken + this.#hold(bytes.subarray(taken));
     return taken;
   }
 
@@ -274,14 +282,24 @@ export class FastConnection implements HttpConnection {
     this.sinceMs = this.#shared.context.clock.monotonicMs();
     const isStopping = this.#shared.context.isDraining();
     if (isLast || isArriving || isStopping || this.#isOver) this.#close();
-    else this.#takeHeld();
+    else if (this.#held.length > 0) this.#takeHeld();
+    else this.#continueInput();
   }
 
   #takeHeld(): void {
     const held = this.#held;
     this.#held = [];
     this.#heldBytes = 0;
-    for (const bytes of held) this.#take(bytes);
+    this.#budget.spend(() => {
+      for (const bytes of held) {
+        const taken = this.#take(bytes);
+        if (taken < bytes.byteLength) this.#hold(taken === 0 ? bytes : Buffer.from(bytes.subarray(taken)));
+      }
+    });
+    this.#continueInput();
+  }
+
+  #continueInput(): void {
     if (this.#hasEnded) this.#onEnd();
     this.#resumeReading();
   }

@@ -8,6 +8,7 @@ import type { ByteSource } from '../../../../base/byte-source.ts';
 import { type Clock, settlesWithin } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import type { FileSpan } from '../../../../base/libc.ts';
+import type { ReadBudget } from '../../../../base/read-budget.ts';
 import type { S3Limits } from '../../limits.ts';
 import { ArrivingBody } from '../arriving-body.ts';
 import { ClientWait, type ReplyHead, type SideWriter, type Transport } from '../transport.ts';
@@ -26,6 +27,7 @@ export type ConnectionContext = {
    */
   readonly signal: AbortSignal;
   readonly socket: Socket;
+  readonly budget: ReadBudget;
   readonly writer: ReplyWriter;
   /** Sends file ranges. It is undefined if `sendfile` is not available. */
   readonly files: FileSender | undefined;
@@ -68,7 +70,7 @@ export class FastTransport implements Transport {
     this.#connection = connection;
     this.isArriving = head.hasBody;
     this.clientWait = new ClientWait(clock, limits);
-    this.body = new ArrivingBody(this, clock);
+    this.body = new ArrivingBody(this);
     if (!head.hasBody) this.body.end();
     const { files } = connection;
     this.sendFile = files && ((span) => this.#sendFile(files, span));
@@ -76,6 +78,10 @@ export class FastTransport implements Transport {
 
   get socket(): Socket {
     return this.#connection.socket;
+  }
+
+  get budget(): ReadBudget {
+    return this.#connection.budget;
   }
 
   get allowsInterim(): boolean {
