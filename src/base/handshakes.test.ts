@@ -53,3 +53,15 @@ test('silent clients delay a handshake on a busy server by few turns', async () 
   await echo(sockets[400] as Socket);
   expect(turns).toBeLessThan(20);
 });
+
+test('a hello in tiny records is not read to its end', async () => {
+  const server = createServer(testCertificate);
+  paceHandshakes(server);
+  onTestFinished(() => void server.close());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  // The message announces 128 KiB, so OpenSSL would wait for more.
+  const hello = Buffer.concat([Buffer.of(1, 2, 0, 0), Buffer.alloc(20_000)]);
+  const socket = connect((server.address() as AddressInfo).port, '127.0.0.1').on('error', () => undefined);
+  socket.resume().write(Buffer.from([...hello].flatMap((byte) => [22, 3, 1, 0, 1, byte])));
+  await expect.poll(() => socket.destroyed).toBe(true);
+});

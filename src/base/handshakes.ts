@@ -9,6 +9,7 @@
 import type { Server, Socket } from 'node:net';
 import { afterTurn, systemClock } from './clock.ts';
 import { setReading, socketBelow } from './socket-handle.ts';
+import { KiB } from './units.ts';
 
 /** The connections that may wait to be accepted. Node's default is 511, and Linux allows `net.core.somaxconn`. */
 export const listenBacklog = 4096;
@@ -17,6 +18,8 @@ const handshakesPerTurn = 32;
 const newestSockets = 16;
 const socketsPerRotation = 256;
 const rotationMs = 10;
+/** OpenSSL accepts a hello of 128 KiB in records of one byte each, which takes as long as 30 handshakes. */
+const maxHandshakeBytes = 64 * KiB;
 
 /** Applies the limit to a server of node:tls or node:https. */
 export function paceHandshakes(server: Server): void {
@@ -35,12 +38,14 @@ export class Handshakes {
   readonly #worked = new Set<Socket>();
   readonly #stopped = new Set<Socket>();
   #isRotating = false;
+  #isWatching = false;
   /** Whether sockets were stopped since the last rotation. They then keep their places. */
   #wasBusy = false;
 
   begin(socket: Socket): void {
     socket.once('close', () => this.#forget(socket));
     this.#addNewest(socket);
+    if (!this.#isWatching) this.#closeOversized();
   }
 
   /** Call this when the handshake computes its keys. */
@@ -64,6 +69,14 @@ export class Handshakes {
   #forget(socket: Socket): void {
     if ((this.#waiting.has(socket) || this.#stopped.has(socket)) && !socket.destroyed) setReading(socket, true);
     for (const group of [this.#newest, this.#inTurn, this.#waiting, this.#stopped]) group.delete(socket);
+  }
+
+  /** Node does not report the reads of a handshake, so a timer has to count their bytes. */
+  #closeOversized(): void {
+    const reading = [...this.#newest, ...this.#inTurn];
+    for (const socket of reading) if (socket.bytesRead > maxHandshakeBytes) socket.destroy();
+    this.#isWatching = reading.length + this.#waiting.size > 0;
+    if (this.#isWatching) systemClock.timer(rotationMs, () => this.#closeOversized());
   }
 
   #endTurn(): void {
