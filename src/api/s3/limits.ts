@@ -29,7 +29,7 @@ export type S3Limits = {
   readonly idleTimeoutMs: number;
   /**
    * The minimum transfer rate in both directions. It is measured each time the server has waited `idleTimeoutMs` in
-   * total for the client.
+   * total for the client. A download needs a higher rate, because the kernel reports its progress only in large steps.
    */
   readonly minBytesPerSecond: number;
   readonly keepAliveTimeoutMs: number;
