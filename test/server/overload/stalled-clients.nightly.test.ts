@@ -1,6 +1,6 @@
 /**
  * While 200 connections of one key stall at every stage of a request, another key uploads and downloads large objects,
- * and the server stays within its memory budget.
+ * and the server stays within its memory budget. Thousands of them take no more memory than the documents say.
  */
 
 import { once } from 'node:events';
@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
-import { MiB } from '../../../src/base/units.ts';
+import { KiB, MiB } from '../../../src/base/units.ts';
 import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
 import { S3Client, type S3Target } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
@@ -78,26 +78,39 @@ const servers = [
   { server: 'portable', hasTls: true },
 ];
 
+/** Returns the root's target, and a list for the sockets that must be closed after the test. */
+async function startServer({ server, hasTls }: (typeof servers)[number]) {
+  const folder = await mkdtemp(join(tmpdir(), 'copyset-stalled-'));
+  const directory = join(folder, 'store');
+  const options = ['--s3-front', server, '--memory-bytes', `${budgetMiB}MiB`];
+  const dev = await startDev(directory, ...options, ...(hasTls ? await tlsArguments(folder) : []));
+  const sockets: Socket[] = [];
+  onTestFinished(async () => {
+    for (const socket of sockets) socket.destroy();
+    await dev.end('SIGKILL');
+    await rm(folder, { recursive: true, force: true });
+  });
+  return { folder, directory, sockets, root: { ...dev.ready, ca: hasTls ? testCertificate.cert : undefined } };
+}
+
+async function createKey(name: string, folder: string, directory: string) {
+  const policy = join(folder, 'policy.json');
+  await writeFile(policy, JSON.stringify({ Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] }));
+  return (await runCommand(['key', 'create', name, '--policy', policy, '--dir', directory])).last;
+}
+
+async function peakMiBOf(pid: number): Promise<number> {
+  return Number(/VmHWM:\s+(\d+)/.exec(await readFile(`/proc/${pid}/status`, 'utf8'))?.[1]) / 1024;
+}
+
 test.skipIf(process.platform !== 'linux').each(servers)(
   '200 stalled connections do not stop another key ($server server, TLS: $hasTls)',
   async ({ server, hasTls }) => {
-    const folder = await mkdtemp(join(tmpdir(), 'copyset-stalled-'));
-    const directory = join(folder, 'store');
-    const options = ['--s3-front', server, '--memory-bytes', `${budgetMiB}MiB`];
-    const dev = await startDev(directory, ...options, ...(hasTls ? await tlsArguments(folder) : []));
-    const sockets: Socket[] = [];
-    onTestFinished(async () => {
-      for (const socket of sockets) socket.destroy();
-      await dev.end('SIGKILL');
-      await rm(folder, { recursive: true, force: true });
-    });
-    const root = { ...dev.ready, ca: hasTls ? testCertificate.cert : undefined };
+    const { folder, directory, sockets, root } = await startServer({ server, hasTls });
     using client = new S3Client(root);
     await client.createBucket('data');
     await client.put('data', 'large', bytesOf({ seed: 1, bytes: 64 * MiB }));
-    const policy = join(folder, 'policy.json');
-    await writeFile(policy, JSON.stringify({ Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] }));
-    const { last: key } = await runCommand(['key', 'create', 'stalling', '--policy', policy, '--dir', directory]);
+    const key = await createKey('stalling', folder, directory);
     const kinds = stalls({ ...root, ...key });
     for (let at = 0; at < 200; at++) sockets.push(await stall(root, kinds[at % kinds.length]));
 
@@ -107,11 +120,34 @@ test.skipIf(process.platform !== 'linux').each(servers)(
       expect((await client.get('data', 'mine'))?.body.equals(content)).toBe(true);
     }
     await client.putParts('data', 'parts', [filler]);
-    const status = await readFile(`/proc/${dev.ready.pid}/status`, 'utf8');
-    const peakMiB = Number(/VmHWM:\s+(\d+)/.exec(status)?.[1]) / 1024;
+    const peakMiB = await peakMiBOf(root.pid);
     console.log(
       `${server} server, TLS: ${hasTls}: at most ${peakMiB.toFixed(0)} MiB with a budget of ${budgetMiB} MiB`,
     );
     expect(peakMiB).toBeLessThan(budgetMiB + overheadMiB);
+  },
+);
+
+test.skipIf(process.platform !== 'linux')(
+  '3,840 stalled and pipelined downloads over TLS take no more memory than the documents say',
+  { timeout: 300_000 },
+  async () => {
+    const [keys, connections] = [8, 3840];
+    const page = await readFile(new URL('../../../docs/operating/limits.md', import.meta.url), 'utf8');
+    const programMiB = Number(/\| the program \| up to (\d+) MiB/.exec(page)?.[1]);
+    const connectionKiB = Number(/\| each S3 connection[^|]*\| up to (\d+) KiB/.exec(page)?.[1] ?? 0);
+    const { folder, directory, sockets, root } = await startServer({ server: 'fast', hasTls: true });
+    using client = new S3Client(root);
+    await client.createBucket('data');
+    await client.put('data', 'large', bytesOf({ seed: 1, bytes: 64 * MiB }));
+    for (let number = 0; number < keys; number++) {
+      const request = head({ ...root, ...(await createKey(`key-${number}`, folder, directory)) }, 'GET /data/large');
+      const pipelined = Buffer.alloc(256 * KiB, request);
+      for (let at = 0; at < connections / keys; at++) sockets.push(await stall(root, [pipelined]));
+    }
+    await client.put('data', 'mine', filler.subarray(0, KiB));
+    const peakMiB = await peakMiBOf(root.pid);
+    console.log(`${connections} stalled downloads: at most ${peakMiB.toFixed(0)} MiB`);
+    expect(peakMiB).toBeLessThan(programMiB + budgetMiB + (connections * connectionKiB) / 1024);
   },
 );
