@@ -393,7 +393,8 @@ export class AppendLog {
 
   async #seal(active: ActiveSegment): Promise<void> {
     this.#active = undefined;
-    await Promise.allSettled([this.#sidecarWrite, active.file.close()]); // Errors do not matter, because all data is durable.
+    // Errors do not matter, because all data is durable.
+    await Promise.allSettled([this.#sidecarWrite, active.file.close()]);
     await this.#writeSidecar(active);
     this.#parts.ledger.segmentSealed(active.segment);
   }

@@ -9,9 +9,9 @@ import { runSequence } from './run-sequence.ts';
 
 const file = 'test/api/s3/model/s3-model.sampled.test.ts';
 
-const count = sized({ sample: 25, full: 5_000 });
+const count = sized({ sample: 40, full: 5_000 });
 
-/** These results show that the test is meaningful. The seed is fixed, and the sample misses eight of them. */
+/** These results show that the test is meaningful. The seed is fixed, and the sample misses a few of them. */
 const mustHappen = [
   'complete 200',
   'complete 400 EntityTooSmall',
@@ -30,6 +30,7 @@ const mustHappen = [
   'delete 412 PreconditionFailed',
   'deleteBucket 204',
   'deleteBucket 409 BucketNotEmpty',
+  'deleteBucket 409 InvalidBucketState',
   'deleteObjects 200',
   'get 206',
   'get 304',
@@ -51,7 +52,7 @@ test(`${count} random sequences of S3 operations have the same results as the mo
   tell(count, outcomes);
   const missing = mustHappen.filter((outcome) => !outcomes.has(outcome));
   expect(mustHappen.length - missing.length, `missing: ${missing.join(', ')}`).toBeGreaterThanOrEqual(
-    sized({ sample: 23, full: mustHappen.length }),
+    sized({ sample: 24, full: mustHappen.length }),
   );
 });
 

@@ -8,16 +8,17 @@ import type { State } from './state.ts';
 /** Succeeds if the owner already has the bucket, as in us-east-1. */
 export function createBucket(
   state: State,
-  { bucket, settings: { md5Etags, isEncrypted } }: Op<'createBucket'>,
+  { bucket, settings: { md5Etags, isEncrypted, hasQuota } }: Op<'createBucket'>,
 ): Answer {
   if (state.bucket(bucket) === undefined)
-    state.buckets.set(bucket, { status: undefined, md5Etags, isEncrypted, versions: new Map() });
+    state.buckets.set(bucket, { status: undefined, md5Etags, isEncrypted, hasQuota, versions: new Map() });
   return { status: 200, headers: { location: `/${bucket}` } };
 }
 
 /** A bucket with versions or delete markers is not empty. Unfinished uploads are aborted with it. */
 export function deleteBucket(state: State, op: Op<'deleteBucket'>): Answer {
   const bucket = needBucket(state, op.bucket);
+  if (bucket.hasQuota) throw new Refusal('InvalidBucketState');
   const hasVersions = [...bucket.versions.values()].some((versions) => versions.length > 0);
   if (hasVersions) throw new Refusal('BucketNotEmpty');
   state.buckets.delete(op.bucket);

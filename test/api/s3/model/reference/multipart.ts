@@ -86,7 +86,11 @@ export function complete(state: State, op: Op<'complete'>): Answer {
   if (typeof upload.state === 'object' && !isSame(named, upload.state.named)) throw new Refusal('NoSuchUpload');
   if (upload.state === 'open') finish(state, upload, { named, condition: op.condition });
   if (typeof upload.state !== 'object') throw new Error('it is finished');
-  const { id, content } = upload.state.version;
+  const { version } = upload.state;
+  // A bucket with a quota keeps the result only as long as the version is unchanged (docs/operating/quotas.md).
+  const isUnchanged = version.wasChanged !== true && state.versionsOf(upload).includes(version);
+  if (upload.home.hasQuota && !isUnchanged) throw new Refusal('NoSuchUpload');
+  const { id, content } = version;
   const { bucket, key } = upload;
   const document = { bucket, key, etag: content.etag, ...checksumElements(content.checksum) };
   return { status: 200, headers: newVersionHeader(upload.home, id), document };

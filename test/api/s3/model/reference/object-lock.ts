@@ -23,5 +23,6 @@ export function putLock(state: State, op: Op<'putLegalHold'> | Op<'putRetention'
     if (isRetained(version, op.bypasses) && !isExtension) throw new Refusal('AccessDenied');
     version.retention = op.retention;
   }
+  version.wasChanged = true;
   return { status: 200, headers: versionHeader(bucket, version.id) };
 }

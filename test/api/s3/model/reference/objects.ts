@@ -242,6 +242,7 @@ export function getTags(state: State, op: Op<'getTags'>): Answer {
 export function setTags(state: State, op: Op<'putTags'> | Op<'deleteTags'>): Answer {
   const version = find(state, op);
   version.tags = tagSets[op.kind === 'putTags' ? op.tags : 'none'];
+  version.wasChanged = true;
   return {
     status: op.kind === 'putTags' ? 200 : 204,
     headers: versionHeader(needBucket(state, op.bucket), version.id),

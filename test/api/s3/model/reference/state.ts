@@ -36,6 +36,8 @@ export type Version = {
   /** Default retention has the year 0, because it ends before all others. */
   retention?: { readonly mode: string; readonly year: number } | undefined;
   legalHold?: string;
+  /** Whether its tags or its lock were set after the write. */
+  wasChanged?: boolean;
 };
 
 export type Stored = Version & { readonly content: Content };
@@ -43,6 +45,7 @@ export type Stored = Version & { readonly content: Content };
 export type Bucket = {
   status: 'Enabled' | 'Suspended' | undefined;
   readonly md5Etags: boolean;
+  readonly hasQuota: boolean;
   objectLock?: { readonly defaultMode: string | undefined };
   readonly isEncrypted: boolean | undefined;
   /** Newest first. */
