@@ -7,8 +7,10 @@
  * are read at all: those that have last connected or done work, and the others in rotation.
  */
 import type { Server, Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
 import { afterTurn, systemClock } from './clock.ts';
 import { setReading, socketBelow } from './socket-handle.ts';
+import { closeOnError } from './tls-errors.ts';
 import { KiB } from './units.ts';
 
 /** The connections that may wait to be accepted. Node's default is 511, and Linux allows `net.core.somaxconn`. */
@@ -21,12 +23,17 @@ const rotationMs = 10;
 /** OpenSSL accepts a hello of 128 KiB in records of one byte each, which takes as long as 30 handshakes. */
 const maxHandshakeBytes = 64 * KiB;
 
-/** Applies the limit to a server of node:tls or node:https. */
+/** Applies the limit to a server of node:tls or node:https, and closes its connections after any error of TLS. */
 export function paceHandshakes(server: Server): void {
   const handshakes = new Handshakes();
   server.on('connection', (socket) => handshakes.begin(socket));
   server.on('keylog', (_: Buffer, secure: Socket) => handshakes.noteWork(socketBelow(secure)));
-  server.prependListener('secureConnection', (secure: Socket) => handshakes.end(socketBelow(secure)));
+  server.prependListener('secureConnection', (secure: TLSSocket) => {
+    handshakes.end(socketBelow(secure));
+    // TLS 1.2 would let a client begin another handshake, which neither this limit nor the connection's budget sees.
+    secure.disableRenegotiation();
+    closeOnError(secure);
+  });
 }
 
 export class Handshakes {

@@ -2,7 +2,7 @@
 import type { TLSSocket } from 'node:tls';
 
 /**
- * Destroys the socket after any TLS error. Node would leave it open after an invalid record or too many renegotiations,
+ * Destroys the socket after any TLS error. Node would leave it open after an invalid record or a refused renegotiation,
  * and after an invalid record it keeps all further input in memory. A node:https server needs this function only if it
  * has a listener for `clientError`.
  */

@@ -7,7 +7,6 @@ import { CopysetError } from '../../../base/errors.ts';
 import type { RequestId } from '../../../base/ids.ts';
 import { http } from '../../../base/node-http.ts';
 import { httpBudgetOf } from '../../../base/read-budget.ts';
-import { closeOnError } from '../../../base/tls-errors.ts';
 import { newQueues } from './admission.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from './client-errors.ts';
 import { Exchange, type ExchangeContext } from './exchange.ts';
@@ -116,7 +115,6 @@ class PortableHttpServer {
     connection.socket = socket;
     httpBudgetOf(socket, this.#options.clock);
     this.#bySocket.set(socket, connection);
-    if (socket instanceof TLSSocket) closeOnError(socket);
   }
 
   /**

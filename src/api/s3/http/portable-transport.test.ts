@@ -1,10 +1,11 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, connect } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 import { threadTimeOf } from '../../../base/async/thread-time.ts';
 import { totalBytes } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { httpBudgetOf } from '../../../base/read-budget.ts';
 import { MiB } from '../../../base/units.ts';
 import { defaultS3Limits } from '../limits.ts';
 import { PortableTransport } from './portable-transport.ts';
@@ -40,4 +41,27 @@ test('the time of the sink is charged to its team', async () => {
   const charged = new Map<string, number>();
   threadTimeOf(clock).report((team, ms) => charged.set(team, ms));
   expect(charged.get('vision')).toBeGreaterThan(nowMs / 2);
+});
+
+test('tiny chunks that nobody has asked for wait in few buffers', async () => {
+  const server = createServer((incoming, response) => {
+    const options = { clock: systemClock, limits: defaultS3Limits, expectsContinue: false };
+    server.emit('transport', new PortableTransport(incoming, response, options), incoming);
+  }).listen(0, '127.0.0.1');
+  server.on('connection', (socket) => httpBudgetOf(socket, systemClock));
+  onTestFinished(() => server.close().closeAllConnections());
+  await once(server, 'listening');
+  const client = connect((server.address() as AddressInfo).port, '127.0.0.1').on('error', () => undefined);
+  const chunks = '1\r\na\r\n1\r\nb\r\n'.repeat(2_000);
+  client.write(`PUT / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n${chunks}0\r\n\r\n`);
+  const [transport, incoming] = (await once(server, 'transport')) as [PortableTransport, IncomingMessage];
+  await expect.poll(() => incoming.readableLength).toBeGreaterThan(0);
+  let [text, pieces] = ['', 0];
+  incoming.on('data', () => pieces++);
+  const write = (bytes: Uint8Array) => {
+    text += Buffer.from(bytes).toString();
+  };
+  await transport.readBody().receive({ wantedBytes: Infinity, write });
+  expect(text).toBe('ab'.repeat(2_000));
+  expect(pieces).toBeLessThan(10);
 });

@@ -9,6 +9,7 @@ import type { ByteSource } from '../../../base/byte-source.ts';
 import { type Clock, deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { httpBudgetOf, type ReadBudget } from '../../../base/read-budget.ts';
+import { KiB } from '../../../base/units.ts';
 import type { S3Limits } from '../limits.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
 import { tlsVersionOf } from '../trusted-proxies.ts';
@@ -59,6 +60,7 @@ export class PortableTransport implements Transport {
     this.clientWait = new ClientWait(clock, limits);
     this.budget = httpBudgetOf(request.socket, clock);
     this.#body = new ArrivingBody(this);
+    if (this.#hasBody()) joinTinyPieces(request);
     const { promise, resolve } = Promise.withResolvers<void>();
     this.closed = promise;
     response.once('close', () => this.#onClose(resolve));
@@ -195,4 +197,22 @@ export class PortableTransport implements Transport {
     this.#body.discard();
     await settlesWithin(ended, limits.lingerMs, { clock });
   }
+}
+
+/**
+ * node:http queues a buffer for each chunk, so one read of tiny chunks would take megabytes until somebody wants the
+ * body. This function joins the tiny pieces of each read before they are queued.
+ */
+function joinTinyPieces(request: IncomingMessage): void {
+  const push = request.push.bind(request);
+  const tiny: Buffer[] = [];
+  const flush = () => tiny.length > 0 && push(Buffer.concat(tiny.splice(0)));
+  request.push = (piece: Buffer | null) => {
+    if (piece === null || piece.byteLength >= KiB) {
+      flush();
+      return push(piece);
+    }
+    if (tiny.push(piece) === 1) process.nextTick(flush);
+    return request.readableLength < request.readableHighWaterMark;
+  };
 }

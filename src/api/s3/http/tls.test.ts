@@ -3,7 +3,7 @@ import type { IncomingMessage } from 'node:http';
 import { type RequestOptions, request } from 'node:https';
 import { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { CLIENT_RENEG_LIMIT, connect, type PeerCertificate, type TLSSocket } from 'node:tls';
+import { connect, type PeerCertificate, type TLSSocket } from 'node:tls';
 import { describe, expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
 import { connectFaultyClient } from '../../../../test/support/invalid-tls.ts';
@@ -93,15 +93,13 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (htt
     await expect.poll(() => client.socket.closed).toBe(true);
   });
 
-  test('closes a connection that renegotiates too often', async () => {
+  test('closes a connection that renegotiates', async () => {
     await using s3Api = await apiWithKey(httpServer, testCertificate);
     const socket = connect({ ...trusted, host: '127.0.0.1', port: s3Api.server.address.port, maxVersion: 'TLSv1.2' });
     const closed = new Promise((resolve) => socket.on('error', () => undefined).once('close', resolve));
     await once(socket.resume(), 'secureConnect');
-    for (let count = 0; count < CLIENT_RENEG_LIMIT + 2 && !socket.closed; count++) {
-      await nextTurn();
-      await Promise.race([closed, new Promise((resolve) => socket.renegotiate({}, resolve))]);
-    }
+    await nextTurn();
+    await Promise.race([closed, new Promise((resolve) => socket.renegotiate({}, resolve))]);
     expect(socket.closed).toBe(true);
   });
 

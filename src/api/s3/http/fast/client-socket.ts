@@ -3,7 +3,6 @@ import { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { libc } from '../../../../base/libc.ts';
 import { readInto, takeHandle } from '../../../../base/socket-handle.ts';
-import { closeOnError } from '../../../../base/tls-errors.ts';
 import { tlsVersionOf } from '../../trusted-proxies.ts';
 import { FileSender, type ReplyWriter, TlsWriter, type WriteBuffer, Writer } from './writer.ts';
 
@@ -34,7 +33,6 @@ export function plainSocket(accepted: Socket, receiver: Receiver, writeBuffer: W
 
 /** Uses a socket whose handshake has succeeded. */
 export function encryptedSocket(socket: TLSSocket, receiver: Receiver): ClientSocket {
-  closeOnError(socket);
   readInto(socket, receiver.buffer, receiver.onBytes);
   return { socket, writer: new TlsWriter(socket), files: undefined, tlsVersion: tlsVersionOf(socket) };
 }
