@@ -60,7 +60,7 @@ export class ReadBudget {
   /** Call this when the sender of a request is verified. The connection then need not wait behind strangers. */
   chargeTo(team: string): void {
     this.#team = team;
-    if (this.#renewal !== undefined) void this.#renewInStep(this.#renewal);
+    if (this.#renewal !== undefined) void this.#renewInStep(this.#renewal, { isLong: false });
   }
 
   /** Call this when the request has ended. Behind a proxy, the next one may be another team's. */
@@ -105,12 +105,13 @@ export class ReadBudget {
   #stop(): void {
     this.#renewal = Promise.withResolvers();
     this.#releaseReads = this.#socket && holdReads(this.#socket);
-    void this.#renewInStep(this.#renewal);
+    // The team's small requests must not wait behind its uploads.
+    void this.#renewInStep(this.#renewal, { isLong: true });
     this.onUsedUp?.();
   }
 
-  async #renewInStep(renewal: PromiseWithResolvers<void>): Promise<void> {
-    await runForTeam(this.#team, () => this.#time.nextStep());
+  async #renewInStep(renewal: PromiseWithResolvers<void>, work: { readonly isLong: boolean }): Promise<void> {
+    await runForTeam(this.#team, () => this.#time.nextStep(work));
     if (this.#renewal !== renewal) return;
     this.#renewal = undefined;
     ReadBudget.#latest = undefined;

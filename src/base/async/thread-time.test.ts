@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { steadyClock, systemClock } from '../clock.ts';
+import { ReadBudget } from '../read-budget.ts';
 import { runForTeam, runRequest, serverTeam } from './current-team.ts';
 import { Steps } from './steps.ts';
 import { reportThreadTime, threadTime, threadTimeOf } from './thread-time.ts';
@@ -55,6 +56,31 @@ test("a team's short work gets past its long work", async () => {
   const sinceMs = clock.nowMs;
   expect(Math.max(...(await many(20, () => work('team', 1)))) - sinceMs).toBeLessThan(40);
   await long;
+});
+
+test("a team's short work gets past its connections that wait for their budgets", async () => {
+  const { clock, work } = startThread();
+  const upload = async () => {
+    const budget = new ReadBudget(clock);
+    budget.chargeTo('team');
+    while (clock.nowMs < 1000) {
+      budget.spend(() => {
+        clock.nowMs += 2;
+      });
+      await budget.renewal;
+      await nextTurn();
+    }
+  };
+  const uploads = many(64, upload);
+  while (clock.nowMs < 300) await nextTurn();
+  const sinceMs = clock.nowMs;
+  for (let request = 0; request < 5; request++) {
+    await runForTeam('team', () => new Steps(clock).pause());
+    await work('team', 1);
+    await nextTurn();
+  }
+  expect(clock.nowMs - sinceMs).toBeLessThan(100);
+  await uploads;
 });
 
 test('a job gets half of the time beside requests that never pause', async () => {

@@ -127,13 +127,17 @@ class ThreadTime {
   /** Call this in a step that only allows work, which then runs after the steps of this turn. */
   shortenSteps(ms: number): void {
     this.#stepsEndAtMs -= ms;
+    if (this.#step?.kind === 'long') this.#step.account.shortLeadMs -= ms;
   }
 
-  /** Resolves when the caller's next step begins. Whatever started the work must bound the number of callers. */
-  nextStep(): Promise<void> {
+  /**
+   * Resolves when the caller's next step begins. Whatever started the work must bound the number of callers. `isLong`
+   * marks work that has just had its time outside a step.
+   */
+  nextStep({ isLong = false } = {}): Promise<void> {
     // A caller that pauses early wants the event loop to turn.
     if (!this.isPauseDue()) this.#endStepsEarly();
-    return this.#wait(this.#step?.account === this.#payer ? 'long' : 'short');
+    return this.#wait(isLong || this.#step?.account === this.#payer ? 'long' : 'short');
   }
 
   /**
