@@ -233,6 +233,17 @@ describe('a session whose lease has lapsed', () => {
     for (const { ref } of [whole, partial]) expect(await blocks.keep(ref, { classId })).toBeDefined();
   });
 
+  test('reserves memory for a block that it has to read', async () => {
+    const node = await startNode();
+    const session = node.begin();
+    const { ref, copyset } = await session.write([bytes]);
+    await node.lapse();
+    await collect(ref, copyset.slice(1));
+    const acquire = vi.spyOn(storage.context.memory, 'acquire');
+    await session.commit(async () => 'done');
+    expect(acquire.mock.calls.map(([reservedBytes]) => reservedBytes)).toEqual([bytes.byteLength]);
+  });
+
   test('confirms the settled blocks of a long write too, and reads only its manifest', async () => {
     const node = await startNode(4);
     const session = node.begin();

@@ -13,6 +13,7 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { acquireForBlock } from '../../../base/async/memory-budget.ts';
 import { type BlockName, partitionOf } from '../../../base/block-name.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
@@ -217,10 +218,12 @@ export class WriteSession {
     alsoOn: readonly VolumeId[],
     { which, signal }: Confirming,
   ): Promise<WrittenBlock> {
-    const { blocks } = this.#context;
+    const { blocks, memory } = this.#context;
     const { classId, quorum } = this.#placing;
     const kept = which === 'all' ? await blocks.keep(ref, { signal, classId }) : undefined;
-    return kept ?? (await blocks.confirm(ref, { signal, classId, quorum, alsoOn }));
+    if (kept !== undefined) return kept;
+    using _ = await acquireForBlock(memory, ref.bytes, { signal });
+    return await blocks.confirm(ref, { signal, classId, quorum, alsoOn });
   }
 
   async #enqueueRepairs(written: readonly WrittenBlock[], options: CallOptions): Promise<void> {
