@@ -1,6 +1,6 @@
 /** Completes multipart uploads, and answers a repeated completion like the first one. */
 
-import type { CallOptions } from '../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { eachInSteps, Steps } from '../../base/async/steps.ts';
 import { concatBytes, equalBytes, hex } from '../../base/bytes.ts';
 import type { ChecksumValue } from '../../base/checksum.ts';
@@ -76,7 +76,7 @@ export async function completeUpload(
     );
     // An abort, a new part or another completion came first, so the upload must be read again.
     if (outcome === 'lost-race') continue;
-    await forgetParts(context, path, {});
+    await forgetParts(context, path);
     return outcome;
   }
   throw new CopysetError('conflict', `gave up after ${maxAttempts} races for upload ${path.id}`);
@@ -264,7 +264,9 @@ async function commitCompletion(
         putWith,
         event: { name: 'ObjectCreated:CompleteMultipartUpload', origin: options.origin } as const,
       };
-      return tryCommitVersion(context, commit, call);
+      // A client that cancelled the commit would leave the parts behind, which then count against no quota.
+      throwIfAborted(call.signal);
+      return tryCommitVersion(context, commit, {});
     },
     options,
   );

@@ -5,12 +5,14 @@ import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { noHeaders as headers } from '../../../test/support/replicated-blocks.ts';
 import { present } from '../../base/assert.ts';
 import { systemClock } from '../../base/clock.ts';
-import { throwIfBug } from '../../base/errors.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import { changeBucket, findBucket } from '../catalog/buckets.ts';
 import { quotaUsage, setQuota } from '../catalog/quotas.ts';
 import { allFinishedUploads } from '../catalog/records/finished-upload.ts';
+import { allParts } from '../catalog/records/part.ts';
 import { withCommit } from '../kv/kv.ts';
+import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import type { UploadPath } from './store.ts';
 
 const exceeded = { details: { reason: 'quota' } };
@@ -204,4 +206,25 @@ test('the result of a completed upload lasts only as long as the record that pay
   await store.delete('models', 'a');
   await store.changeObject('models', 'b', { tags: {} });
   expect(await results()).toBe(0);
+});
+
+test.each(['abort', 'completion'])('a client that cancels its %s leaves no uncounted parts', async (ending) => {
+  const client = new AbortController();
+  const inner = new MemoryKv({ random: seededRandom(1) });
+  const kv = withCommit(inner, async (commit) => {
+    const result = await inner.commit(commit);
+    if (commit.delete?.length) client.abort(new CopysetError('request.aborted', 'the client has gone'));
+    return result;
+  });
+  const { store } = await startMemoryStorage({ volumes: 3, kv });
+  await store.createBucket('models');
+  const path = { bucket: 'models', key: 'a', id: await store.createUpload('models', 'a', { headers }) };
+  const parts = [await store.putPart(path, 1, dataOf(0))];
+  await store.putPart(path, 2, dataOf(0));
+  expect(client.signal.aborted).toBe(false);
+  const { signal } = client;
+  await Promise.allSettled([
+    ending === 'abort' ? store.abortUpload(path, { signal }) : store.completeUpload(path, { parts }, { signal }),
+  ]);
+  expect([signal.aborted, (await kv.range({ ...allParts, limit: 10 })).entries]).toEqual([true, []]);
 });

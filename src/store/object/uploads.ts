@@ -189,17 +189,14 @@ export async function findOpenUpload(
 
 export async function abortUpload(context: ObjectContext, path: UploadPath, options: CallOptions): Promise<void> {
   const open = await findOpenUpload(context, path, options);
-  await removeUpload(context.kv, { ...open, stamps: context.stamps }, options);
-  await forgetParts(context, path, options);
+  // The parts stop counting against the quota with the commit, so the client must not be able to cancel their removal.
+  await removeUpload(context.kv, { ...open, stamps: context.stamps });
+  await forgetParts(context, path);
 }
 
 /** The upload has already ended; if this cleanup fails, the collector deletes the remaining parts. */
-export async function forgetParts({ kv }: ObjectContext, { id }: UploadPath, options: CallOptions): Promise<void> {
-  try {
-    await removeParts(kv, id, options);
-  } catch (error) {
-    throwIfBug(error);
-  }
+export async function forgetParts({ kv }: ObjectContext, { id }: UploadPath): Promise<void> {
+  await removeParts(kv, id).catch(throwIfBug);
 }
 
 export async function listUploadParts(
