@@ -74,6 +74,8 @@ function AddRule({ bucket, current, onClose }: Editor<readonly LifecycleRule[]>)
     ID,
     Status: 'Enabled',
     Filter: { Prefix },
+    // A marker that hides nothing would count against a quota forever. `Days` removes such markers too.
+    ...(days.versions && { Expiration: { ExpiredObjectDeleteMarker: true } }),
     ...(days.objects && { Expiration: { Days: Number(days.objects) } }),
     ...(days.versions && { NoncurrentVersionExpiration: { NoncurrentDays: Number(days.versions) } }),
     ...(days.uploads && { AbortIncompleteMultipartUpload: { DaysAfterInitiation: Number(days.uploads) } }),

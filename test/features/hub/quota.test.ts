@@ -58,6 +58,16 @@ test('edits and a move fit beside one copy of the weights, whose last revision g
   expect([await quotaUsage(hub.kv, await hub.bucket()), await hub.counts()]).toEqual([{ bytes: 0, objects: 0 }, 0]);
 });
 
+test('pruning works although its delete markers exceed the quota', async () => {
+  await using hub = await startWithWeights(10);
+  await hub.store.changeBucket('bucket', { versioning: 'enabled' });
+  await hub.commit(Array.from({ length: 60 }, (_, at) => lines.file(`${at}`, `${at}`)));
+  await editReadme(hub, 1);
+  const { bytes = 0 } = (await quotaUsage(hub.kv, await hub.bucket())) ?? {};
+  await setQuota(hub.kv, 'bucket', bytes + 10_000, { clock: systemClock });
+  for (const _ of [1, 2]) expect((await hub.send('POST', 'prune', { keep: 1 })).status).toBe(200);
+});
+
 test('a new quota counts what is shared already, also after an earlier quota', async () => {
   await using hub = await startWithWeights();
   await hub.commit(Array.from({ length: 60 }, (_, at) => lines.file(`${at}`, `${at}`)));

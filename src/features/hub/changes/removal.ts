@@ -8,6 +8,7 @@ import {
   repositoryKey,
   revisionPrefix,
 } from '../../../clients/hub/format/layout.ts';
+import { isQuotaError } from '../../../store/catalog/quotas.ts';
 import type { UploadInfo, VersionInfo } from '../../../store/object/store.ts';
 import { type HubBucket, orMissing } from '../hub-bucket.ts';
 import { objectsBelow, uploadsBelow, versionsBelow } from '../listings.ts';
@@ -95,7 +96,9 @@ export async function finishRemovals(writer: Cleaner, place: RepositoryPlace): P
     const wasFinished = (await versionsBelow(bucket, commitKey(place, id)).next()).done !== true;
     await removeCommit(bucket, place, id, wasFinished ? deleteBelow : purgeHubFiles);
   }
-  if (!isDeleted) return await forgetCommits(writer, place, ids);
+  // With versioning, the delete markers may have filled the quota. A later removal then shortens the list.
+  const unlessFull = (error: unknown) => (isQuotaError(error) ? undefined : Promise.reject(error));
+  if (!isDeleted) return await forgetCommits(writer, place, ids).catch(unlessFull);
   const condition = { ifMatch: [repository.etag] };
   try {
     await orMissing(bucket.store.delete(bucket.name, repositoryKey(place), { ...bucket.options, condition }));
