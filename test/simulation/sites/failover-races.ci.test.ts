@@ -283,11 +283,12 @@ test('a node that has lost the link to another one stops reporting the problem t
 
 test('a failover that meets a running move does not advise stopping the healthy home', () =>
   tellRoles({}, async (sites) => {
-    // The move waits a moment for the silent replica.
-    sites.network.isolated.add('c');
+    // The move waits a moment for the silent replica, and no slow call lets the second command miss that moment.
+    sites.network.blockedCalls.add('a>c');
+    sites.network.isBlackHole = true;
+    sites.network.slowRate = 0;
     const first = sites.replication('b').takeOver(bucket);
     while (rolesIn(sites, 'a')?.hold !== 'moving') await sites.clock.sleep(1);
-    sites.network.isolated.delete('c');
     expect(await outcome(sites.replication('b').takeOver(bucket))).toMatch(/is moving to another site; try again$/);
     await first;
   }));

@@ -57,11 +57,12 @@ test('a long scan does not begin again, and keeps no deleted data', () =>
 
 test('a first copy follows a short log before the home would free its data', () =>
   tell({ ...two, limits: { maxLogBytes: 4_000 } }, async (sites) => {
-    for (let at = 100; at < 200; at++) await sites.put(`key-${at}`, 4_000);
+    // The bucket has far more pages than the link requests ahead.
+    for (let at = 100; at < 400; at++) await sites.put(`key-${at}`, 4_000);
     sites.network.bytesPerSecond = 1_500;
     await sites.replicate('b');
     await sites.until('the copy has begun', () => sites.keys('b').length > 0);
     await sites.store().delete(bucket, 'key-100');
     await sites.until('the delete has arrived', () => !sites.keys('b').includes('key-100'), 400_000);
-    expect(sites.keys('b')).not.toContain('key-199');
+    expect(sites.keys('b')).not.toContain('key-399');
   }));
