@@ -3,10 +3,12 @@
  * each socket in a turn, and the client chooses what those bytes cost. So the time is measured and charged to a team.
  * A connection that has used up its budget is not read until that team's next step. See docs/decisions/teams.md.
  */
+import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { runForTeam, unidentified } from './async/current-team.ts';
 import { type threadTime, threadTimeOf } from './async/thread-time.ts';
 import { freeIfWhole } from './block-memory.ts';
+import { copyOf } from './bytes.ts';
 import type { Clock } from './clock.ts';
 import { bufferLittle, holdReads } from './socket-handle.ts';
 import { KiB } from './units.ts';
@@ -142,4 +144,23 @@ export function httpBudgetOf(socket: Socket, clock: Stopwatch): ReadBudget {
     budget.noteInput();
   });
   return budget;
+}
+
+/**
+ * node:http queues a buffer for each chunk, so one read of tiny chunks would take megabytes until somebody wants the
+ * body. This function joins the tiny pieces of each read before they are queued.
+ */
+export function joinTinyPieces(request: IncomingMessage): void {
+  const push = request.push.bind(request);
+  const tiny: Buffer[] = [];
+  // A piece in the pool of `Buffer` would keep all of that alive.
+  const flush = () => tiny.length > 0 && push(copyOf(Buffer.concat(tiny.splice(0))));
+  request.push = (piece: Buffer | null) => {
+    if (piece === null || piece.byteLength >= KiB) {
+      flush();
+      return push(piece);
+    }
+    if (tiny.push(piece) === 1) process.nextTick(flush);
+    return request.readableLength < request.readableHighWaterMark;
+  };
 }

@@ -4,6 +4,7 @@ import type { Requester } from '../../base/async/fair-shares.ts';
 import type { BodyMemory } from '../../base/async/memory-budget.ts';
 import { computeInSteps, encodeInSteps, Steps } from '../../base/async/steps.ts';
 import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
+import { asBuffer, copyOf } from '../../base/bytes.ts';
 import type { Computation } from '../../base/computation.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { objectPieces } from '../../base/json.ts';
@@ -177,7 +178,7 @@ async function readPieces(source: AsyncIterable<PooledBuffer>, maxBytes: number,
   let bytes = 0;
   for await (const buffer of source) {
     bytes += buffer.bytes.byteLength;
-    pieces.push(Buffer.from(buffer.bytes));
+    pieces.push(asBuffer(copyOf(buffer.bytes)));
     buffer.release();
     if (bytes > maxBytes) throw hubError('TooLarge', `${what} is larger than ${maxBytes} bytes`);
     if (steps.isPauseDue()) await steps.pause();

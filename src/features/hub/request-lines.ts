@@ -1,6 +1,7 @@
 /** Reads long bodies line by line. */
 
 import { Steps } from '../../base/async/steps.ts';
+import { asBuffer, copyOf } from '../../base/bytes.ts';
 import { maxFiles } from '../../clients/hub/format/documents.ts';
 import type { BodySource } from '../../store/object/store.ts';
 import { hubError } from './errors.ts';
@@ -20,7 +21,7 @@ export async function* readLines(source: BodySource, maxLineBytes: number): Asyn
   let pieces: Buffer[] = [];
   let [lineBytes, blankLines] = [0, 0];
   for await (const buffer of source) {
-    const bytes = Buffer.from(buffer.bytes);
+    const bytes = asBuffer(copyOf(buffer.bytes));
     buffer.release();
     for (let from = 0; from < bytes.byteLength; ) {
       if (steps.isPauseDue()) await steps.pause();

@@ -6,7 +6,7 @@ import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { listenBacklog, paceHandshakes } from '../../../base/handshakes.ts';
 import { http } from '../../../base/node-http.ts';
-import { httpBudgetOf } from '../../../base/read-budget.ts';
+import { httpBudgetOf, joinTinyPieces } from '../../../base/read-budget.ts';
 import { isLoopback } from '../../../clients/admin/wire.ts';
 
 export type Handler = (request: IncomingMessage, response: ServerResponse) => Promise<void>;
@@ -102,6 +102,7 @@ function serveWithinLimits(server: Server, handler: Handler): () => void {
 function limitArrival(request: IncomingMessage): void {
   const { headers, socket } = request;
   if (headers['transfer-encoding'] === undefined && Number(headers['content-length'] ?? 0) === 0) return;
+  joinTinyPieces(request);
   const over = new AbortController();
   const cancel = () => over.abort();
   // A request that was answered early does not report the end of its connection.

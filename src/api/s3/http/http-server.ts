@@ -11,7 +11,7 @@
  * - The memory that one connection can use is limited, and no client can use up connections or memory for the others.
  */
 
-import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { constants, createPrivateKey, X509Certificate } from 'node:crypto';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import {
   createSecureContext,
@@ -267,7 +267,16 @@ const ciphers = DEFAULT_CIPHERS.split(':')
   .join(':');
 
 export function contextOptions({ cert, key, clientCa }: Certificate): SecureContextOptions {
-  return { cert, key, ciphers, minVersion: 'TLSv1.2', ...(clientCa === undefined ? {} : { ca: clientCa }) };
+  // `paceHandshakes` closes a connection that renegotiates, but OpenSSL would first compute the whole answer.
+  const secureOptions = constants.SSL_OP_NO_RENEGOTIATION;
+  return {
+    cert,
+    key,
+    ciphers,
+    secureOptions,
+    minVersion: 'TLSv1.2',
+    ...(clientCa === undefined ? {} : { ca: clientCa }),
+  };
 }
 
 export function tlsOptions(certificate: Certificate): TlsOptions {

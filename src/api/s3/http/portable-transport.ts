@@ -8,8 +8,7 @@ import { freeIfWhole } from '../../../base/block-memory.ts';
 import type { ByteSource } from '../../../base/byte-source.ts';
 import { type Clock, deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { httpBudgetOf, type ReadBudget } from '../../../base/read-budget.ts';
-import { KiB } from '../../../base/units.ts';
+import { httpBudgetOf, joinTinyPieces, type ReadBudget } from '../../../base/read-budget.ts';
 import type { S3Limits } from '../limits.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
 import { tlsVersionOf } from '../trusted-proxies.ts';
@@ -197,22 +196,4 @@ export class PortableTransport implements Transport {
     this.#body.discard();
     await settlesWithin(ended, limits.lingerMs, { clock });
   }
-}
-
-/**
- * node:http queues a buffer for each chunk, so one read of tiny chunks would take megabytes until somebody wants the
- * body. This function joins the tiny pieces of each read before they are queued.
- */
-function joinTinyPieces(request: IncomingMessage): void {
-  const push = request.push.bind(request);
-  const tiny: Buffer[] = [];
-  const flush = () => tiny.length > 0 && push(Buffer.concat(tiny.splice(0)));
-  request.push = (piece: Buffer | null) => {
-    if (piece === null || piece.byteLength >= KiB) {
-      flush();
-      return push(piece);
-    }
-    if (tiny.push(piece) === 1) process.nextTick(flush);
-    return request.readableLength < request.readableHighWaterMark;
-  };
 }

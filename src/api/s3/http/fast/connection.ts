@@ -1,5 +1,6 @@
 /** One connection of the `fast` HTTP server. */
 import type { Socket } from 'node:net';
+import { copyOf } from '../../../../base/bytes.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import type { RequestId } from '../../../../base/ids.ts';
 import { ReadBudget } from '../../../../base/read-budget.ts';
@@ -45,7 +46,8 @@ export class FastConnection implements HttpConnection {
   #last: Promise<void> = Promise.resolve();
   readonly #closed = Promise.withResolvers<void>();
   readonly #gone = new AbortController();
-  #held: Buffer[] = [];
+  /** These are copies in memory of their own, because even one byte would keep a whole pool of `Buffer` alive. */
+  #held: Uint8Array[] = [];
   #heldBytes = 0;
   #isPaused = false;
   #hasEnded = false;
@@ -192,7 +194,7 @@ export class FastConnection implements HttpConnection {
   #onRead(bytes: Uint8Array): boolean {
     this.#budget.noteInput();
     const taken = this.#take(bytes);
-    if (taken < bytes.byteLength) this.#hold(Buffer.from(bytes.subarray(taken)));
+    if (taken < bytes.byteLength) this.#hold(copyOf(bytes.subarray(taken)));
     // TLS delivers records after a pause. If one of them ends the reason for it, only `resume` starts the socket again.
     this.#resumeReading();
     this.#isPaused = this.#mustPause();
@@ -233,7 +235,7 @@ export class FastConnection implements HttpConnection {
   }
 
   /** Buffers pipelined requests until the current request has been answered, and chunks until they are wanted. */
-  #hold(bytes: Buffer): void {
+  #hold(bytes: Uint8Array): void {
     this.#held.push(bytes);
     this.#heldBytes += Math.max(bytes.byteLength, minHeldPieceBytes);
   }
@@ -293,7 +295,7 @@ export class FastConnection implements HttpConnection {
     this.#budget.spend(() => {
       for (const bytes of held) {
         const taken = this.#take(bytes);
-        if (taken < bytes.byteLength) this.#hold(taken === 0 ? bytes : Buffer.from(bytes.subarray(taken)));
+        if (taken < bytes.byteLength) this.#hold(taken === 0 ? bytes : copyOf(bytes.subarray(taken)));
       }
     });
     this.#continueInput();
