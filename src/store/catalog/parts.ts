@@ -2,7 +2,7 @@
  * Begins multipart uploads, records their parts, and aborts them. An upload and each of its parts count against the
  * quota of their bucket from the commit that records them until the commit that ends the upload.
  */
-import type { CallOptions } from '../../base/async/abort.ts';
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Kv, Put } from '../kv/kv.ts';
 import { findBucket, listBuckets } from './buckets.ts';
@@ -98,7 +98,9 @@ export async function removeUpload(kv: Kv, request: UploadChange, options: CallO
     const uploadBytes = hasQuota ? -(await chargeWithParts(kv, upload.record, options)) : 0;
     const usage = await planUsage(kv, bucket.record, { uploadBytes, stamps: request.stamps }, options);
     const expect = [unchanged(upload), unchanged(bucket), ...usage.expect];
-    const result = await kv.commit({ expect, put: usage.put, delete: [upload.key] }, options);
+    // The commit gets no signal, because the caller must learn its outcome in order to remove the parts.
+    throwIfAborted(options.signal);
+    const result = await kv.commit({ expect, put: usage.put, delete: [upload.key] });
     if (result.committed) return;
     if (result.failed === 0) upload = await reloadUpload(kv, upload, options);
     if (result.failed === 1) bucket = await reloadBucket(kv, bucket, options);

@@ -189,12 +189,14 @@ export async function findOpenUpload(
 
 export async function abortUpload(context: ObjectContext, path: UploadPath, options: CallOptions): Promise<void> {
   const open = await findOpenUpload(context, path, options);
-  // The parts stop counting against the quota with the commit, so the client must not be able to cancel their removal.
-  await removeUpload(context.kv, { ...open, stamps: context.stamps });
+  await removeUpload(context.kv, { ...open, stamps: context.stamps }, options);
   await forgetParts(context, path);
 }
 
-/** The upload has already ended; if this cleanup fails, the collector deletes the remaining parts. */
+/**
+ * The upload has already ended, and its parts count against no quota, so the client cannot cancel this cleanup. If it
+ * fails, the collector deletes the remaining parts.
+ */
 export async function forgetParts({ kv }: ObjectContext, { id }: UploadPath): Promise<void> {
   await removeParts(kv, id).catch(throwIfBug);
 }
