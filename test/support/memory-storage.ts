@@ -20,6 +20,7 @@ import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';
 import { Collector } from '../../src/store/object/collect/collector.ts';
 import { CachedBlocks, type CountRead } from '../../src/store/object/content/cached-blocks.ts';
 import { ManifestNodes } from '../../src/store/object/content/manifest.ts';
+import { newConfirmationLimit } from '../../src/store/object/content/write-session.ts';
 import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../../src/store/object/context.ts';
 import { TeamLimiter } from '../../src/store/object/limits/team-limiter.ts';
 import { createObjectStore } from '../../src/store/object/object-store.ts';
@@ -150,6 +151,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     stamps: new Stamps(clock),
     random,
     memory,
+    confirmations: newConfirmationLimit(),
     teamLimiter: new TeamLimiter(options.limitClock ?? clock),
     turns: newTurns({ ...patientTurns, capacityBytes: options.turnBytes ?? 2 ** 30 }, clock),
     blockMemory,

@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BodyMemory } from '../../base/async/memory-budget.ts';
+import type { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import type { Turns } from '../../base/async/turns.ts';
 import type { BlockMemory } from '../../base/block-memory.ts';
 import type { CheckpointCalls } from '../../base/checkpoints/contract.ts';
@@ -95,6 +96,8 @@ export type ObjectContext = {
   readonly random: Random;
   /** The memory budget for all bodies. */
   readonly memory: BodyMemory;
+  /** Limits the bytes of the blocks that commits read again. */
+  readonly confirmations: TeamSemaphore;
   /** Limits how many bytes of large blocks are transferred at the same time. */
   readonly turns: Turns;
   readonly teamLimiter: TeamLimiter;

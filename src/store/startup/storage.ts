@@ -19,6 +19,7 @@ import { withQueuedReads } from '../kv/large-reads.ts';
 import { Collector, type HistoryGuard } from '../object/collect/collector.ts';
 import { CachedBlocks, type CountRead } from '../object/content/cached-blocks.ts';
 import { ManifestNodes } from '../object/content/manifest.ts';
+import { newConfirmationLimit } from '../object/content/write-session.ts';
 import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../object/context.ts';
 import { CatalogShares } from '../object/limits/catalog-shares.ts';
 import { TeamLimiter } from '../object/limits/team-limiter.ts';
@@ -168,6 +169,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     onCut: options.onCut,
     room,
     memory,
+    confirmations: newConfirmationLimit(),
     teamLimiter: new TeamLimiter(clock),
     turns: newTurns(turnLimits, clock),
     blockMemory,

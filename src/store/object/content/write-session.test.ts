@@ -233,15 +233,16 @@ describe('a session whose lease has lapsed', () => {
     for (const { ref } of [whole, partial]) expect(await blocks.keep(ref, { classId })).toBeDefined();
   });
 
-  test('reserves memory for a block that it has to read', async () => {
+  test('reads a block within a limit of its own, and not behind the bodies of new requests', async () => {
     const node = await startNode();
     const session = node.begin();
     const { ref, copyset } = await session.write([bytes]);
     await node.lapse();
     await collect(ref, copyset.slice(1));
-    const acquire = vi.spyOn(storage.context.memory, 'acquire');
+    const { confirmations, memory } = storage.context;
+    const [own, ofBodies] = [vi.spyOn(confirmations, 'acquire'), vi.spyOn(memory, 'acquire')];
     await session.commit(async () => 'done');
-    expect(acquire.mock.calls.map(([reservedBytes]) => reservedBytes)).toEqual([bytes.byteLength]);
+    expect([own.mock.calls.length, ofBodies.mock.calls.length]).toEqual([1, 0]);
   });
 
   test('confirms the settled blocks of a long write too, and reads only its manifest', async () => {

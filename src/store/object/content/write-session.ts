@@ -13,10 +13,11 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { acquireForBlock } from '../../../base/async/memory-budget.ts';
+import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';
 import { type BlockName, partitionOf } from '../../../base/block-name.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
+import { KiB, MiB } from '../../../base/units.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { Content } from '../../catalog/records/version.ts';
 import { enqueueRepairs, type RepairEntry } from '../../catalog/repair-queue.ts';
@@ -41,6 +42,18 @@ type CommitOptions = CallOptions & {
 type Confirming = CommitOptions & { readonly which: 'all' | 'moved'; readonly settled: SettledBlocks | undefined };
 
 const maxPlacements = 16;
+/** A tiny block counts as this large, and so does a block of a manifest, whose size is unknown. */
+const minConfirmedBytes = 256 * KiB;
+
+/**
+ * Limits the bytes of the blocks that commits read again. In the budget for bodies, a finished upload would wait behind
+ * all new ones for each of its blocks. Each running write has at most one waiter here.
+ */
+export function newConfirmationLimit(): TeamSemaphore {
+  const capacity = 32 * MiB;
+  const limits = { capacity, capacityOfTeam: capacity, maxWaitersOfTeam: Number.POSITIVE_INFINITY };
+  return new TeamSemaphore('blocks that commits confirm', limits);
+}
 
 export class WriteSession {
   readonly #context: ObjectContext;
@@ -218,11 +231,11 @@ export class WriteSession {
     alsoOn: readonly VolumeId[],
     { which, signal }: Confirming,
   ): Promise<WrittenBlock> {
-    const { blocks, memory } = this.#context;
+    const { blocks, confirmations } = this.#context;
     const { classId, quorum } = this.#placing;
     const kept = which === 'all' ? await blocks.keep(ref, { signal, classId }) : undefined;
     if (kept !== undefined) return kept;
-    using _ = await acquireForBlock(memory, ref.bytes, { signal });
+    using _ = await confirmations.acquire(Math.max(minConfirmedBytes, ref.bytes), { signal });
     return await blocks.confirm(ref, { signal, classId, quorum, alsoOn });
   }
 
