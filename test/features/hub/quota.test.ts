@@ -58,6 +58,16 @@ test('edits and a move fit beside one copy of the weights, whose last revision g
   expect([await quotaUsage(hub.kv, await hub.bucket()), await hub.counts()]).toEqual([{ bytes: 0, objects: 0 }, 0]);
 });
 
+test('a move that fills the quota removes its copies', async () => {
+  await using hub = await startWithWeights(10);
+  await editReadme(hub, 150);
+  const used = async () => (await quotaUsage(hub.kv, await hub.bucket()))?.bytes ?? 0;
+  const before = await used();
+  await setQuota(hub.kv, 'bucket', before + 200_000, { clock: systemClock });
+  expect((await hub.send('PUT', 'settings', { private: true })).status).toBe(403);
+  expect(await used()).toBe(before);
+});
+
 test('pruning works although its delete markers exceed the quota', async () => {
   await using hub = await startWithWeights(10);
   await hub.store.changeBucket('bucket', { versioning: 'enabled' });

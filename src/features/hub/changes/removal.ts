@@ -82,11 +82,11 @@ export async function finishRemovals(writer: Cleaner, place: RepositoryPlace): P
   const { unlisted = [], isDeleted = false, movedFrom } = repository.document;
   if (isDeleted && movedFrom !== undefined) {
     // This is the placeholder of a move, which may still be running. After this write, the move cannot publish it.
-    const discarded = unlisted.map((each) => ({ ...each, isDiscarded: true }));
-    const cancelled = { ...repository.document, movedFrom: undefined, unlisted: discarded };
+    // The document only shrinks, because the move may have failed by filling the quota.
+    const cancelled = { ...repository.document, movedFrom: undefined };
     return (await bucket.writeRepository(repository, cancelled)) ? await finishRemovals(writer, place) : undefined;
   }
-  const ids = new Set(unlisted.filter((each) => each.isDiscarded === true).map((each) => each.commit));
+  const ids = new Set(unlisted.filter((each) => isDeleted || each.isDiscarded === true).map((each) => each.commit));
   // A mirror may have fetched a discarded commit again.
   for (const id of ids.difference(new Set(namedCommits(repository.document)))) {
     // If another removal has finished first, a move may have brought the same commits back.
