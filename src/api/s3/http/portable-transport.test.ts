@@ -56,12 +56,16 @@ test('tiny chunks that nobody has asked for wait in few buffers', async () => {
   client.write(`PUT / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n${chunks}0\r\n\r\n`);
   const [transport, incoming] = (await once(server, 'transport')) as [PortableTransport, IncomingMessage];
   await expect.poll(() => incoming.readableLength).toBeGreaterThan(0);
-  let [text, pieces] = ['', 0];
-  incoming.on('data', () => pieces++);
+  let [text, pieces, heldBytes] = ['', 0, 0];
+  incoming.on('data', (piece: Uint8Array) => {
+    pieces++;
+    heldBytes += piece.buffer.byteLength;
+  });
   const write = (bytes: Uint8Array) => {
     text += Buffer.from(bytes).toString();
   };
   await transport.readBody().receive({ wantedBytes: Infinity, write });
   expect(text).toBe('ab'.repeat(2_000));
   expect(pieces).toBeLessThan(10);
+  expect(heldBytes).toBe(text.length);
 });

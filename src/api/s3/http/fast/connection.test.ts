@@ -1,8 +1,12 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, Socket } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
 import { startTestS3Api } from '../../../../../test/support/s3-api.ts';
 import { takeHandle } from '../../../../base/socket-handle.ts';
+import { MiB } from '../../../../base/units.ts';
 
 test('a new socket continues with the handle of an accepted one and reads into the given memory', async () => {
   const server = createServer({ pauseOnConnect: true, allowHalfOpen: true }).listen(0, '127.0.0.1');
@@ -40,4 +44,31 @@ test('chunks that wait unparsed stay ahead of the next request and of the end of
   connection.halfClose();
   await connection.closed();
   for (const [at, text] of texts.entries()) expect((await s3Api.get(`/bucket/${at}`)).body.toString()).toBe(text);
+});
+
+test('a byte that waits behind a running request does not keep a pool of Buffer alive', async () => {
+  setFlagsFromString('--expose-gc');
+  const collectGarbage = runInNewContext('gc') as () => void;
+  const liveBytes = async () => {
+    collectGarbage();
+    await nextTurn();
+    collectGarbage();
+    return process.memoryUsage().arrayBuffers;
+  };
+  await using s3Api = await startTestS3Api();
+  await s3Api.ask({ method: 'PUT', target: '/bucket/large', body: Buffer.alloc(16 * MiB) });
+  const connection = await s3Api.connect();
+  connection.sendHead('GET', '/bucket/large', s3Api.sign({ method: 'GET', target: '/bucket/large' }).headers);
+  await connection.readAtLeast(1);
+  const sendBytes = async (count: number) => {
+    for (let sent = 0; sent < count; sent++) {
+      connection.send('\n');
+      for (let part = 0; part < 3; part++) Buffer.allocUnsafe(Buffer.poolSize / 2 - 8);
+      await nextTurn().then(() => nextTurn());
+    }
+  };
+  await sendBytes(50);
+  const before = await liveBytes();
+  await sendBytes(400);
+  expect((await liveBytes()) - before).toBeLessThan(200 * Buffer.poolSize);
 });
