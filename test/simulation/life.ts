@@ -171,7 +171,7 @@ export class Life {
 
   oweCopy(id: VolumeId, address: BlockAddress): void {
     enqueueBadCopy(this.storage, id, address).then(
-      () => this.#repairing?.wake(),
+      (isNew) => isNew && this.#repairing?.wake(),
       () => undefined, // the next read or scrub finds it again
     );
   }
