@@ -116,6 +116,13 @@ async function changeStorage(visit: Visit, site: TestSite, complete: Complete): 
   await complete('Add rule', Bucket);
   const added = { ID: expect.any(String), Status: 'Enabled', Filter: { Prefix: 'tmp/' }, Expiration: { Days: 7 } };
   expect((await s3.getBucketLifecycleConfiguration({ Bucket })).Rules).toEqual([kept, added]);
+  await open('Lifecycle', 'Add rule');
+  await field('Delete old versions').fill('30');
+  await complete('Add rule', Bucket);
+  expect((await s3.getBucketLifecycleConfiguration({ Bucket })).Rules?.at(-1)).toMatchObject({
+    NoncurrentVersionExpiration: { NoncurrentDays: 30 },
+    Expiration: { ExpiredObjectDeleteMarker: true },
+  });
 }
 
 async function changeProtection(visit: Visit, [site, other]: Sites, complete: Complete): Promise<void> {
