@@ -12,7 +12,7 @@ import { CopysetError } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
 import type { ConsoleService } from '../clients/admin/console-service.ts';
 import type { RoleService } from '../clients/admin/role-service.ts';
-import type { Sites } from '../features/sites/start-sites.ts';
+import type { Sites } from '../features/sites/admin/parts.ts';
 import type { Cluster } from '../store/cluster/cluster.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';

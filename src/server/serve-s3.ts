@@ -12,7 +12,8 @@ import { GiB } from '../base/units.ts';
 import type { FrontStatus } from '../clients/admin/front-status.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
 import { hubBucketsOf } from '../features/hub/settings.ts';
-import type { Sites } from '../features/sites/start-sites.ts';
+import type { Sites } from '../features/sites/admin/parts.ts';
+import type { Edges } from '../features/sites/edges/edges.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import type { ObjectContext } from '../store/object/context.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
@@ -44,7 +45,8 @@ type ServeS3Options = {
   readonly monitoring: Monitoring;
   readonly storage: Storage;
   readonly blockThreads: BlockThreads;
-  readonly sites: Pick<Sites, 'forward' | 'serveForwarded' | 'replication' | 'edges'>;
+  readonly sites: Pick<Sites, 'forward' | 'serveForwarded' | 'replication'>;
+  readonly edges: Pick<Edges, 'credentials' | 's3'>;
   readonly options: ServerOptions;
   readonly limits: Partial<S3Limits>;
   readonly console: S3Settings['console'];
@@ -98,7 +100,7 @@ type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror'>;
 
 /**
  * Assembles the object store that the S3 API, the admin API, the console and the hub use. `guard` adds the wrappers of
- * features/sites/start-replication.ts.
+ * features/sites/start.ts.
  */
 export function storeOf({ storage, sites, mirror }: StoreParts, { canForward = true } = {}): ObjectStore {
   const context = { ...storage.context, kv: storage.clientKv };
@@ -114,7 +116,7 @@ export function storeOf({ storage, sites, mirror }: StoreParts, { canForward = t
  * Their responses and documents get the smallest possible memory budgets, in addition to those of the S3 API.
  */
 function serveReplicas(parts: ServeS3Options, settings: S3Settings) {
-  const { storage, sites, monitoring } = parts;
+  const { storage, sites, edges, monitoring } = parts;
   const { api, setAccount } = apiOnStore(storeOf(parts, { canForward: false }), settings);
   const { responses: heldResponseBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
   const options: ForwardedOptions = {
@@ -124,8 +126,8 @@ function serveReplicas(parts: ServeS3Options, settings: S3Settings) {
     waiting: () => storage.context.memory.waiting,
     limits: { heldResponseBytes, heldDocumentBytes },
   };
-  const forEdges = forwardedByEdges({ ...options, store: storeOf(parts) }, sites.edges.credentials);
-  sites.serveForwarded({ forSites: forwardedS3(options), forEdges });
+  sites.serveForwarded(forwardedS3(options));
+  edges.s3 = forwardedByEdges({ ...options, store: storeOf(parts) }, edges.credentials);
   return { setAccount };
 }
 

@@ -24,7 +24,8 @@ import { startCheckpoints } from '../features/checkpoints/start.ts';
 import { startEvents } from '../features/events/start.ts';
 import { startHub } from '../features/hub/start.ts';
 import { startHubCleanup } from '../features/hub/start-cleanup.ts';
-import { startSitesFeature } from '../features/sites/start.ts';
+import { createEdges, reportEdges } from '../features/sites/edges/start.ts';
+import { type SharedListener, startSitesFeature } from '../features/sites/start.ts';
 import { startTargets } from '../features/targets/start.ts';
 import type { CacheTier } from '../store/cache/cache-tier.ts';
 import { MemoryCache } from '../store/cache/memory-cache.ts';
@@ -149,14 +150,15 @@ async function startInto(
   const writeQuorum = defaultQuorum(store.copies);
   const canWrite = () => writeProblem(started.storage, writeQuorum) === undefined;
   const sitesHost = { ...host, isSpaceNeeded, isCatalogReadOnly, canWrite };
-  const { sites, ...replication } = await startSitesFeature(sitesHost, call);
+  const edgesAt = (listener: SharedListener) => createEdges(host, listener);
+  const { sites, others: edges, ...replication } = await startSitesFeature(sitesHost, edgesAt, call);
   stack.use(startLifecycle({ ...monitoring, ...started }));
   startHubCleanup(host, storeOf({ ...started, sites }));
   const backups = await startBackups(host, call);
   const events = await startEvents(host);
   const { mirror, ...hub } = await startHub(host, storeOf({ ...started, sites }));
   const console = consoleAddressOf(options);
-  const s3 = await serveS3({ ...parts, ...account.current, sites, mirror, limits: shares.s3Api, console });
+  const s3 = await serveS3({ ...parts, ...account.current, sites, edges, mirror, limits: shares.s3Api, console });
   account.onSwitch((next) => s3.setAccount(next));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
   const { endpoint, backend } = await announce(opened, s3.address, options);
@@ -165,6 +167,7 @@ async function startInto(
   // `status` lists the issues of the features in this order. A feature that is started here stops before the S3 API.
   const features = [
     replication,
+    reportEdges(edges),
     backups,
     events,
     hub,

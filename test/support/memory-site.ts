@@ -116,7 +116,7 @@ export class MemorySite implements AsyncDisposable {
         findAddresses,
         ...alone,
       },
-      { refresh: async () => false, findCaller: () => undefined },
+      { methods: [], refresh: async () => false, findCaller: () => undefined },
       {
         lossesWithout: async () => [],
         survey: async () => ({ answering: new Set(), buckets: [] }),

@@ -25,9 +25,9 @@ import { requireSites } from './enable-object-lock.ts';
 import { offerBucket } from './link/messages.ts';
 import { independentCopy, nameTaken, replicatedElsewhere, rolesChanged } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
-import { ask, type GroupView, isMember, type Peer } from './peers.ts';
+import { ask, type GroupView, isMember, isSiteFailure, type Peer } from './peers.ts';
 import type { ForcedOptions, RoleChange } from './replication.ts';
-import { isSiteFailure, withCurrentRoles } from './roles/agree.ts';
+import { withCurrentRoles } from './roles/agree.ts';
 import { releaseStandby, standbyRisks } from './roles/arbiter.ts';
 import { adoptNewerRoles, changeSites, storeSites } from './roles/store-roles.ts';
 

@@ -26,8 +26,8 @@ import {
 import { awaitPosition, readHead } from './link/messages.ts';
 import { isSilent } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
-import { answering, type PeerMethod } from './peers.ts';
-import { askAbout, findAgreed, isSiteFailure, type Partner } from './roles/agree.ts';
+import { answering, isSiteFailure, type PeerMethod } from './peers.ts';
+import { askAbout, findAgreed, type Partner } from './roles/agree.ts';
 import { checkPosition } from './roles/detect-restore.ts';
 import { findUnchanged } from './roles/store-roles.ts';
 

@@ -303,3 +303,7 @@ function encodeHead(fields: Omit<ForwardedReply, 'body'> & Verdict): Uint8Array 
   new DataView(head.buffer, head.byteOffset).setUint32(1, head.byteLength - headOffset);
   return head;
 }
+
+/** Stands in for an S3 API that has not started yet. */
+export const refuseWhileStarting: Forward = () =>
+  Promise.reject(new CopysetError('not_serving', 'The site is starting'));

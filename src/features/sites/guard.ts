@@ -37,7 +37,8 @@ import { hasKeptHistory } from './core/roles.ts';
 import { enableObjectLock } from './enable-object-lock.ts';
 import { mayAnswer } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
-import { isSiteFailure, withCurrentRoles } from './roles/agree.ts';
+import { isSiteFailure } from './peers.ts';
+import { withCurrentRoles } from './roles/agree.ts';
 import type { RoleExchange } from './roles/role-exchange.ts';
 import type { DataSender } from './standby/data-sender.ts';
 

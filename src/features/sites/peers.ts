@@ -13,7 +13,7 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { concatBytes } from '../../base/bytes.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import type { RecordCodec } from '../../store/catalog/codec/record.ts';
 
@@ -98,6 +98,11 @@ export async function ask<Q, A>(
     pieces.push(piece);
   }
   return decodeMessage(question.answer, concatBytes(...pieces), { site, method: question.name });
+}
+
+/** Whether the error means that another site cannot do its part now. */
+export function isSiteFailure(error: unknown): error is CopysetError {
+  return isCopysetError(error, 'site.unreachable', 'site.refused', 'site.not_home', 'timeout', 'busy', 'not_serving');
 }
 
 /** Creates the method that answers `question`. */

@@ -26,8 +26,6 @@ import type { Kv } from '../../store/kv/kv.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import type { BlockLocation } from '../../store/replica/block-store.ts';
-import type { DifferenceSender } from './differences/sender.ts';
-import type { Copy } from './link/messages.ts';
 import type { GroupView, PeerMethod, Peers } from './peers.ts';
 
 export type ReplicationLimits = {
@@ -50,7 +48,8 @@ export type ReplicationLimits = {
 export type ReplicationOptions = {
   readonly context: ObjectContext;
   readonly peers: Peers;
-  readonly differences: DifferenceSender;
+  /** With `isOff`, a link asks for no block as a difference from a similar one. */
+  readonly differences: { readonly isOff: boolean };
   /**
    * Resolves with undefined if this site belongs to no group, or was removed from it. It is called about once a second.
    */
@@ -111,12 +110,16 @@ export type PartnerOptions = CallOptions & { readonly site?: string | undefined 
 /** A write to these keys that this site has forwarded to `site`. A change of settings has no keys. */
 export type ForwardedWrite = { readonly bucket: string; readonly site: string; readonly keys: readonly string[] };
 
+/** A copy is `writing` in the home and in a writer, and `following` if it is complete but accepts no writes. */
+export const copyStates = ['incomplete', 'following', 'writing', 'restored'] as const;
+type CopyState = (typeof copyStates)[number];
+
 export type SurveyedBucket = {
   readonly name: string;
   /** The newest roles that any site has reported. */
   readonly roles: SiteRoles;
   /** The state of each copy that those roles list and whose site has answered. */
-  readonly copies: ReadonlyMap<string, Copy['state']>;
+  readonly copies: ReadonlyMap<string, CopyState>;
 };
 
 export type GroupSurvey = {

@@ -1,24 +1,75 @@
-/** Plugs the sites into a server, with its addresses, its nodes and its root key. */
+/**
+ * Starts everything that connects this site to others, in three steps. `startSitesFeature` adapts the options and the
+ * parts of a server, `startSites` connects the group with the replication, and `startReplication` starts the jobs of
+ * the buckets. The simulations call the second or the third with parts of their own.
+ */
 
 import type { Feature, Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { type Address, managedCatalog } from '../../base/config/value.ts';
-import { MiB } from '../../base/units.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import type { BackgroundJob, JobRunner } from '../../base/jobs/runner.ts';
+import { dayMs, GiB, hourMs, KiB, MiB } from '../../base/units.ts';
 import type { ConflictService } from '../../clients/admin/conflict-service.ts';
-import type { EdgeService } from '../../clients/admin/edge-service.ts';
 import type { GroupService } from '../../clients/admin/group-service.ts';
 import type { ReplicationService } from '../../clients/admin/replication-service.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { isReplicated, isWriter } from '../../store/catalog/replicated.ts';
 import { isWildcard, ownHost } from '../../store/cluster/node-address.ts';
 import { findDoubtful } from '../../store/maintenance/check-contents.ts';
+import type { Forward } from '../../store/object/forwarded-request.ts';
 import { Arbiter } from '../../store/startup/catalog/arbiter.ts';
 import { ConflictCounter, conflictService } from './admin/conflicts.ts';
 import { groupHealth, ownHealth } from './admin/group-health.ts';
+import type { Sites } from './admin/parts.ts';
 import { replicationService } from './admin/replication-service.ts';
+import { Attachments } from './attachments/attachments.ts';
 import { describeChange } from './audited-calls.ts';
+import { acceptOffer, setRoles } from './bucket-sites.ts';
+import { CatchUp, serveConfirmations } from './catch-up.ts';
 import { type DifferenceMode, DifferenceSender } from './differences/sender.ts';
-import type { SiteAddresses } from './group/parts.ts';
-import { type Sites, startSites } from './start-sites.ts';
+import { dropAllTombstones } from './drop-tombstones.ts';
+import { servePresence } from './enable-object-lock.ts';
+import { failoverService } from './failover/service.ts';
+import { serveSteps } from './failover/steps.ts';
+import { followGroup, lossesWithout } from './follow-group.ts';
+import { answerForwarded, forwardToHomes, refuseWhileStarting } from './forward.ts';
+import { Group } from './group/group.ts';
+import type { GroupParts, OtherCallers, SiteAddresses } from './group/parts.ts';
+import { type GuardParts, guardStore } from './guard.ts';
+import { deleteLeftovers } from './housekeeping.ts';
+import { LinkSignals } from './link/link-signals.ts';
+import { serveLogWatch } from './link/log-watch.ts';
+import { offerBucket } from './link/messages.ts';
+import { serveBlocks } from './link/serve-blocks.ts';
+import { serveLinks } from './link/serve-links.ts';
+import { readStatus } from './link-status.ts';
+import { Links } from './links.ts';
+import { BucketLogTrimmer } from './log/log-trimmer.ts';
+import { LogWriter } from './log/log-writer.ts';
+import type { SiteParts } from './parts.ts';
+import { answering, type GroupView, type PeerMethod } from './peers.ts';
+import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
+import { withCurrentRoles } from './roles/agree.ts';
+import { serveEnlisting } from './roles/become-writer.ts';
+import { serveCopies } from './roles/copies.ts';
+import { serveMoves } from './roles/move-home.ts';
+import { RoleExchange } from './roles/role-exchange.ts';
+import { surveyGroup } from './roles/survey-group.ts';
+import { previewTakeOver, serveFailovers, takeOver } from './roles/take-over.ts';
+import { rejoin } from './run-rejoin.ts';
+import { sendDataFirst } from './standby/data-first.ts';
+import { serveData } from './standby/data-receiver.ts';
+import { DataSender } from './standby/data-sender.ts';
+import { PartSender } from './standby/part-sender.ts';
+import { stopReplicating } from './stop-replicating.ts';
+import { KeptVersionsMonitor, readKept } from './undo/kept-monitor.ts';
+import { Restorer } from './undo/restore-versions.ts';
+import { undoService } from './undo/undo-deletes.ts';
+import { unreplicatedService } from './unreplicated/service.ts';
+import { sourceFor, UnseenWrites } from './unseen-writes.ts';
+import { loadVerification, verificationMethods, verifyWhatIsDue } from './verify/start.ts';
 
 export type SiteSettings = {
   /** The address of the S3 API. */
@@ -50,24 +101,30 @@ type SitesHost = Host<SiteSettings> & {
 };
 
 /** The S3 API, the access keys and the targets use `sites` directly. */
-type SitesFeature = Feature<ConflictService & ReplicationService & GroupService & EdgeService> & {
+type SitesFeature<Others> = Feature<ConflictService & ReplicationService & GroupService> & {
   readonly sites: Sites;
+  readonly others: Others;
 };
 
-export async function startSitesFeature(host: SitesHost, call: CallOptions): Promise<SitesFeature> {
+/** `createOthers` makes the callers that share the listener with the group. The result has them as `others`. */
+export async function startSitesFeature<Others extends OtherCallers>(
+  host: SitesHost,
+  createOthers: (listener: SharedListener) => Others,
+  call: CallOptions,
+): Promise<SitesFeature<Others>> {
   const { stack, storage, jobs } = host;
   const arbiter = connectArbiter(host);
-  const sites = await connectSites(host, arbiter, call);
+  const { sites, others } = await startSites(optionsOf(host, arbiter), createOthers, call);
   stack.defer(() => sites.stop());
   const parts = { storage, jobs, sites, arbiter };
   const conflicts = stack.use(new ConflictCounter(storage.context, systemClock));
   return {
     sites,
+    others,
     service: {
       ...conflictService(parts),
       ...replicationService(parts),
       ...sites.group.service,
-      ...sites.edges.service,
     },
     report: (buckets, each) => groupHealth(parts, conflicts, buckets, each),
     ownReport: (each) => ownHealth(parts, each),
@@ -84,7 +141,7 @@ function isInEtcd({ catalog }: SitesHost['options']): boolean {
   return catalog === managedCatalog || catalog?.startsWith('etcd') === true;
 }
 
-function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallOptions): Promise<Sites> {
+function optionsOf(host: SitesHost, arbiter: Arbiter | undefined): SitesOptions {
   const { options, account, dataKey, storage, duties, cluster, log } = host;
   const { keepTombstonesMs, maxLogChanges, maxLogBytes, undoWindowMs, massDeletePercent } = options;
   const limits = {
@@ -95,35 +152,28 @@ function connectSites(host: SitesHost, arbiter: Arbiter | undefined, call: CallO
     ...(maxLogChanges !== undefined && { maxLogChanges }),
     ...(keepTombstonesMs !== undefined && { keepTombstonesMs }),
   };
-  return startSites(
-    {
-      context: storage.context,
-      clock: systemClock,
-      log,
-      auditing: { log: host.audit, describeChange },
-      runner: host.runner,
-      jobs: host.jobs,
-      sentToEdges: host.metrics.counter(
-        'copyset_edge_sent_bytes_total',
-        'Bytes that this node has sent to the edge: blocks, listings and forwarded answers.',
-      ),
-      dataKey,
-      account,
-      limits,
-      arbiter,
-      differences: new DifferenceSender(options.differences ?? 'auto', systemClock),
-      verifyPeriodMs: options.siteVerifyPeriodMs,
-      findDoubtful: (blocks, each) => findDoubtful(storage, blocks, each),
-      node: cluster?.name,
-      nodes: () => cluster?.nodes ?? [],
-      isCoordinator: () => duties.isCoordinator(),
-      whyUnfit: () => cluster?.clockProblem?.message ?? cluster?.isolation(host.canWrite),
-      isSpaceNeeded: host.isSpaceNeeded,
-      isCatalogReadOnly: host.isCatalogReadOnly,
-      findAddresses: () => findAddresses(options),
-    },
-    call,
-  );
+  return {
+    context: storage.context,
+    clock: systemClock,
+    log,
+    auditing: { log: host.audit, describeChange },
+    runner: host.runner,
+    jobs: host.jobs,
+    dataKey,
+    account,
+    limits,
+    arbiter,
+    differences: new DifferenceSender(options.differences ?? 'auto', systemClock),
+    verifyPeriodMs: options.siteVerifyPeriodMs,
+    findDoubtful: (blocks, each) => findDoubtful(storage, blocks, each),
+    node: cluster?.name,
+    nodes: () => cluster?.nodes ?? [],
+    isCoordinator: () => duties.isCoordinator(),
+    whyUnfit: () => cluster?.clockProblem?.message ?? cluster?.isolation(host.canWrite),
+    isSpaceNeeded: host.isSpaceNeeded,
+    isCatalogReadOnly: host.isCatalogReadOnly,
+    findAddresses: () => findAddresses(options),
+  };
 }
 
 /** By default, other sites reach a node on the same network as the clients of its S3 API. */
@@ -135,4 +185,242 @@ async function findAddresses(options: SitesHost['options']): Promise<SiteAddress
   const { host } = listen;
   const reachable = isWildcard(host) ? await ownHost(catalog ?? '', { s3: s3.host, wildcard: host }) : host;
   return { listen, address: { ...listen, host: reachable } };
+}
+
+/** What the other callers of the listener need from the sites. */
+export type SharedListener = {
+  readonly differences: DifferenceSender;
+  /** Opens the listener if necessary, and returns the addresses of all nodes. */
+  readonly listen: (options: CallOptions) => Promise<readonly string[]>;
+  readonly readAddresses: (options: CallOptions) => Promise<readonly string[]>;
+  /** Resolves when this process has had the time to learn which edges other sites have taken over or removed. */
+  readonly whenCurrent: (options: CallOptions) => Promise<void>;
+};
+
+type SitesOptions = Omit<GroupParts, 'kv' | 'random'> & Omit<ReplicationParts, 'peers' | 'readGroup' | 'wallMs'>;
+
+/** Starts the group and the replication. Both stay idle until the site is in a group. */
+export async function startSites<Others extends OtherCallers>(
+  options: SitesOptions,
+  createOthers: (listener: SharedListener) => Others,
+  call: CallOptions,
+): Promise<{ readonly sites: Sites; readonly others: Others }> {
+  const { context, clock, differences } = options;
+  await using starting = new AsyncDisposableStack();
+  const others = createOthers({
+    differences,
+    listen: (each) => group.listen(each),
+    readAddresses: (each) => group.readAddresses(each),
+    whenCurrent: (each) => attachments.whenCurrent(each),
+  });
+  const group: Group = new Group({ ...options, kv: context.kv, random: context.random }, others, {
+    lossesWithout: (site, each) => replication.lossesWithout(site, each),
+    survey: (each) => replication.survey(each),
+    followGroup: (each) => replication.followGroup(each),
+  });
+  starting.defer(() => group.stop());
+  const { peers } = group;
+  const attachments: Attachments = new Attachments({ ...options, kv: context.kv, random: context.random, peers });
+  starting.defer(() => attachments.stop());
+  const replication: Replication = startReplication({
+    ...options,
+    peers,
+    readGroup: (each) => group.view(each),
+    wallMs: () => clock.wallMs(),
+  });
+  starting.defer(() => replication.stop());
+  let s3 = refuseWhileStarting;
+  const forwarded = answerForwarded((...request) => s3(...request), clock);
+  const failoverParts = { kv: context.kv, clock, peers, group, replication, attachments };
+  const methods = [...replication.methods, ...attachments.methods];
+  await group.start([...methods, serveSteps(failoverParts), forwarded], call);
+  attachments.start();
+  // A site that has crashed just after its removal must not serve its buckets before a job notices that.
+  await replication.followGroup(call).catch(throwIfBug);
+  const forward = forwardToHomes({ peers, awaitForwarded: replication.awaitForwarded, flush: replication.flush });
+  const running = starting.move();
+  const failover = failoverService(failoverParts);
+  const serveForwarded = (api: Forward) => {
+    s3 = api;
+  };
+  const stop = () => running.disposeAsync();
+  return { sites: { group, peers, replication, attachments, failover, forward, serveForwarded, stop }, others };
+}
+
+const defaultLimits: ReplicationLimits = {
+  maxLogChanges: 10_000_000,
+  maxLogBytes: 8 * GiB,
+  // Every busy link has a connection, and wire/listen.ts accepts 2,048 from one site.
+  maxBuckets: 1_000,
+  keepTombstonesMs: dayMs,
+  undoWindowMs: dayMs,
+  massDeletePercent: 20,
+  maxBytesAfterCommit: 64 * KiB,
+};
+/** How often the change log is read while a replica waits for it. This pause adds to the lag of an idle link. */
+const logPauseMs = 100;
+const linksPauseMs = 1_000;
+const trimPauseMs = 2_000;
+const verifyPauseMs = { min: 1_000, max: 60_000 };
+/** The job that drops tombstones reads all of them, so it pauses much longer than it works. */
+const tombstonePauseMs = { min: 1_000, usual: 5 * 60_000, max: hourMs, perMsOfWork: 10 };
+
+type ReplicationParts = ReplicationOptions & { readonly differences: DifferenceSender };
+type Parts = GuardParts & { readonly links: Links; readonly partSender: PartSender };
+
+/** Implements the contract in replication.ts. */
+export function startReplication(options: ReplicationParts): Replication {
+  const { context, log, wallMs } = options;
+  const { kv, random } = context;
+  const stopping = new AbortController();
+  const writer = new LogWriter({ kv, random, log, wallMs, signal: stopping.signal });
+  const limits = { ...defaultLimits, ...options.limits };
+  const onNewRoles = () => linking.wake();
+  const site: SiteParts = {
+    ...options,
+    limits,
+    writer,
+    stopping: stopping.signal,
+    signals: new LinkSignals(),
+    onNewRoles,
+  };
+  const parts = withComponents(site);
+  const jobs = options.runner.group();
+  const linking = startJobs(parts, jobs);
+  const restorer = new Restorer(parts);
+  const unseenWrites = new UnseenWrites(parts);
+  return {
+    methods: [...methodsOf(parts, options.differences), ...restorer.methods],
+    undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService({ ...parts, restorer }) },
+    kept: (call = {}) => readKept(parts, call),
+    replicate: async (name, change, call = {}) =>
+      setRoles(parts, { group: await requireGroup(parts, call), name, change }, call),
+    stopReplicating: (name, call = {}) => stopReplicating(parts, name, call),
+    survey: async (call = {}) => surveyGroup(parts, await requireGroup(parts, call), call),
+    lossesWithout: async (name, call = {}) => lossesWithout(parts, await requireGroup(parts, call), name, call),
+    followGroup: async (call = {}) => followGroup(parts, await context.buckets.where(isReplicated, call), call),
+    previewTakeOver: (name, call = {}) => previewTakeOver(parts, name, call),
+    takeOver: (name, call = {}) => takeOver(parts, name, call),
+    rejoin: (name, call = {}) => rejoin(parts, name, call),
+    verify: async function* (request, call = {}) {
+      yield* (await loadVerification()).verifySites(parts, request, call);
+    },
+    awaitForwarded: (write, call = {}) => unseenWrites.awaitOrRecord(write, call),
+    flush: (name, call = {}) => flush(parts, name, call),
+    guard: (store) => guardStore(parts, sendDataFirst(parts, store)),
+    status: async (call = {}) => {
+      // The pending changes should include the latest writes. If the catalog refuses commits, the status has older
+      // numbers.
+      await writer.catchUp(call).catch(throwIfBug);
+      return readStatus(parts, parts.links.problems(), call);
+    },
+    receivedBytes: () => parts.links.receivedBytes(),
+    stop: async () => {
+      stopping.abort(new CopysetError('closed', 'replication is stopping'));
+      await jobs.stop();
+      await Promise.all([parts.links.run(undefined, []), parts.exchange.run(undefined), writer.settled()]);
+      await parts.sender.settled();
+    },
+  };
+}
+
+function withComponents(site: SiteParts): Parts {
+  const sender = new DataSender(site);
+  const senders = { sender, partSender: new PartSender(site, sender) };
+  return { ...site, ...senders, catchUp: new CatchUp(site), exchange: new RoleExchange(site), links: new Links(site) };
+}
+
+function flush(parts: Parts, name: string, { site, ...call }: PartnerOptions): Promise<void> {
+  const confirm = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket) || !isWriter(bucket.sites)) return;
+    const partner = sourceFor(bucket, site);
+    if (partner !== undefined) await parts.catchUp.waitFor(bucket, partner, call);
+  };
+  return withCurrentRoles(parts, name, confirm, call);
+}
+
+function methodsOf(parts: Parts, differences: DifferenceSender): PeerMethod[] {
+  const accept = answering(offerBucket, async (offer, peer, call) => {
+    await acceptOffer(parts, { ...offer, self: (await requireGroup(parts, call)).self, from: peer.name }, call);
+    return {};
+  });
+  const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers, servePresence];
+  return [
+    ...serveLinks(parts),
+    serveLogWatch(parts),
+    serveBlocks(parts.context.blocks, differences),
+    ...serveData(parts, (site, bytes) => {
+      parts.links.inboundFrom(site).receivedBytes += bytes;
+    }),
+    accept,
+    ...roles.map((serve) => serve(parts)),
+    ...verificationMethods(parts),
+  ];
+}
+
+async function requireGroup({ readGroup }: SiteParts, call: CallOptions): Promise<GroupView> {
+  const group = await readGroup(call);
+  if (group !== undefined) return group;
+  throw new CopysetError(
+    'precondition_failed',
+    'This site is not connected to others. Begin with `copyset site invite`',
+  );
+}
+
+/**
+ * Returns the job that starts and stops the links. All jobs run with an old catalog, because the sites compare their
+ * positions, and hold a bucket that was restored.
+ */
+function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
+  const { context, writer, limits, verifyPeriodMs = 0 } = parts;
+  const urgent = { on: 'every-node', withOldCatalog: 'run', isUrgent: true } as const;
+  const scanning = { on: 'coordinator', withOldCatalog: 'run', stalledAfterMs: dayMs } as const;
+  // A site that is in no group stops reading its buckets once it has deleted the records that replication has left.
+  const state = { mayHaveRecords: true, mayHaveKept: true };
+  const trimmer = new BucketLogTrimmer(parts);
+  const keptMonitor = new KeptVersionsMonitor(parts);
+
+  jobs.every('writer of the bucket logs', { ...urgent, pauseMs: logPauseMs, stalledAfterMs: hourMs }, async (call) => {
+    if (writer.hasListeners) await writer.catchUp(call);
+  });
+  const linking = jobs.every('links', { ...urgent, pauseMs: linksPauseMs, stalledAfterMs: hourMs }, async (call) => {
+    const group = await parts.readGroup(call);
+    await parts.exchange.run(group);
+    if (group === undefined && !state.mayHaveRecords) return;
+    const buckets = await context.buckets.where(isReplicated, call);
+    await parts.links.run(
+      group,
+      buckets.filter(({ sites }) => group?.self.name === sites.self),
+    );
+    if (!parts.isCoordinator()) return;
+    await followGroup(parts, buckets, call);
+    if (group === undefined) await deleteLeftovers(context, call);
+    state.mayHaveRecords = group !== undefined;
+  });
+  jobs.every('trimmer of the bucket logs', { ...scanning, pauseMs: trimPauseMs }, async (call) => {
+    if (state.mayHaveRecords) await trimmer.round(call);
+  });
+  // Kept versions outlive the replication of their bucket, and the site's membership in a group.
+  jobs.every('deleted versions', { ...scanning, pauseMs: trimPauseMs }, async (call) => {
+    if (state.mayHaveRecords || state.mayHaveKept) state.mayHaveKept = await keptMonitor.round(call);
+  });
+  if (verifyPeriodMs > 0) {
+    const pauseMs = Math.min(verifyPauseMs.max, Math.max(verifyPauseMs.min, verifyPeriodMs / 4));
+    const stalledAfterMs = Math.max(dayMs, verifyPeriodMs);
+    jobs.every('verification between sites', { ...scanning, pauseMs, stalledAfterMs }, async (call, control) => {
+      if (state.mayHaveRecords) await verifyWhatIsDue(parts, { ...call, onProgress: control.noteProgress });
+    });
+  }
+  let workedMs = 0;
+  jobs.every('tombstones', { ...scanning, pauseMs: () => pauseOfTombstones(limits, workedMs) }, async (call) => {
+    const beganMs = context.clock.monotonicMs();
+    const wasNearLimit = state.mayHaveRecords && (await dropAllTombstones(parts, call));
+    workedMs = wasNearLimit ? 0 : context.clock.monotonicMs() - beganMs;
+  });
+  return linking;
+}
+
+function pauseOfTombstones({ keepTombstonesMs }: ReplicationLimits, workedMs: number): number {
+  const { min, usual, max, perMsOfWork } = tombstonePauseMs;
+  return Math.max(min, Math.min(max, keepTombstonesMs / 4, usual + perMsOfWork * workedMs));
 }

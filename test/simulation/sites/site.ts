@@ -13,7 +13,7 @@ import { DifferenceSender } from '../../../src/features/sites/differences/sender
 import { answerForwarded } from '../../../src/features/sites/forward.ts';
 import type { GroupView, PeerMethod, Peers } from '../../../src/features/sites/peers.ts';
 import type { Replication, ReplicationLimits, ReplicationOptions } from '../../../src/features/sites/replication.ts';
-import { startReplication } from '../../../src/features/sites/start-replication.ts';
+import { startReplication } from '../../../src/features/sites/start.ts';
 import type { CacheTier } from '../../../src/store/cache/cache-tier.ts';
 import { continueStamps, Stamps } from '../../../src/store/catalog/stamps.ts';
 import type { Commit, Kv } from '../../../src/store/kv/kv.ts';

@@ -17,8 +17,6 @@ import type { KeptVersions } from '../../../clients/admin/undo-service.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
-import { warnAboutEdge } from '../edges/edge-issues.ts';
-import { warnAboutPins } from '../edges/pin-status.ts';
 import { type ConflictCounter, conflictWarnings } from './conflicts.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
@@ -38,9 +36,8 @@ export async function groupHealth(
 ): Promise<Report> {
   await parts.sites.group.probe(options);
   const group = await parts.sites.group.status(options);
-  const [replication, edges, unreplicated, kept, attachments] = await Promise.all([
+  const [replication, unreplicated, kept, attachments] = await Promise.all([
     parts.sites.replication.status(options).then((statuses) => withoutContact(statuses, group)),
-    parts.sites.edges.status(options),
     findUnreplicated(parts.storage.context.kv, buckets, options),
     parts.sites.replication.kept(options),
     parts.sites.attachments.list(options),
@@ -58,7 +55,7 @@ export async function groupHealth(
   const verified = judgeVerifications(replication);
   const conflicts = group === undefined ? [] : await conflictCounter.current(options);
   return {
-    fields: { group, edges, replication, arbiter, unreplicated, dropped, receivedBytes, kept, conflicts },
+    fields: { group, replication, arbiter, unreplicated, dropped, receivedBytes, kept, conflicts },
     issues: [
       ...outages.issues,
       ...roles.issues,
@@ -70,8 +67,6 @@ export async function groupHealth(
       ...kept.flatMap(describeMassDeletion),
       ...describeUnreplicated(unreplicated),
       ...kept.flatMap(describeGivenUp),
-      ...edges.flatMap(warnAboutPins),
-      ...edges.flatMap(warnAboutEdge),
       ...conflictWarnings(conflicts),
     ],
     degradation:

@@ -1,8 +1,27 @@
-/** What the admin operations and the status of the sites use. */
+/** The running parts of this feature, as the server, the admin operations and the status use them. */
 
 import type { Host } from '../../../api/admin/feature.ts';
+import type { FailoverService } from '../../../clients/admin/failover-service.ts';
+import type { Forward } from '../../../store/object/forwarded-request.ts';
 import type { Arbiter } from '../../../store/startup/catalog/arbiter.ts';
-import type { Sites } from '../start-sites.ts';
+import type { Attachments } from '../attachments/attachments.ts';
+import type { Group } from '../group/group.ts';
+import type { Peers } from '../peers.ts';
+import type { Replication } from '../replication.ts';
+
+export type Sites = {
+  readonly group: Group;
+  readonly peers: Peers;
+  readonly replication: Replication;
+  /** The targets and edges of all sites of the group. */
+  readonly attachments: Attachments;
+  readonly failover: FailoverService;
+  /** Sends an S3 request to the home of a bucket. */
+  readonly forward: Forward;
+  /** Passes the requests that replicas forward to this S3 API. Until then they are refused. */
+  serveForwarded(s3: Forward): void;
+  stop(): Promise<void>;
+};
 
 export type AdminParts = Pick<Host, 'storage' | 'jobs'> & {
   readonly sites: Sites;

@@ -33,6 +33,8 @@ import {
   transact,
   unchanged,
 } from '../../../store/catalog/stored.ts';
+import type { Forward } from '../../../store/object/forwarded-request.ts';
+import { refuseWhileStarting } from '../forward.ts';
 import type { OtherCallers } from '../group/parts.ts';
 import type { Peer, PeerMethod } from '../peers.ts';
 import { maxEdgeRequestBytes } from '../peers.ts';
@@ -54,6 +56,8 @@ export class Edges implements OtherCallers, Upstream {
   readonly reportedMs = new Map<string, number>();
   readonly rosters = new Map<string, Roster>();
   readonly methods: readonly PeerMethod[];
+  /** The server sets this when its S3 API has started. */
+  s3: Forward = refuseWhileStarting;
   /** The callers by their TLS identity. */
   #callers = new Map<string, Caller>();
   /** The names of the edges by their id. */

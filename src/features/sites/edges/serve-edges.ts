@@ -28,13 +28,13 @@ import { readRecord } from '../../../store/catalog/stored.ts';
 import { walkWithCachedNodes } from '../../../store/object/content/read-content.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { Forward } from '../../../store/object/forwarded-request.ts';
-import type { DifferenceSender } from '../differences/sender.ts';
 import { answerForwarded } from '../forward.ts';
 import type { GroupParts } from '../group/parts.ts';
 import { peersOf } from '../group/site-list.ts';
 import type { WantedBlock } from '../link/messages.ts';
 import { serveBlocks } from '../link/serve-blocks.ts';
 import { answering, type CallerAddress, decodeMessage, type Peer, type PeerMethod } from '../peers.ts';
+import type { SharedListener } from '../start.ts';
 import { callLimits, limited } from './call-limits.ts';
 import { readGranted } from './grants.ts';
 import { checkReport } from './member-report.ts';
@@ -51,22 +51,17 @@ import { contentOfPass, planForEdge } from './read-plans.ts';
 import { shareRecentChanges } from './recent-changes.ts';
 import { Roster } from './roster.ts';
 
-export type EdgesParts = Pick<GroupParts, 'clock' | 'dataKey' | 'account'> & {
-  readonly context: ObjectContext;
-  readonly differences: DifferenceSender;
-  /** Opens the listener for other sites if necessary, and returns the addresses of all nodes. */
-  readonly listen: (options: CallOptions) => Promise<readonly string[]>;
-  readonly readAddresses: (options: CallOptions) => Promise<readonly string[]>;
-  /** Resolves when this process has had the time to learn which edges other sites have taken over or removed. */
-  readonly whenCurrent: (options: CallOptions) => Promise<void>;
-  /** The S3 API for the requests that edges forward. */
-  readonly s3: Forward;
-  /** Counts the bytes of all answers, with the name of the edge as the label `edge`. */
-  readonly sentToEdges?: Counter | undefined;
-};
+export type EdgesParts = Pick<GroupParts, 'clock' | 'dataKey' | 'account'> &
+  SharedListener & {
+    readonly context: ObjectContext;
+    /** Counts the bytes of all answers, with the name of the edge as the label `edge`. */
+    readonly sentToEdges?: Counter | undefined;
+  };
 
 export type Upstream = {
   readonly parts: EdgesParts;
+  /** The S3 API for the requests that edges forward. */
+  readonly s3: Forward;
   /** When this process last stored the report of each edge. */
   readonly reportedMs: Map<string, number>;
   /** The members of the edges that have called this process, by the id of the edge. */
@@ -76,7 +71,8 @@ export type Upstream = {
 };
 
 export function serveEdges(edges: Upstream): PeerMethod[] {
-  const { context, clock, s3 } = edges.parts;
+  const { context, clock } = edges.parts;
+  const s3: Forward = (...request) => edges.s3(...request);
   // A check can hold a large record and the nodes of a manifest. `callLimits` bounds the queue.
   const checks = new TeamSemaphore('checks of blocks', {
     capacity: Infinity,

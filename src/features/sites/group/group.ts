@@ -110,6 +110,7 @@ export class Group {
       answering(copying, (request, peer, call) => this.#greetings.answerCopy(request, peer, call)),
       answering(joining, (request, peer, call) => answerJoin(this.#departures, request, peer, call)),
       answering(handingOver, (request, peer, call) => answerHandOver(records, request, peer, call)),
+      ...this.#others.methods,
       ...methods,
     ];
     await finishReplacement(records, options);

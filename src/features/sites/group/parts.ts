@@ -8,6 +8,7 @@ import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
 import type { AccessKey, Account } from '../../../store/access/credentials.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
+import type { PeerMethod } from '../peers.ts';
 import type { Replication } from '../replication.ts';
 import type { Auditing, Caller } from '../wire/answer.ts';
 
@@ -23,8 +24,10 @@ export type RunningAccount = {
 /** `listen` and `address` may have port 0, which stands for the port that the listener gets. */
 export type SiteAddresses = { readonly listen: Address; readonly address: Address };
 
-/** The callers of the listener that do not belong to the group. The listener is open while there are any. */
+/** The callers of the listener that do not belong to the group, such as edges. It is open while there are any. */
 export type OtherCallers = {
+  /** The methods that the listener serves to them. */
+  readonly methods: readonly PeerMethod[];
   /** Reads these callers from the catalog, and resolves with whether there are any. */
   refresh(options: CallOptions): Promise<boolean>;
   findCaller(identity: string): Caller | undefined;

@@ -17,6 +17,7 @@ import { logBatchCodec } from '../../../store/catalog/records/bucket-log.ts';
 import { rolesField } from '../../../store/catalog/records/bucket-sites.ts';
 import { logPositionField } from '../../../store/catalog/records/log-position.ts';
 import { versionCodec, versionNameCodec, versionNameFields } from '../../../store/catalog/records/version.ts';
+import { copyStates } from '../replication.ts';
 
 type Fields = Parameters<typeof defineRecord>[2];
 
@@ -45,8 +46,7 @@ const seenFields = { seen: required(10, logPositionField) };
 
 const copyFields = {
   ...bucketFields,
-  /** A copy is `writing` in the home and in a writer, and `following` if it is complete but accepts no writes. */
-  state: required(3, enumField(['incomplete', 'following', 'writing', 'restored'])),
+  state: required(3, enumField(copyStates)),
   /** The site's position in the log of `source`, and how many changes of the next batch it has, too. */
   applied: optional(4, logPositionField),
   appliedOfNext: required(5, uintField),

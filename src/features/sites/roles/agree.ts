@@ -11,7 +11,7 @@ import { haveSameRoles } from '../core/roles.ts';
 import { type BucketRequest, readCopies } from '../link/messages.ts';
 import { haveRolesChanged, homeWasRestored, notShared, rolesChanged } from '../link/problems.ts';
 import type { SiteParts } from '../parts.ts';
-import { ask, type Peer, type PeerCallOptions, type Question } from '../peers.ts';
+import { ask, isSiteFailure, type Peer, type PeerCallOptions, type Question } from '../peers.ts';
 import { adoptNewerRoles, findSame } from './store-roles.ts';
 
 /** The other site of a call about a bucket. */
@@ -84,11 +84,6 @@ export async function withCurrentRoles<T>(
       if (changes === maxRoleChanges) throw new CopysetError('busy', `the sites of bucket ${name} keep changing`);
     }
   }
-}
-
-/** Whether the error means that another site cannot do its part now. */
-export function isSiteFailure(error: unknown): error is CopysetError {
-  return isCopysetError(error, 'site.unreachable', 'site.refused', 'site.not_home', 'timeout', 'busy', 'not_serving');
 }
 
 /**

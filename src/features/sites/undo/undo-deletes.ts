@@ -21,7 +21,8 @@ import { isReplica, isReplicated, isWriter, sitesOf, sourcesOf } from '../../../
 import { withRetriedReads } from '../../../store/kv/retried-reads.ts';
 import { catchUpWith } from '../catch-up.ts';
 import { type GuardParts, seeEarlierWrites } from '../guard.ts';
-import { askAbout, isSiteFailure, withCurrentRoles } from '../roles/agree.ts';
+import { isSiteFailure } from '../peers.ts';
+import { askAbout, withCurrentRoles } from '../roles/agree.ts';
 import { acceptDeletion, giveUp } from './kept-monitor.ts';
 import { type Decision, planUndo } from './plan-undo.ts';
 import { type Batch, type Restorer, type Result, restoreAtHome } from './restore-versions.ts';

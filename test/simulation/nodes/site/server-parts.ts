@@ -21,7 +21,8 @@ import type { Random } from '../../../../src/base/random.ts';
 import { startCheckpoints } from '../../../../src/features/checkpoints/start.ts';
 import { Notifier } from '../../../../src/features/events/notifier.ts';
 import { DifferenceSender } from '../../../../src/features/sites/differences/sender.ts';
-import { startSites } from '../../../../src/features/sites/start-sites.ts';
+import { Edges } from '../../../../src/features/sites/edges/edges.ts';
+import { startSites } from '../../../../src/features/sites/start.ts';
 import { Targets } from '../../../../src/features/targets/targets.ts';
 import { meteredKv, volumeMeter } from '../../../../src/server/monitoring/metered.ts';
 import { watchVolumes } from '../../../../src/server/monitoring/monitoring.ts';
@@ -121,6 +122,7 @@ export class ServerParts {
     const { stack, process: clock, random, log } = this.#base;
     const { context } = storage;
     const accountId = accountIdOf(store.id);
+    const account = new ServerAccount({ key, accountId }, undefined);
     const common = {
       kv: context.kv,
       clock,
@@ -130,19 +132,20 @@ export class ServerParts {
       isCatalogOld: () => this.history.isOld,
       isCoordinator: () => duties.isCoordinator(),
     };
-    const sites = await startSites(
+    const { sites } = await startSites(
       {
         ...common,
         context,
         dataKey,
         differences: new DifferenceSender('auto', clock),
-        account: new ServerAccount({ key, accountId }, undefined),
+        account,
         findDoubtful: (blocks, call) => findDoubtful(storage, blocks, call),
         node: cluster.name,
         nodes: () => cluster.nodes,
         isSpaceNeeded: () => background.collection.isSpaceNeeded,
         findAddresses: () => Promise.reject(new CopysetError('bug', 'a simulated site is in no group')),
       },
+      (listener) => new Edges({ ...listener, context, clock, dataKey, account }),
       {},
     );
     const sender = () => ({ region: 'simulated', accountId });
