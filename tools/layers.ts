@@ -324,6 +324,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/catalog',
       'store/volume',
       'store/replica',
+      'store/access',
       'store/object',
       'api/admin',
       'features/sites',

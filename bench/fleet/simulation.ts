@@ -16,7 +16,7 @@ import { memberHandlers } from '../../src/features/edge/fleet/handlers.ts';
 import { SharedCache } from '../../src/features/edge/fleet/shared-cache.ts';
 import { maxAheadInFleetBytes, ReadAhead } from '../../src/features/edge/read-ahead.ts';
 import { RunningFetches } from '../../src/features/edge/running-fetches.ts';
-import { maxRequests } from '../../src/features/sites/link/download.ts';
+import { maxRequests } from '../../src/features/sites/blocks/download.ts';
 import type { RpcConnection, RpcHandlers } from '../../src/store/rpc/rpc.ts';
 import { SimTime } from '../../test/support/sim-clock.ts';
 import type { Load, Scenario } from './scenario.ts';

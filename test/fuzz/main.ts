@@ -13,7 +13,7 @@ const instrumented = [
   'clients/s3/sigv4/',
   'store/access/',
   'features/hub/',
-  'features/sites/differences/',
+  'features/sites/blocks/differences/',
   'features/sites/link/',
   'clients/hub/format/',
   'store/object/tensors/',

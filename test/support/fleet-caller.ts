@@ -2,9 +2,9 @@
 import { systemClock as clock } from '../../src/base/clock.ts';
 import { silentLog as log } from '../../src/base/observe/log.ts';
 import { GiB } from '../../src/base/units.ts';
+import { type SyncRequest, syncEdge } from '../../src/features/edge/site/messages.ts';
+import { parseToken } from '../../src/features/edge/site/token.ts';
 import { Upstream, upstreamName } from '../../src/features/edge/upstream.ts';
-import { type SyncRequest, syncEdge } from '../../src/features/sites/edges/messages.ts';
-import { parseToken } from '../../src/features/sites/edges/token.ts';
 import { ask } from '../../src/features/sites/peers.ts';
 import type { MemberInfo } from '../../src/store/catalog/records/edge-member.ts';
 import type { TestSite } from './joined-sites.ts';

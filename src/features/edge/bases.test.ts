@@ -7,9 +7,9 @@ import { seededRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
 import { versionCodec, versionKey } from '../../store/catalog/records/version.ts';
 import { MemoryKv } from '../../store/kv/memory/memory-kv.ts';
-import { BaseFinder } from '../sites/bases/base-finder.ts';
-import type { SyncAnswer } from '../sites/edges/messages.ts';
+import { BaseFinder } from '../sites/blocks/bases/base-finder.ts';
 import { EdgeBases, type EdgeBasesOptions } from './bases.ts';
+import type { SyncAnswer } from './site/messages.ts';
 
 const bucket = '0123456789abcdef' as BucketId;
 const block = { name: nameBlock([Buffer.from('weights')], 'sha256'), bytes: 8 * MiB };

@@ -1,4 +1,4 @@
-/** Finds bases among the blocks that the edge or its fleet has cached. sites/bases/base-finder.ts has the steps. */
+/** Finds bases among the blocks that the edge or its fleet has cached. base-finder.ts of the sites has the steps. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { moveOut } from '../../base/block-memory.ts';
 import { type BlockName, knownNameHash, nameBlock } from '../../base/block-name.ts';
@@ -12,16 +12,16 @@ import { bucketOfVersion, type VersionName, type VersionRecord } from '../../sto
 import type { Kv } from '../../store/kv/kv.ts';
 import { type ManifestNodes, walkContent } from '../../store/object/content/manifest.ts';
 import type { BlockLocation } from '../../store/replica/block-store.ts';
-import { BaseFinder, minBlockBytes } from '../sites/bases/base-finder.ts';
-import { Candidates, candidateDecoder } from '../sites/bases/candidates.ts';
-import type { Receiver } from '../sites/bases/receiver.ts';
-import { idOf } from '../sites/core/merge.ts';
-import type { Base } from '../sites/differences/base.ts';
-import type { SyncAnswer, VersionEntry } from '../sites/edges/messages.ts';
-import { Downloader } from '../sites/link/download.ts';
-import type { WantedBlock } from '../sites/link/messages.ts';
+import { BaseFinder, minBlockBytes } from '../sites/blocks/bases/base-finder.ts';
+import { Candidates, candidateDecoder } from '../sites/blocks/bases/candidates.ts';
+import type { Receiver } from '../sites/blocks/bases/receiver.ts';
+import type { Base } from '../sites/blocks/differences/base.ts';
+import { Downloader } from '../sites/blocks/download.ts';
+import { idOf } from '../sites/protocol/core/merge.ts';
+import type { WantedBlock } from '../sites/protocol/messages.ts';
 import type { BlockCache } from './block-cache.ts';
 import type { Fleet } from './fleet/fleet.ts';
+import type { SyncAnswer, VersionEntry } from './site/messages.ts';
 import { type Upstream, upstreamName } from './upstream.ts';
 import type { View } from './view.ts';
 

@@ -15,7 +15,7 @@ import type { ObjectContext } from '../../store/object/context.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import { VerifiedPlaces } from '../../store/replica/cached-copies.ts';
-import { forwardToHomes } from '../sites/forward.ts';
+import { forwardToHomes } from '../sites/requests/forward.ts';
 import { EdgeBases } from './bases.ts';
 import { BlockCache } from './block-cache.ts';
 import { createEdgeStore } from './edge-store.ts';

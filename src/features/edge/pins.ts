@@ -3,7 +3,7 @@
  * works out the blocks again and loads the new ones. Pins can take nine tenths of the budget, because other reads need
  * room, too. If their objects grow beyond that, the older pins go first, and `status` reports the rest.
  *
- * A pin is either this machine's own, or comes from the site (sites/edges/warm-up.ts). Of the site's pins, a member of
+ * A pin is either this machine's own, or comes from the site (site/warm-up.ts). Of the site's pins, a member of
  * a fleet keeps its share, which changes with the list of members.
  */
 
@@ -25,17 +25,9 @@ import type { KeyRange } from '../../store/catalog/stored.ts';
 import type { Disk } from '../../store/disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
 import type { Kv } from '../../store/kv/kv.ts';
-import {
-  asDirectory,
-  isBelow,
-  isNamedBy,
-  isSame,
-  type PinPath,
-  printPath,
-  resolvePath,
-} from '../sites/edges/pin-path.ts';
 import type { Fetcher, Wanted } from './fetcher.ts';
 import { maxPinnedBlocks, noPlans, type Plan, type PlanOptions, type Plans, planPins } from './plan-pins.ts';
+import { asDirectory, isBelow, isNamedBy, isSame, type PinPath, printPath, resolvePath } from './site/pin-path.ts';
 import type { View } from './view.ts';
 
 export type PinsOptions = {

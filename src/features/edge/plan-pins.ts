@@ -10,10 +10,10 @@ import { type VersionRecord, versionsIn } from '../../store/catalog/records/vers
 import { type KeyRange, readRecord } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { storedBytes } from '../../store/object/encryption/read-plain.ts';
-import { currentVersions, type PinPath } from '../sites/edges/pin-path.ts';
 import { maxCachedBlocks, spaceFor } from './block-cache.ts';
 import type { Fetcher, Located, Wanted } from './fetcher.ts';
 import { MissingBlocks } from './missing-blocks.ts';
+import { currentVersions, type PinPath } from './site/pin-path.ts';
 
 export type Pin = PinPath & {
   readonly isFromSite?: boolean;

@@ -4,7 +4,7 @@ import { currentTeam } from '../../base/async/current-team.ts';
 import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { WantedBlock } from '../sites/link/messages.ts';
+import type { WantedBlock } from '../sites/protocol/messages.ts';
 
 type Block = Pick<WantedBlock, 'name' | 'bytes' | 'of'>;
 

@@ -6,10 +6,10 @@ import { CopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import { memoize } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
-import { edgeMethodPrefix, type SyncAnswer } from '../sites/edges/messages.ts';
-import { type EdgeToken, linkKeyOf } from '../sites/edges/token.ts';
+import { connectToPeers, type PeerClient } from '../sites/group/wire/connect.ts';
 import type { Peers } from '../sites/peers.ts';
-import { connectToPeers, type PeerClient } from '../sites/wire/connect.ts';
+import { edgeMethodPrefix, type SyncAnswer } from './site/messages.ts';
+import { type EdgeToken, linkKeyOf } from './site/token.ts';
 
 export const upstreamName = 'upstream';
 

@@ -9,9 +9,9 @@ import { versionCodec, versionKey, versionsIn } from '../../store/catalog/record
 import { commitEach } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { MemoryKv } from '../../store/kv/memory/memory-kv.ts';
-import { syncEdge } from '../sites/edges/messages.ts';
-import { readChanges, readVersionPage } from '../sites/edges/read-changes.ts';
 import { answering, type Peers } from '../sites/peers.ts';
+import { syncEdge } from './site/messages.ts';
+import { readChanges, readVersionPage } from './site/read-changes.ts';
 import { Upstream } from './upstream.ts';
 import { View, viewLimits } from './view.ts';
 

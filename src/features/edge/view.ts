@@ -33,6 +33,9 @@ import type { EdgeReport } from '../../store/catalog/records/edge.ts';
 import { versionsIn } from '../../store/catalog/records/version.ts';
 import { deleteRange, readRecord } from '../../store/catalog/stored.ts';
 import { commonLimits, type Kv, type KvLimits } from '../../store/kv/kv.ts';
+import { rangeAfter } from '../sites/link/serve-links.ts';
+import { ask } from '../sites/peers.ts';
+import { ageOfView, type ServedView } from './served-view.ts';
 import {
   changePositionField,
   type GrantedBucket,
@@ -40,10 +43,7 @@ import {
   type SyncRequest,
   syncEdge,
   type VersionEntry,
-} from '../sites/edges/messages.ts';
-import { rangeAfter } from '../sites/link/serve-links.ts';
-import { ask } from '../sites/peers.ts';
-import { ageOfView, type ServedView } from './served-view.ts';
+} from './site/messages.ts';
 import { type Upstream, upstreamName } from './upstream.ts';
 
 /** The edge's catalog commits a whole answer at once. */

@@ -21,14 +21,14 @@ import { defineBackups } from '../../features/backup/metrics.ts';
 import { defineCheckpoints } from '../../features/checkpoints/metrics.ts';
 import { defineEdges } from '../../features/edge/metrics.ts';
 import { defineWebhooks } from '../../features/events/metrics.ts';
-import { defineConflicts } from '../../features/sites/metrics/conflict-metrics.ts';
+import { defineConflicts } from '../../features/sites/admin/metrics/conflict-metrics.ts';
 import {
   defineBacklogs,
   defineLinks,
   defineRoles,
   defineVerifications,
-} from '../../features/sites/metrics/link-metrics.ts';
-import { defineUndo } from '../../features/sites/metrics/undo-metrics.ts';
+} from '../../features/sites/admin/metrics/link-metrics.ts';
+import { defineUndo } from '../../features/sites/admin/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
 import type { Storage } from '../../store/startup/storage.ts';

@@ -1,7 +1,7 @@
 /**
  * An *unseen write* is a write that this site has forwarded and whose result has not come back through the link yet.
  * The bucket's record lists the keys of such writes, so that no node answers for them from the older copy.
- * features/sites/unseen-writes.ts adds and removes the entries.
+ * features/sites/link/unseen-writes.ts adds and removes the entries.
  */
 import type { BucketRecord, UnseenWrite } from './records/bucket.ts';
 

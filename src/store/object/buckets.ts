@@ -149,7 +149,7 @@ function checkObjectLock(before: BucketRecord, after: BucketRecord): BucketRecor
   if (after.objectLock === undefined)
     return after.versioning === 'enabled' ? after : { ...after, lockPreparedAt: undefined };
   requireVersioning(after);
-  // The sites of a replicated bucket must agree first, which features/sites/enable-object-lock.ts does.
+  // The sites of a replicated bucket must agree first, which features/sites/roles/enable-object-lock.ts does.
   if (before.objectLock === undefined && isReplicated(before))
     throw new CopysetError('conflict', `the sites of bucket ${before.name} have just changed`);
   return { ...after, lockPreparedAt: undefined };

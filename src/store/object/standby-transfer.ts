@@ -1,6 +1,7 @@
 /**
  * The contract through which a write sends its data to the bucket's standby before it commits.
- * features/sites/standby/ implements it and explains why. In a bucket without a standby, both methods return at once.
+ * features/sites/requests/standby/ implements it and explains why. In a bucket without a standby, both methods return
+ * at once.
  */
 
 import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';

@@ -3,10 +3,10 @@ import { GetObjectCommand, type GetObjectCommandInput, type S3 } from '@aws-sdk/
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import { systemClock as clock } from '../../../src/base/clock.ts';
 import { createLog } from '../../../src/base/observe/log.ts';
+import { parseToken } from '../../../src/features/edge/site/token.ts';
 import { Upstream, upstreamName } from '../../../src/features/edge/upstream.ts';
-import { parseToken } from '../../../src/features/sites/edges/token.ts';
-import { forwardToHomes } from '../../../src/features/sites/forward.ts';
 import type { Peers } from '../../../src/features/sites/peers.ts';
+import { forwardToHomes } from '../../../src/features/sites/requests/forward.ts';
 import type { ReadPlan } from '../../../src/store/object/read-plan.ts';
 
 /** `await using` closes the connection. */

@@ -5,7 +5,7 @@ import { nameBlock } from '../../../src/base/block-name.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { memberKeyOf } from '../../../src/features/edge/fleet/membership.ts';
 import { readCall } from '../../../src/features/edge/fleet/messages.ts';
-import { parseToken } from '../../../src/features/sites/edges/token.ts';
+import { parseToken } from '../../../src/features/edge/site/token.ts';
 import { connectRpc } from '../../../src/store/rpc/connect.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { download, statusOf, TestEdge } from '../../support/test-edge.ts';

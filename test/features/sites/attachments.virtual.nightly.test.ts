@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { Semaphore } from '../../../src/base/async/semaphore.ts';
-import { Attachments } from '../../../src/features/sites/attachments/attachments.ts';
+import { Attachments } from '../../../src/features/sites/group/attachments/attachments.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { download, keysIn, statusOf, TestEdge } from '../../support/test-edge.ts';
 import { caughtUp, clientOf, Elsewhere, patiently, untilStatus, writeCredentials } from '../targets/support.ts';

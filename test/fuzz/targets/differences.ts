@@ -5,10 +5,15 @@ import { nameBlock } from '../../../src/base/block-name.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { throwIfBug } from '../../../src/base/errors.ts';
 import { seededRandom } from '../../../src/base/random.ts';
-import { decodeUnit, encodeUnit } from '../../../src/features/sites/differences/codec.ts';
-import { Downloader } from '../../../src/features/sites/link/download.ts';
-import { differenceSize, readBlocks, sizeField, sizeFieldBytes } from '../../../src/features/sites/link/messages.ts';
+import { decodeUnit, encodeUnit } from '../../../src/features/sites/blocks/differences/codec.ts';
+import { Downloader } from '../../../src/features/sites/blocks/download.ts';
 import type { Peers } from '../../../src/features/sites/peers.ts';
+import {
+  differenceSize,
+  readBlocks,
+  sizeField,
+  sizeFieldBytes,
+} from '../../../src/features/sites/protocol/messages.ts';
 import type { FuzzTarget } from '../target.ts';
 
 const bytes = 1001;

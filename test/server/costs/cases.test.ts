@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { operations } from '../../../src/api/s3/operations/operations.ts';
 import { memberHandlers } from '../../../src/features/edge/fleet/handlers.ts';
+import { serveEdges } from '../../../src/features/edge/site/serve-edges.ts';
 import { routes } from '../../../src/features/hub/routes.ts';
-import { serveEdges } from '../../../src/features/sites/edges/serve-edges.ts';
 import { cases } from './cases.ts';
 
 test('every operation of S3, the Hub and edges has a case in the test of costs', () => {

@@ -2,7 +2,7 @@
 import { expect, test, vi } from 'vitest';
 import type { Sample } from '../../../src/base/observe/metrics/metrics.ts';
 import { dayMs } from '../../../src/base/units.ts';
-import { defineBacklogs } from '../../../src/features/sites/metrics/link-metrics.ts';
+import { defineBacklogs } from '../../../src/features/sites/admin/metrics/link-metrics.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
 import { allLogBatches } from '../../../src/store/catalog/records/bucket-log.ts';

@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import type { UnreplicatedRequest } from '../../../src/clients/admin/unreplicated-service.ts';
-import { setAsideBucketName } from '../../../src/features/sites/unreplicated/holding-buckets.ts';
-import { inOrder } from '../../../src/features/sites/unreplicated/in-order.ts';
+import { inOrder } from '../../../src/features/sites/admin/unreplicated/in-order.ts';
+import { setAsideBucketName } from '../../../src/features/sites/protocol/holding-buckets.ts';
 import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { versionCodec, versionsOf } from '../../../src/store/catalog/records/version.ts';
 import { firstRecord } from '../../../src/store/catalog/stored.ts';

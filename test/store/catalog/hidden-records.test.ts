@@ -5,7 +5,7 @@ import { refuseOnlyCopies } from '../../../src/api/admin/only-copies.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { FaultSchedule } from '../../../src/base/fault-schedule.ts';
 import { Jobs, type JobWork } from '../../../src/base/jobs/jobs.ts';
-import { deleteLeftovers } from '../../../src/features/sites/housekeeping.ts';
+import { deleteLeftovers } from '../../../src/features/sites/protocol/housekeeping.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { RecentConfirmation } from '../../../src/store/catalog/confirm-reads.ts';
 import { allParts } from '../../../src/store/catalog/records/part.ts';

@@ -2,12 +2,12 @@
 import { present } from '../../../src/base/assert.ts';
 import { systemClock as clock } from '../../../src/base/clock.ts';
 import { silentLog as log } from '../../../src/base/observe/log.ts';
+import { type SyncRequest, syncEdge } from '../../../src/features/edge/site/messages.ts';
+import { parseToken } from '../../../src/features/edge/site/token.ts';
 import { Upstream, upstreamName } from '../../../src/features/edge/upstream.ts';
-import { type SyncRequest, syncEdge } from '../../../src/features/sites/edges/messages.ts';
-import { parseToken } from '../../../src/features/sites/edges/token.ts';
-import { forwardToHomes } from '../../../src/features/sites/forward.ts';
-import { maxBaseRanges, readBlocks, type WantedBlock } from '../../../src/features/sites/link/messages.ts';
 import { ask } from '../../../src/features/sites/peers.ts';
+import { maxBaseRanges, readBlocks, type WantedBlock } from '../../../src/features/sites/protocol/messages.ts';
+import { forwardToHomes } from '../../../src/features/sites/requests/forward.ts';
 import { versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { times } from './inputs.ts';
 import { maxDataBytes, type Tenant } from './tenant.ts';

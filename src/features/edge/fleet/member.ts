@@ -8,7 +8,7 @@ import type { Log } from '../../../base/observe/log.ts';
 import { seedOf } from '../../../base/rendezvous.ts';
 import type { MemberState } from '../../../clients/admin/edge-service.ts';
 import type { RpcCallOptions, RpcConnection } from '../../../store/rpc/rpc.ts';
-import type { ListedMember } from '../../sites/edges/messages.ts';
+import type { ListedMember } from '../site/messages.ts';
 import { type LoadRequest, loadCall, maxTeamLength, type ReadRequest, readCall } from './messages.ts';
 import type { Pace } from './pace.ts';
 import type { Patience, WaitOptions } from './patience.ts';

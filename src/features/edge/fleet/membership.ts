@@ -19,9 +19,9 @@ import type { BlockThreads } from '../../../store/rpc/blocks/block-threads.ts';
 import { connectRpc } from '../../../store/rpc/connect.ts';
 import { listenRpc, type RpcListener } from '../../../store/rpc/listen.ts';
 import type { RpcHandlers } from '../../../store/rpc/rpc.ts';
-import { type MemberList, memberListCodec, type SyncAnswer } from '../../sites/edges/messages.ts';
-import type { EdgeToken } from '../../sites/edges/token.ts';
 import type { BlockCache } from '../block-cache.ts';
+import { type MemberList, memberListCodec, type SyncAnswer } from '../site/messages.ts';
+import type { EdgeToken } from '../site/token.ts';
 import { Fleet, type FleetOptions } from './fleet.ts';
 
 export type MemberSettings = {

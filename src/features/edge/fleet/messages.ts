@@ -1,7 +1,7 @@
 /** The calls between the members of a fleet. docs/formats/edge.md describes them. */
 import { blockNameField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
-import { wantedFields } from '../../sites/link/messages.ts';
+import { wantedFields } from '../../sites/protocol/messages.ts';
 
 const readFields = {
   name: required(1, blockNameField),

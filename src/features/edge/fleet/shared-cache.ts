@@ -22,7 +22,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { takeArrival } from '../../../store/rpc/blocks/arrival-checksums.ts';
 import { checksumTable } from '../../../store/volume/stored-form.ts';
-import { maxManifestBytes } from '../../sites/link/download.ts';
+import { maxManifestBytes } from '../../sites/blocks/download.ts';
 import type { BlockCache } from '../block-cache.ts';
 import { fetchQueue, RunningFetches } from '../running-fetches.ts';
 import type { Upstream } from '../upstream.ts';

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { link, linkNowMs as nowMs } from '../../../../test/support/admin-data.ts';
 import { messagesOf } from '../../../clients/admin/issues.ts';
-import { diverged, remedyOf } from '../link/problems.ts';
-import { decodeError, encodeError } from '../wire/protocol.ts';
+import { decodeError, encodeError } from '../group/wire/protocol.ts';
+import { diverged, remedyOf } from '../protocol/problems.ts';
 import { judgeLinks } from './link-problems.ts';
 
 const atHome = { group: { self: 'a', sites: [] }, nowMs };

@@ -8,7 +8,7 @@ import type { GroupStatus } from '../../../clients/admin/group-service.ts';
 import type { IssueCode } from '../../../clients/admin/issue-codes.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
 import { type BucketReplicationStatus, bucketsOf, nameBuckets } from '../../../clients/admin/replication-status.ts';
-import type { Attachment } from '../attachments/attachments.ts';
+import type { Attachment } from '../group/attachments/attachments.ts';
 
 type Buckets = readonly BucketReplicationStatus[];
 

@@ -4,7 +4,7 @@ import type { Host } from '../../../api/admin/feature.ts';
 import type { FailoverService } from '../../../clients/admin/failover-service.ts';
 import type { Forward } from '../../../store/object/forwarded-request.ts';
 import type { Arbiter } from '../../../store/startup/catalog/arbiter.ts';
-import type { Attachments } from '../attachments/attachments.ts';
+import type { Attachments } from '../group/attachments/attachments.ts';
 import type { Group } from '../group/group.ts';
 import type { Peers } from '../peers.ts';
 import type { Replication } from '../replication.ts';

@@ -12,8 +12,6 @@ import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../.
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { answering, type GroupView, type PeerMethod } from '../peers.ts';
-import { connectToPeers, type PeerClient } from '../wire/connect.ts';
-import { listenForPeers } from '../wire/listen.ts';
 import { followAccount } from './account.ts';
 import { forgetGroup, refuseToAbandon, withLimit, withoutName } from './changes.ts';
 import { type Departures, refuseLeaving, refuseRemoval, refuseReplacement } from './departures.ts';
@@ -32,6 +30,8 @@ import { answerHandOver, noteFormerHome, type TakeOverInput, takeOver } from './
 import { findCaller, findRoute } from './pair-keys.ts';
 import type { Dependents, GroupParts, OtherCallers } from './parts.ts';
 import { forcedOutOf, homeOf, isHome, membersOf, peersOf, removedError } from './site-list.ts';
+import { connectToPeers, type PeerClient } from './wire/connect.ts';
+import { listenForPeers } from './wire/listen.ts';
 
 const pauseMs = 1_000;
 /** Nodes other than the coordinator greet less often, because they need the answers only for `status`. */

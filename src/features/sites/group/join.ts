@@ -33,7 +33,6 @@ import {
 import { storeCodec, storeKey } from '../../../store/catalog/records/store-entry.ts';
 import { absent, unchanged } from '../../../store/catalog/stored.ts';
 import { ask, maxMessageBytes } from '../peers.ts';
-import { connectToPeers } from '../wire/connect.ts';
 import { refuseRootKeyReplacement } from './account.ts';
 import { shareKey } from './copy-group.ts';
 import type { GroupRecords } from './group-records.ts';
@@ -42,6 +41,7 @@ import type { SiteListener } from './listener.ts';
 import { type JoinRequest, joining, type SharedKey, type Welcome } from './messages.ts';
 import { invitationIdentity } from './pair-keys.ts';
 import { homeOf, removedError } from './site-list.ts';
+import { connectToPeers } from './wire/connect.ts';
 
 /** Does nothing if this site has already joined with this invitation. */
 export async function join(

@@ -5,9 +5,9 @@ import { equalBytes } from '../../../base/bytes.ts';
 import { type Address, printAddress } from '../../../base/config/value.ts';
 import { selfOf, siteListenerCodec, siteListenerKey, siteListenerRange } from '../../../store/catalog/records/group.ts';
 import { collectRecords } from '../../../store/catalog/stored.ts';
-import type { PeerListener } from '../wire/listen.ts';
 import type { GroupRecords } from './group-records.ts';
 import { withSite } from './site-list.ts';
+import type { PeerListener } from './wire/listen.ts';
 
 export class SiteListener {
   readonly #records: GroupRecords;

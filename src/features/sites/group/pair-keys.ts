@@ -16,10 +16,10 @@ import { hmacSha256 } from '../../../base/hash.ts';
 import { getOrCreate, memoize } from '../../../base/memoize.ts';
 import { type GroupRecord, type GroupSecrets, selfOf } from '../../../store/catalog/records/group.ts';
 import type { Peer } from '../peers.ts';
-import type { Caller } from '../wire/answer.ts';
-import type { Route } from '../wire/dial.ts';
 import { greeting, joining } from './messages.ts';
 import { isHome, membersOf, peersOf } from './site-list.ts';
+import type { Caller } from './wire/answer.ts';
+import type { Route } from './wire/dial.ts';
 
 /** The group's record with its decrypted secrets. */
 export type OpenGroup = { readonly group: GroupRecord; readonly secrets: GroupSecrets };

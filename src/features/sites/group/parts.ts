@@ -10,7 +10,7 @@ import type { AccessKey, Account } from '../../../store/access/credentials.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import type { PeerMethod } from '../peers.ts';
 import type { Replication } from '../replication.ts';
-import type { Auditing, Caller } from '../wire/answer.ts';
+import type { Auditing, Caller } from './wire/answer.ts';
 
 /** The root key and account id with which this process runs. */
 export type RunningAccount = {

@@ -19,10 +19,10 @@ import { operationsPerContent } from '../../../store/catalog/shared-content.ts';
 import { readRecord, type Stored } from '../../../store/catalog/stored.ts';
 import { recordKeyUse } from '../../../store/catalog/used-keys.ts';
 import { mayShareContent } from '../../../store/object/content/content-id.ts';
-import { idOf, merge, type VersionState } from '../core/merge.ts';
-import { type Effect, planKeeping } from '../undo/keep-removed.ts';
+import { idOf, merge, type VersionState } from '../protocol/core/merge.ts';
+import { wouldBreakRetention } from '../protocol/problems.ts';
+import { type Effect, planKeeping } from './keep-removed.ts';
 import type { LinkCommit, LinkRun } from './link-run.ts';
-import { wouldBreakRetention } from './problems.ts';
 
 /**
  * The most operations that one change adds to a commit: two expectations, two puts, a delete, and a count. With a

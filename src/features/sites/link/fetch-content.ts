@@ -20,11 +20,11 @@ import { type VersionName, type VersionRecord, versionKey } from '../../../store
 import { scanRecords } from '../../../store/catalog/stored.ts';
 import { decodeNode, type ManifestNode, walkContent } from '../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../store/object/content/write-session.ts';
-import { BaseFinder } from '../bases/base-finder.ts';
-import { mayHaveBase } from '../bases/candidates.ts';
-import { siteReceiver } from '../bases/site-receiver.ts';
-import { idOf } from '../core/merge.ts';
-import { Downloader, maxManifestBytes } from './download.ts';
+import { BaseFinder } from '../blocks/bases/base-finder.ts';
+import { mayHaveBase } from '../blocks/bases/candidates.ts';
+import { siteReceiver } from '../blocks/bases/site-receiver.ts';
+import { Downloader, maxManifestBytes } from '../blocks/download.ts';
+import { idOf } from '../protocol/core/merge.ts';
 import type { LinkRun } from './link-run.ts';
 
 /** `bytes` is undefined for a manifest block. */

@@ -5,9 +5,9 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { LogBatch } from '../../../store/catalog/records/bucket-log.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
+import { readLog } from '../protocol/messages.ts';
 import { unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
-import { readLog } from './messages.ts';
 import { receive, type Step } from './receive.ts';
 import { beginScan, continueScan, endScan, isOutdatedVersion } from './scan.ts';
 

@@ -11,17 +11,17 @@ import { type LinkRecord, linkCodec, linkKey } from '../../../store/catalog/reco
 import { isWriter, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { asRead, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
 import type { Commit } from '../../../store/kv/kv.ts';
-import type { Candidates } from '../bases/candidates.ts';
-import { askLong } from '../long-calls.ts';
-import type { SiteParts } from '../parts.ts';
+import type { Candidates } from '../blocks/bases/candidates.ts';
+import { patiently } from '../blocks/download.ts';
 import type { Question } from '../peers.ts';
+import { type BucketRequest, confirmCatalog } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import type { LinkEnds } from '../protocol/problems.ts';
 import { askAbout } from '../roles/agree.ts';
+import { assertLinkChange } from '../roles/link-invariants.ts';
+import { askLong } from '../roles/long-calls.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
-import { patiently } from './download.ts';
-import { assertLinkChange } from './invariants.ts';
 import type { LogWatch } from './log-watch.ts';
-import { type BucketRequest, confirmCatalog } from './messages.ts';
-import type { LinkEnds } from './problems.ts';
 
 /**
  * The resources that all links from one site share. Links that wait for memory get it in the order of their requests.

@@ -17,14 +17,14 @@ import type { BackgroundJob, JobRules, JobRunner } from '../../../base/jobs/runn
 import type { Log } from '../../../base/observe/log.ts';
 import { type LinkRecord, type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
 import { readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
-import { Candidates } from '../bases/candidates.ts';
+import { Candidates } from '../blocks/bases/candidates.ts';
 import type { Peer } from '../peers.ts';
+import { reportProgress } from '../protocol/messages.ts';
+import { remedyOf } from '../protocol/problems.ts';
 import { askAbout } from '../roles/agree.ts';
+import { changeReport } from '../roles/link-reports.ts';
 import { replicate } from './follow-log.ts';
 import { type LinkParts, LinkRun } from './link-run.ts';
-import { reportProgress } from './messages.ts';
-import { remedyOf } from './problems.ts';
-import { changeReport } from './reports.ts';
 
 export type LinkOptions = Omit<LinkParts, 'onProgress' | 'onSaved' | 'candidates'> & {
   readonly runner: JobRunner;

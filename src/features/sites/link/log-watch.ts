@@ -8,10 +8,10 @@ import { isCopysetError } from '../../../base/errors.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import type { BackgroundJob, JobRules } from '../../../base/jobs/runner.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
-import { LogEnds } from '../log/log-ends.ts';
-import type { SiteParts } from '../parts.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
-import { watchLogs } from './messages.ts';
+import { LogEnds } from '../protocol/log/log-ends.ts';
+import { watchLogs } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
 
 /** A link that becomes idle joins the next call, so its next change can be delayed by this time. */
 const maxWaitMs = 1_000;

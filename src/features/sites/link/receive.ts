@@ -16,8 +16,8 @@ import { type BucketChange, bucketChangeCodec } from '../../../store/catalog/rec
 import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
 import type { VersionRecord } from '../../../store/catalog/records/version.ts';
 import type { WriteSession } from '../../../store/object/content/write-session.ts';
-import { mayHaveBase } from '../bases/candidates.ts';
-import { idOf } from '../core/merge.ts';
+import { mayHaveBase } from '../blocks/bases/candidates.ts';
+import { idOf } from '../protocol/core/merge.ts';
 import { operationsOf, planChanges, readLocal } from './apply-changes.ts';
 import { ContentFetcher, unstage } from './fetch-content.ts';
 import { type LinkCommit, type LinkRun, maxTries, tooManyConflicts } from './link-run.ts';

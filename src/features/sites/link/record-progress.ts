@@ -8,14 +8,14 @@ import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts
 import type { LinkReport } from '../../../store/catalog/records/link.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import { type ReplicatedBucket, readLinkReports, readUnreplacedMs } from '../../../store/catalog/replicated.ts';
-import type { Coverage } from '../log/log-writer.ts';
-import { type BucketLog, judgePosition, readBatchHeader } from '../log/read-log.ts';
-import type { SiteParts } from '../parts.ts';
 import type { Peer } from '../peers.ts';
+import type { Coverage } from '../protocol/log/log-writer.ts';
+import { type BucketLog, judgePosition, readBatchHeader } from '../protocol/log/read-log.ts';
+import type { Progress } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { rolesChanged } from '../protocol/problems.ts';
+import { changeReport } from '../roles/link-reports.ts';
 import { changeSites } from '../roles/store-roles.ts';
-import type { Progress } from './messages.ts';
-import { rolesChanged } from './problems.ts';
-import { changeReport } from './reports.ts';
 
 type Link = { readonly bucket: ReplicatedBucket; readonly peer: Peer };
 

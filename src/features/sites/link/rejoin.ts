@@ -26,9 +26,9 @@ import { asRead, readRecord, type Stored, transact, unchanged } from '../../../s
 import { deleteMarker } from '../../../store/catalog/versions.ts';
 import type { Commit, Put } from '../../../store/kv/kv.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
-import { isSameWrite } from '../core/merge.ts';
+import { isSameWrite } from '../protocol/core/merge.ts';
+import { findHolderName, isHolderOf } from '../protocol/holding-buckets.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
-import { findHolderName, isHolderOf } from '../unreplicated/holding-buckets.ts';
 import { type LocalVersion, readLocal } from './apply-changes.ts';
 import type { LinkRun } from './link-run.ts';
 

@@ -41,14 +41,14 @@ import {
 } from '../../../store/catalog/records/version.ts';
 import { readOwnReport } from '../../../store/catalog/replicated.ts';
 import { scanPages } from '../../../store/catalog/stored.ts';
-import { isNewer, isSameWrite } from '../core/merge.ts';
-import { isOnlyBehindUnder } from '../core/roles.ts';
+import { isNewer, isSameWrite } from '../protocol/core/merge.ts';
+import { isOnlyBehindUnder } from '../protocol/core/roles.ts';
+import { countVersions, lookUpVersions, readHead, readTombstones, readVersions } from '../protocol/messages.ts';
+import { diverged, unreadableInSource } from '../protocol/problems.ts';
 import { checkFloor } from '../roles/detect-restore.ts';
 import { type LocalVersion, readLocal, withSettings } from './apply-changes.ts';
 import { unreadableVersion, unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
-import { countVersions, lookUpVersions, readHead, readTombstones, readVersions } from './messages.ts';
-import { diverged, unreadableInSource } from './problems.ts';
 import { receive, type Step } from './receive.ts';
 import { discardLocalState, setAside } from './rejoin.ts';
 import { rangeAfter } from './serve-links.ts';

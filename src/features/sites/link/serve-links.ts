@@ -29,16 +29,9 @@ import {
 } from '../../../store/catalog/replicated.ts';
 import { type KeyRange, maxAttempts, readRecord, scanRecords } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
-import type { CatchUp } from '../catch-up.ts';
-import { ticketOf } from '../core/roles.ts';
-import { readBatches } from '../log/read-log.ts';
-import { answeringLong } from '../long-calls.ts';
-import type { SiteParts } from '../parts.ts';
 import { answering, type Peer, type PeerMethod, type Question } from '../peers.ts';
-import { findAgreed } from '../roles/agree.ts';
-import { checkFloor, checkPosition } from '../roles/detect-restore.ts';
-import type { RoleExchange } from '../roles/role-exchange.ts';
-import { findUnchanged } from '../roles/store-roles.ts';
+import { ticketOf } from '../protocol/core/roles.ts';
+import { readBatches } from '../protocol/log/read-log.ts';
 import {
   type BucketName,
   type BucketRequest,
@@ -50,7 +43,14 @@ import {
   readTombstones,
   readVersions,
   reportProgress,
-} from './messages.ts';
+} from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { findAgreed } from '../roles/agree.ts';
+import type { CatchUp } from '../roles/catch-up.ts';
+import { checkFloor, checkPosition } from '../roles/detect-restore.ts';
+import { answeringLong } from '../roles/long-calls.ts';
+import type { RoleExchange } from '../roles/role-exchange.ts';
+import { findUnchanged } from '../roles/store-roles.ts';
 import { recordProgress, recordScanStart } from './record-progress.ts';
 
 type Source = SiteParts & { readonly catchUp: CatchUp; readonly exchange: RoleExchange };

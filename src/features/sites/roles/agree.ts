@@ -7,11 +7,11 @@ import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated, type ReplicatedBucket, sitesOf } from '../../../store/catalog/replicated.ts';
-import { haveSameRoles } from '../core/roles.ts';
-import { type BucketRequest, readCopies } from '../link/messages.ts';
-import { haveRolesChanged, homeWasRestored, notShared, rolesChanged } from '../link/problems.ts';
-import type { SiteParts } from '../parts.ts';
 import { ask, isSiteFailure, type Peer, type PeerCallOptions, type Question } from '../peers.ts';
+import { haveSameRoles } from '../protocol/core/roles.ts';
+import { type BucketRequest, readCopies } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { haveRolesChanged, homeWasRestored, notShared, rolesChanged } from '../protocol/problems.ts';
 import { adoptNewerRoles, findSame } from './store-roles.ts';
 
 /** The other site of a call about a bucket. */

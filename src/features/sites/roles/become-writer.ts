@@ -10,12 +10,12 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { newId } from '../../../base/ids.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, requireHome } from '../../../store/catalog/replicated.ts';
-import { catchUpWith } from '../catch-up.ts';
-import { ticketOf } from '../core/roles.ts';
-import { enlistWriter } from '../link/messages.ts';
-import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
+import { ticketOf } from '../protocol/core/roles.ts';
+import { enlistWriter } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
 import { askAbout, findAgreed } from './agree.ts';
+import { catchUpWith } from './catch-up.ts';
 import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
 /** Runs step 1 if the roles list no usable ticket for this site, and otherwise steps 2 and 3. */

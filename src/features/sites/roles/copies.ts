@@ -12,12 +12,12 @@ import {
   readOwnReport,
   sitesOf,
 } from '../../../store/catalog/replicated.ts';
-import { reachMs } from '../catch-up.ts';
-import { haveSameRoles } from '../core/roles.ts';
-import { type Copy, readCopies } from '../link/messages.ts';
-import type { SiteParts } from '../parts.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
+import { haveSameRoles } from '../protocol/core/roles.ts';
+import { type Copy, readCopies } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
 import { ignorePassing } from './agree.ts';
+import { reachMs } from './catch-up.ts';
 import { adoptNewerRoles, findSame } from './store-roles.ts';
 
 const maxCallMs = 10_000;

@@ -6,9 +6,9 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import type { LogHead } from '../../../store/catalog/records/bucket-log.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import { isWriter, type ReplicatedBucket, readLink } from '../../../store/catalog/replicated.ts';
-import { rolesChanged } from '../link/problems.ts';
-import { judgePosition } from '../log/read-log.ts';
-import type { SiteParts } from '../parts.ts';
+import { judgePosition } from '../protocol/log/read-log.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { rolesChanged } from '../protocol/problems.ts';
 import { noteRestored } from './store-roles.ts';
 
 type Position = { readonly bucket: ReplicatedBucket; readonly head: LogHead; readonly position: LogPosition };

@@ -15,13 +15,13 @@ import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts
 import { linkCodec, linkKey } from '../../../store/catalog/records/link.ts';
 import { type ReplicatedBucket, requireHome, waitsToWrite } from '../../../store/catalog/replicated.ts';
 import { readRecord, unchanged } from '../../../store/catalog/stored.ts';
-import { catchUpWith, confirmAt } from '../catch-up.ts';
-import { movedRoles } from '../core/change-roles.ts';
-import { requestHome } from '../link/messages.ts';
-import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
+import { movedRoles } from '../protocol/core/change-roles.ts';
+import { requestHome } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
 import { askAbout, findAgreed, type Partner } from './agree.ts';
 import { becomeWriter } from './become-writer.ts';
+import { catchUpWith, confirmAt } from './catch-up.ts';
 import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
 /** Writes are held back for at most this long. */

@@ -9,13 +9,13 @@ import type { BackgroundJob, JobRules, Round } from '../../../base/jobs/runner.t
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated, type ReplicatedBucket, readersOf, sitesOf } from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
-import { acceptOffer } from '../bucket-sites.ts';
-import { haveSameRoles, takesBack } from '../core/roles.ts';
-import { type Copy, readHead, reportProgress } from '../link/messages.ts';
-import { independentCopy, nameTaken } from '../link/problems.ts';
-import type { SiteParts } from '../parts.ts';
 import { ask, type GroupView } from '../peers.ts';
+import { haveSameRoles, takesBack } from '../protocol/core/roles.ts';
+import { type Copy, readHead, reportProgress } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { independentCopy, nameTaken } from '../protocol/problems.ts';
 import { ignorePassing } from './agree.ts';
+import { acceptOffer } from './bucket-sites.ts';
 import { askForCopies, copiesAtOnce } from './copies.ts';
 import { checkFloor, checkPosition } from './detect-restore.ts';
 import { adoptNewerRoles } from './store-roles.ts';

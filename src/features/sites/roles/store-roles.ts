@@ -21,7 +21,7 @@ import {
 } from '../../../store/catalog/replicated.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../../store/catalog/stored.ts';
 import type { Commit, Kv, Put } from '../../../store/kv/kv.ts';
-import { assertTransition } from '../core/invariants.ts';
+import { assertTransition } from '../protocol/core/invariants.ts';
 import {
   adoptRoles,
   compareRoles,
@@ -33,10 +33,10 @@ import {
   ticketOf,
   whenLeftOut,
   whenRestored,
-} from '../core/roles.ts';
-import type { BucketName } from '../link/messages.ts';
-import { rolesChanged } from '../link/problems.ts';
-import type { SiteParts } from '../parts.ts';
+} from '../protocol/core/roles.ts';
+import type { BucketName } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { rolesChanged } from '../protocol/problems.ts';
 
 /** `also` is committed together with the transition. */
 type Planned = Transition & { readonly also?: Commit };

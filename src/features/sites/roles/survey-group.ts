@@ -1,10 +1,10 @@
 /** Finds the replicated buckets of the whole group, including those of which this site has no copy. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { isReplicated, sitesOf } from '../../../store/catalog/replicated.ts';
-import { compareRoles } from '../core/roles.ts';
-import type { Copy } from '../link/messages.ts';
-import type { SiteParts } from '../parts.ts';
 import type { GroupView } from '../peers.ts';
+import { compareRoles } from '../protocol/core/roles.ts';
+import type { Copy } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
 import type { GroupSurvey, SurveyedBucket } from '../replication.ts';
 import { ignorePassing } from './agree.ts';
 import { askForCopies, describeCopy } from './copies.ts';

@@ -28,16 +28,16 @@ import {
   sourcesOf,
 } from '../../../store/catalog/replicated.ts';
 import { asRead, readRecord } from '../../../store/catalog/stored.ts';
-import { catchUpWith } from '../catch-up.ts';
-import { forcedRoles, isReadyStandby, returningStandby } from '../core/change-roles.ts';
-import { haveSameRoles } from '../core/roles.ts';
-import { type Copy, requestFailover } from '../link/messages.ts';
-import { remedyOf, rolesChanged } from '../link/problems.ts';
-import type { SiteParts } from '../parts.ts';
 import { answering, isSiteFailure, type PeerMethod } from '../peers.ts';
+import { forcedRoles, isReadyStandby, returningStandby } from '../protocol/core/change-roles.ts';
+import { haveSameRoles } from '../protocol/core/roles.ts';
+import { type Copy, requestFailover } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { remedyOf, rolesChanged } from '../protocol/problems.ts';
 import type { TakeOverOptions } from '../replication.ts';
 import { askAbout, findAgreed, type Partner, withCurrentRoles } from './agree.ts';
 import { findSuccessor, isStandbyOutdated } from './arbiter.ts';
+import { catchUpWith } from './catch-up.ts';
 import { askForCopies, describeCopy } from './copies.ts';
 import { type MoveOptions, moveHere } from './move-home.ts';
 import { adoptNewerRoles, changeSites, findUnchanged } from './store-roles.ts';

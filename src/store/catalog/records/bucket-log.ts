@@ -1,7 +1,7 @@
 /**
  * The records of bucket logs. The log of a replicated bucket lists its changes in the order of their commits, in
- * numbered batches. features/sites/log/log-writer.ts appends to the logs, and replicas read them.
- * features/sites/log/invariants.ts asserts the invariants of these records.
+ * numbered batches. features/sites/protocol/log/log-writer.ts appends to the logs, and replicas read them.
+ * features/sites/protocol/log/invariants.ts asserts the invariants of these records.
  */
 import type { BucketId } from '../../../base/ids.ts';
 import { idField, listField, recordField, uintField } from '../codec/fields.ts';

@@ -1,7 +1,7 @@
 /**
  * The sites of a replicated bucket. The *roles* are the same in all sites: only the home changes them, and the other
  * sites adopt them. The remaining fields describe this site's own copy. features/sites/README.md explains the terms,
- * and features/sites/core/invariants.ts asserts the invariants before every change of the roles.
+ * and features/sites/protocol/core/invariants.ts asserts the invariants before every change of the roles.
  */
 import { enumField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

@@ -128,7 +128,9 @@ const fields = {
   lockTerm: optional(30, lockTermField),
   /** This field is set if the bucket has object lock, which cannot be turned off. */
   objectLock: optional(33, objectLockField),
-  /** The `settingsCount` at which the home began to turn object lock on. See features/sites/enable-object-lock.ts. */
+  /**
+   * The `settingsCount` at which the home began to turn object lock on. See features/sites/roles/enable-object-lock.ts.
+   */
   lockPreparedAt: optional(34, uintField),
   /** The encryption of new objects whose requests ask for none. */
   encryption: optional(31, bucketEncryptionField),

@@ -1,6 +1,6 @@
 /**
  * The records of links. A link replicates one bucket from a source site to a reading site; see
- * features/sites/link/link.ts. features/sites/link/invariants.ts asserts the invariants of these records.
+ * features/sites/link/link.ts. features/sites/roles/link-invariants.ts asserts the invariants of these records.
  */
 import { encodeBlockName } from '../../../base/block-name.ts';
 import type { BucketId } from '../../../base/ids.ts';

@@ -1,7 +1,7 @@
 /**
  * A tombstone records that a version of a replicated bucket was removed. Only a tombstone removes a version in another
  * site; the absence of a version never does. A site never has both a version and its tombstone, because one commit
- * replaces the former with the latter. features/sites/drop-tombstones.ts says when a tombstone may be dropped.
+ * replaces the former with the latter. features/sites/link/drop-tombstones.ts says when a tombstone may be dropped.
  */
 import type { BucketId } from '../../../base/ids.ts';
 import type { Put } from '../../kv/kv.ts';

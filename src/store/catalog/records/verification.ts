@@ -1,6 +1,6 @@
 /**
  * The last verification of a replica against its home. Both sites have the record; see
- * features/sites/verify/results.ts.
+ * features/sites/admin/verify/results.ts.
  */
 import type { BucketId } from '../../../base/ids.ts';
 import { bytesField, recordField, textField, uintField } from '../codec/fields.ts';

@@ -6,12 +6,12 @@ import { systemClock } from '../../../../src/base/clock.ts';
 import { CopysetError } from '../../../../src/base/errors.ts';
 import { seededRandom } from '../../../../src/base/random.ts';
 import { KiB, MiB } from '../../../../src/base/units.ts';
-import type { Base } from '../../../../src/features/sites/differences/base.ts';
-import { DifferenceSender } from '../../../../src/features/sites/differences/sender.ts';
-import { Downloader } from '../../../../src/features/sites/link/download.ts';
-import { type BaseRange, readBlocks, sizeField } from '../../../../src/features/sites/link/messages.ts';
-import { serveBlocks } from '../../../../src/features/sites/link/serve-blocks.ts';
+import type { Base } from '../../../../src/features/sites/blocks/differences/base.ts';
+import { DifferenceSender } from '../../../../src/features/sites/blocks/differences/sender.ts';
+import { Downloader } from '../../../../src/features/sites/blocks/download.ts';
+import { serveBlocks } from '../../../../src/features/sites/blocks/serve-blocks.ts';
 import type { Peers } from '../../../../src/features/sites/peers.ts';
+import { type BaseRange, readBlocks, sizeField } from '../../../../src/features/sites/protocol/messages.ts';
 import { findRepair } from '../../../../src/store/catalog/repair-queue.ts';
 import { startCodedStorage } from '../../../support/coded-blocks.ts';
 

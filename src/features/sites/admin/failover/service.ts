@@ -1,0 +1,163 @@
+/**
+ * `copyset failover --from` and `copyset failback` handle a whole site with one command.
+ *
+ * 1. This site asks all others for their buckets, and makes a plan (plan.ts).
+ * 2. In a failover, the site that would carry out each step says what it would lose. The plan is reported.
+ * 3. The steps run (steps.ts). Each is complete in itself, so a repeated command plans only those that are left.
+ */
+
+import type { CallOptions } from '../../../../base/async/abort.ts';
+import { mapBounded } from '../../../../base/async/promises.ts';
+import { Semaphore } from '../../../../base/async/semaphore.ts';
+import { CopysetError } from '../../../../base/errors.ts';
+import type { FailoverReport, FailoverService, FailoverStep } from '../../../../clients/admin/failover-service.ts';
+import { listBuckets } from '../../../../store/catalog/buckets.ts';
+import { isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
+import { planFailback, planFailover, type Situation } from './plan.ts';
+import { type FailoverParts, perform } from './steps.ts';
+
+/** Few steps run at once, because all moves share the network, and each pauses its bucket's writes until it ends. */
+const maxParallel = 16;
+
+/** The steps of one stage run at the same time. A bucket moves after its rejoin, and targets follow their buckets. */
+const stages: readonly ((step: FailoverStep) => boolean)[] = [
+  ({ what, kind }) => what === 'standby' || (what === 'bucket' && kind === 'forced'),
+  ({ what }) => what === 'rejoin',
+  ({ what, kind }) => what === 'bucket' && kind !== 'forced',
+  ({ what }) => what === 'group',
+  ({ what }) => what === 'target' || what === 'edge',
+];
+
+export function failoverService(parts: FailoverParts): FailoverService {
+  return {
+    async *failOver({ from, ...mode }, options = {}) {
+      const situation = await readSituation(parts, options);
+      const drafted = planFailover(situation, checkSource(from, situation));
+      const steps = await mapBounded(drafted, maxParallel, (step) => preview(parts, step, situation, options));
+      yield* carryOut(parts, steps, mode, options);
+    },
+    async *failBack(mode, options = {}) {
+      const situation = await readSituation(parts, options);
+      const drafted = planFailback(situation, { stay: mode.stay === true });
+      if (drafted.length === 0) requireAllSites(situation);
+      const clashes = await findClashes(parts, situation, options);
+      // Such a bucket still gets a working home, but it can neither move here nor count as settled.
+      const isPossible = ({ what, name, kind }: FailoverStep) =>
+        what !== 'bucket' || kind === 'forced' || !clashes.some((clash) => clash.name === name);
+      const steps = await mapBounded(drafted.filter(isPossible), maxParallel, async (step) =>
+        step.kind === 'forced' ? await preview(parts, step, situation, options) : step,
+      );
+      yield* carryOut(parts, [...steps, ...clashes, ...unconfirmedHomes(situation)], mode, options);
+    },
+  };
+}
+
+/** A site that reaches no other one does not know of its failover, so an empty plan would be a false all-clear. */
+function requireAllSites({ group, answering }: Situation): void {
+  const silent = group.sites.map(({ name }) => name).filter((name) => !answering.has(name));
+  if (silent.length > 0) throw mayHaveTakenOver(silent);
+}
+
+/** Returns a failed step for each bucket of which this site may no longer be the home, because no replica answers. */
+function unconfirmedHomes({ group: { self }, buckets, answering }: Situation): FailoverStep[] {
+  return buckets
+    .filter(({ roles }) => roles.home === self && !roles.replicas.some((site) => answering.has(site)))
+    .map(({ name, roles }) => failedStep(name, self, mayHaveTakenOver(roles.replicas)));
+}
+
+/** Returns a failed step for each bucket of which this site cannot get its copy, because another one has the name. */
+async function findClashes({ kv }: FailoverParts, { group: { self }, buckets }: Situation, options: CallOptions) {
+  const separate = (await listBuckets(kv, options)).filter(
+    (each) => each.sites?.dropped === undefined && !isReplicated(each),
+  );
+  return buckets.flatMap(({ name, roles }) => {
+    if (!sitesOf(roles).includes(self) || !separate.some((each) => each.name === name)) return [];
+    const problem = `Site ${self} has a separate bucket ${name}, whose writes the replicated one does not see`;
+    const advice = 'Copy what you need from it to another bucket, delete it here, and try again';
+    return failedStep(name, self, new CopysetError('already_exists', `${problem}. ${advice}`));
+  });
+}
+
+function failedStep(name: string, self: string, { code, message }: CopysetError): FailoverStep {
+  return { what: 'bucket', name, from: self, to: self, kind: 'none', result: 'failed', error: { code, message } };
+}
+
+function mayHaveTakenOver(silent: readonly string[]): CopysetError {
+  const problem = `Site ${silent.join(' and site ')} may have taken over from this site, but cannot be reached`;
+  return new CopysetError('site.unreachable', `${problem}. Keep clients away from this site, and try again`);
+}
+
+async function readSituation({ group, replication, attachments }: FailoverParts, options: CallOptions) {
+  await group.requireMember(options);
+  const [survey] = await Promise.all([replication.survey(options), group.probe(options)]);
+  const own = await replication.status(options);
+  const status = await group.service.listSites({}, options);
+  await attachments.learnFrom(
+    [...survey.answering].filter((site) => site !== status.self),
+    options,
+  );
+  const hasDiverged = ({ links }: (typeof own)[number]) =>
+    links.some(({ to, remedy }) => to === status.self && remedy === 'rejoin');
+  return {
+    ...survey,
+    group: status,
+    attachments: await attachments.list(options),
+    diverged: own.filter(hasDiverged).map(({ bucket }) => bucket),
+    interrupted: own.filter(({ hold }) => hold === 'taking-over').map(({ bucket }) => bucket),
+  } satisfies Situation;
+}
+
+/**
+ * Returns `from` if it names another known site. That includes a removed site that buckets or attachments still name.
+ */
+function checkSource(from: string, { group, buckets, attachments }: Situation): string {
+  if (from === group.self)
+    throw new CopysetError('request.invalid', `this is site ${from}. Run the command in the site that takes over`);
+  const names = [
+    ...group.sites.map(({ name }) => name),
+    ...buckets.flatMap(({ roles }) => [roles.home, ...roles.replicas]),
+    ...attachments.map(({ site }) => site),
+  ];
+  if (names.includes(from)) return from;
+  throw new CopysetError('request.invalid', `the group has no site ${from}; \`copyset site ls\` lists the sites`);
+}
+
+/** Previews a step. If this site cannot take a target or an edge, the step goes to the first other site that can. */
+async function preview(parts: FailoverParts, step: FailoverStep, { answering }: Situation, options: CallOptions) {
+  if (step.result === 'skipped') return step;
+  const first = await perform(parts, { step, action: 'preview' }, options);
+  if (first.result !== 'skipped') return first;
+  for (const to of [...answering].filter((site) => site !== step.to && site !== step.from).sort()) {
+    const elsewhere = await perform(parts, { step: { ...step, to }, action: 'preview' }, options);
+    if (elsewhere.result === 'previewed') return elsewhere;
+  }
+  return first;
+}
+
+type Mode = { readonly force?: boolean; readonly dryRun?: boolean; readonly stay?: boolean };
+
+/** Reports the plan, and then each step that has ended. */
+async function* carryOut(
+  parts: FailoverParts,
+  steps: readonly FailoverStep[],
+  { force = false, dryRun = false, stay = false }: Mode,
+  options: CallOptions,
+): AsyncGenerator<FailoverReport> {
+  const open = steps.filter(({ result }) => result === 'previewed');
+  const isRefused = !force && !dryRun && open.some(({ kind }) => kind === 'forced');
+  const refuse = (step: FailoverStep): FailoverStep => (open.includes(step) ? { ...step, result: 'refused' } : step);
+  yield { isPlan: true, steps: isRefused ? steps.map(refuse) : steps };
+  if (dryRun || isRefused) return;
+  const slots = new Semaphore('steps of a failover', maxParallel, Number.POSITIVE_INFINITY);
+  const run = (step: FailoverStep) => {
+    const action = stay && step.kind === 'none' ? 'stay' : 'run';
+    return slots.use(1, () => perform(parts, { step, action }, options), options);
+  };
+  for (const stage of stages) {
+    const running = open.filter(stage).map(run);
+    // The steps are awaited in order, so a later step that fails meanwhile must not count as an unhandled rejection.
+    const allEnded = Promise.allSettled(running);
+    for (const step of running) yield { isPlan: false, steps: [await step] };
+    await allEnded;
+  }
+}

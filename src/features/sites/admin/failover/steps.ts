@@ -1,0 +1,160 @@
+/** Previews and carries out one step of a failover or failback. The site that the step names in `to` does that. */
+
+import { unreachable } from '../../../../base/assert.ts';
+import type { CallOptions } from '../../../../base/async/abort.ts';
+import { throwIfAborted } from '../../../../base/async/abort.ts';
+import type { Clock } from '../../../../base/clock.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../../base/errors.ts';
+import type { FailoverStep } from '../../../../clients/admin/failover-service.ts';
+import type { RejoinReport } from '../../../../clients/admin/replication-status.ts';
+import { findBucket } from '../../../../store/catalog/buckets.ts';
+import { textField } from '../../../../store/catalog/codec/fields.ts';
+import { required } from '../../../../store/catalog/codec/record.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../../../store/catalog/records/bucket.ts';
+import { isReplica, isWriter } from '../../../../store/catalog/replicated.ts';
+import { readRecord } from '../../../../store/catalog/stored.ts';
+import type { Kv } from '../../../../store/kv/kv.ts';
+import type { Attachments } from '../../group/attachments/attachments.ts';
+import type { Group } from '../../group/group.ts';
+import type { PeerMethod, Peers } from '../../peers.ts';
+import { setAsideBucketName } from '../../protocol/holding-buckets.ts';
+import { question } from '../../protocol/messages.ts';
+import type { Replication } from '../../replication.ts';
+import { answeringLong, askSiteLong } from '../../roles/long-calls.ts';
+
+export type FailoverParts = {
+  readonly kv: Kv;
+  readonly clock: Clock;
+  readonly peers: Peers;
+  readonly group: Group;
+  readonly replication: Replication;
+  readonly attachments: Attachments;
+};
+
+/** With `stay`, the step's bucket, target, edge or group's home stays where it is, and forgets its former site. */
+export type Task = { readonly step: FailoverStep; readonly action: 'preview' | 'run' | 'stay' };
+
+/** The messages are JSON, because the steps are also the result of the admin API. */
+export const runTask = question('failover-step', { task: required(1, textField) }, { step: required(1, textField) });
+
+const maxReplicaWaitMs = 10_000;
+const pollMs = 100;
+
+/** Resolves with the step and its result. Only a bug or the caller's signal makes it reject. */
+export async function perform(parts: FailoverParts, task: Task, options: CallOptions): Promise<FailoverStep> {
+  const { step } = task;
+  try {
+    if (step.to === (await parts.group.view(options))?.self.name) return await performHere(parts, task, options);
+    const to = { peers: parts.peers, site: step.to };
+    return JSON.parse((await askSiteLong(to, runTask, { task: JSON.stringify(task) }, options)).step);
+  } catch (error) {
+    throwIfBug(error);
+    throwIfAborted(options.signal);
+    const { code, message } = toCopysetError(error);
+    return { ...step, result: 'failed', error: { code, message } };
+  }
+}
+
+export function serveSteps(parts: FailoverParts): PeerMethod {
+  return answeringLong(parts.clock, runTask, async ({ task }, _peer, { signal }) => ({
+    step: JSON.stringify(await performHere(parts, JSON.parse(task), { signal })),
+  }));
+}
+
+async function performHere(parts: FailoverParts, { step, action }: Task, options: CallOptions): Promise<FailoverStep> {
+  if (action === 'preview') return await preview(parts, step, options);
+  const details = await (action === 'run' ? run(parts, step, options) : stay(parts, step, options));
+  return { ...step, ...details, result: 'done' };
+}
+
+async function preview(parts: FailoverParts, step: FailoverStep, options: CallOptions): Promise<FailoverStep> {
+  if (step.what === 'bucket') {
+    const takeOver = await parts.replication.previewTakeOver(step.name, options);
+    return { ...step, kind: takeOver.kind, takeOver };
+  }
+  if (step.what === 'group') return { ...step, kind: (await parts.group.takeOver({ dryRun: true }, options)).kind };
+  if (step.what !== 'target' && step.what !== 'edge') return step;
+  const reason = await parts.attachments.whyNot(await findAttachment(parts, step, options), options);
+  return reason === undefined ? step : { ...step, result: 'skipped', reason: `${reason}.` };
+}
+
+/** Carries out a step. It uses force only if the plan has shown it as forced, even if a site has gone down since. */
+async function run(parts: FailoverParts, step: FailoverStep, options: CallOptions): Promise<Partial<FailoverStep>> {
+  const { what, name } = step;
+  const force = step.kind === 'forced';
+  switch (what) {
+    case 'bucket': {
+      await waitForCopy(parts, name, ({ sites }) => sites?.dropped === undefined, options);
+      const takeOver = await parts.replication.takeOver(name, { ...options, force, isTemporary: true });
+      return { kind: takeOver.kind, takeOver };
+    }
+    case 'standby':
+      await parts.replication.replicate(name, { suspendsStandby: true }, { ...options, force }).catch(explain(step));
+      return {};
+    case 'rejoin':
+      return { rejoin: await rejoin(parts, name, options) };
+    case 'group':
+      return { kind: (await parts.group.takeOver({ force, isTemporary: true }, options)).kind };
+    case 'target':
+    case 'edge':
+      await parts.attachments.take(await findAttachment(parts, step, options), { ...options, force });
+      return {};
+    default:
+      return unreachable(what);
+  }
+}
+
+/**
+ * Rewords the refusal to suspend a standby that may have taken over by itself. A failover of a whole site never
+ * overrules the arbiter, so the message names the command that does so for this bucket.
+ */
+function explain({ name, from, to }: FailoverStep) {
+  return (error: unknown) => {
+    if (!isCopysetError(error) || !Array.isArray(error.details.losses)) throw error;
+    const command = `copyset bucket replicate ${name} --standby none --force`;
+    const advice = `If you are sure that site ${from} is down, run \`${command}\` in site ${to}`;
+    throw new CopysetError(error.code, `${error.details.losses.join(' ')} ${advice}`);
+  };
+}
+
+async function stay(parts: FailoverParts, step: FailoverStep, options: CallOptions): Promise<Partial<FailoverStep>> {
+  if (step.what === 'bucket') await parts.replication.replicate(step.name, { forgetsFormer: true }, options);
+  else if (step.what === 'group') await parts.group.forgetFormerHome(options);
+  else await parts.attachments.keep(await findAttachment(parts, { ...step, from: step.to }, options), options);
+  return {};
+}
+
+/** An earlier step may just have taken the bucket from this site, which must first hear of that. */
+async function rejoin(parts: FailoverParts, name: string, options: CallOptions): Promise<RejoinReport> {
+  await waitForCopy(parts, name, isReplica, options);
+  try {
+    return await parts.replication.rejoin(name, options);
+  } catch (error) {
+    // A copy that has nothing to set aside becomes a writer again by itself, and a writer refuses to rejoin.
+    const { record } = await findBucket(parts.kv, name, options);
+    if (!isCopysetError(error, 'precondition_failed') || !isReplica(record) || !isWriter(record.sites)) throw error;
+    return { setAside: 0, setAsideIn: setAsideBucketName(name), undoneDeletes: 0, changedSettings: [] };
+  }
+}
+
+/** A site that has just joined, or whose bucket has just got a new home, creates its replica within seconds. */
+async function waitForCopy(
+  { kv, clock }: FailoverParts,
+  name: string,
+  isReady: (bucket: BucketRecord) => boolean,
+  options: CallOptions,
+): Promise<void> {
+  for (let waitedMs = 0; waitedMs < maxReplicaWaitMs; waitedMs += pollMs) {
+    const bucket = (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
+    if (bucket !== undefined && isReady(bucket)) return;
+    await clock.sleep(pollMs, options);
+  }
+}
+
+async function findAttachment({ attachments }: FailoverParts, step: FailoverStep, options: CallOptions) {
+  const { what, name, from, to } = step;
+  const named = (await attachments.list(options)).filter((each) => each.kind === what && each.name === name);
+  const found = named.find(({ site }) => site === from) ?? named.find(({ site }) => site === to);
+  if (found === undefined) throw new CopysetError('not_found', `Site ${to} knows no ${what} ${name} of site ${from}`);
+  return found;
+}

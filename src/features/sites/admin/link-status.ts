@@ -1,0 +1,160 @@
+/** Builds the status of buckets and links from their reports. It reads only this site's catalog. */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { mapBounded } from '../../../base/async/promises.ts';
+import type { BucketId } from '../../../base/ids.ts';
+import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
+import type { BucketReplicationStatus, LinkState, LinkStatus } from '../../../clients/admin/replication-status.ts';
+import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
+import { type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
+import {
+  isReplicated,
+  isWriter,
+  type ReplicatedBucket,
+  readersOf,
+  readLinkReports,
+  readOwnReport,
+  sitesOf,
+  sourcesOf,
+} from '../../../store/catalog/replicated.ts';
+import { readRecord } from '../../../store/catalog/stored.ts';
+import { warnAboutBacklogs } from '../link/backlog-warnings.ts';
+import { pendingOf } from '../link/record-progress.ts';
+import { isInLog, type SourceState } from '../protocol/log/trim-log.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { remedyOf } from '../protocol/problems.ts';
+import { isSilent } from '../roles/link-reports.ts';
+import { readResults } from './verify/results.ts';
+
+const bucketsAtOnce = 16;
+
+export async function readStatus(
+  parts: SiteParts,
+  arbiterProblems: ReadonlyMap<BucketId, Issue | undefined>,
+  options: CallOptions,
+): Promise<BucketReplicationStatus[]> {
+  const buckets = await parts.context.buckets.where(isReplicated, options);
+  const sources = await mapBounded(buckets, bucketsAtOnce, (bucket) => readSource(parts, bucket, options));
+  const withLogs = sources.filter((source): source is SourceState => source.head !== undefined);
+  const warnings = warnAboutBacklogs(parts, withLogs);
+  return mapBounded(sources, bucketsAtOnce, async (source) => {
+    const { bucket } = source;
+    const { sites } = bucket;
+    const { home, self, epoch, hold, standby } = sites;
+    const links = [...(await linksTo(parts, bucket, options)), ...linksFrom(parts, source)];
+    const writers = sites.writers?.map(({ site }) => site).filter((site) => site !== self || isWriter(sites));
+    const verifications = await readResults(parts, bucket, options);
+    const issues = [problemOf(parts, bucket, links), arbiterProblems.get(bucket.id)].filter(
+      (each) => each !== undefined,
+    );
+    return {
+      bucket: bucket.name,
+      home,
+      sites: sitesOf(sites),
+      links,
+      epoch,
+      writers,
+      hold,
+      formerHome: sites.former?.home,
+      standby: standby && { site: standby.site, state: standby.state },
+      ...(verifications.length > 0 && { verifications }),
+      readsLatest: sites.readsLatest === true,
+      failsOverAutomatically: sites.failsOverAutomatically === true,
+      issues: [...issues, ...(warnings.get(bucket.name) ?? [])],
+      problem: issues.map(({ message }) => message).join(' ') || undefined,
+    };
+  });
+}
+
+function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): Issue | undefined {
+  const { home, self, hold } = bucket.sites;
+  const about = { site: home, buckets: [bucket.name] };
+  if (hold === 'restored') {
+    const [site] = bucket.sites.replicas;
+    const text = (offer: Offer) =>
+      `This site has lost changes of bucket ${bucket.name} that other sites have received, so it refuses requests. ` +
+      'It was probably restored from an old copy. To keep those changes, run ' +
+      `${offer(`copyset failover --from ${self} --force`, { site })} at site ${site}. To go back to the old copy ` +
+      'in all sites instead, force a failover of the bucket here.';
+    return issue('replication.home_restored', about, text);
+  }
+  const isHomeSilent = home !== self && links.some(({ from, state }) => from === home && state === 'unreachable');
+  if (!isHomeSilent) return undefined;
+  return issue(
+    'replication.home_unreachable',
+    about,
+    (offer) =>
+      `Site ${home}, the home of bucket ${bucket.name}, does not answer. ${whyNoFailover(parts, bucket)} ` +
+      `If site ${home} is down, run ${offer(`copyset failover --from ${home} --dry-run`)} here.`,
+  );
+}
+
+function whyNoFailover({ arbiter }: SiteParts, { sites }: ReplicatedBucket): string {
+  const { self, standby, failsOverAutomatically } = sites;
+  const refusal = 'This site will not take over by itself, because';
+  if (arbiter === undefined) return `${refusal} without an arbiter it cannot tell a failure from a cut link.`;
+  if (failsOverAutomatically !== true) return `${refusal} the bucket is not set to fail over automatically.`;
+  if (standby?.site !== self) return `${refusal} only the standby, site ${standby?.site}, does so.`;
+  if (standby.state !== 'ready') return `${refusal} it may lack acknowledged writes.`;
+  return 'This site takes over by itself if the home stops reporting to the arbiter as well.';
+}
+
+type Source = Omit<SourceState, 'head'> & { readonly head: SourceState['head'] | undefined };
+
+async function readSource(
+  { context: { kv } }: SiteParts,
+  bucket: ReplicatedBucket,
+  options: CallOptions,
+): Promise<Source> {
+  if (readersOf(bucket.sites).length === 0) return { bucket, reports: new Map(), head: undefined };
+  const reports = await readLinkReports(kv, bucket, options);
+  return { bucket, reports, head: await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), options) };
+}
+
+function linksFrom({ wallMs }: SiteParts, source: Source) {
+  const { bucket, reports } = source;
+  const head = source.head?.record;
+  return readersOf(bucket.sites).map((to) => {
+    const stored = reports.get(to)?.record;
+    const pending = head === undefined ? {} : pendingOf(stored, head.end);
+    const mustScan = stored !== undefined && head !== undefined && !isInLog(stored, head);
+    const report = { ...noReport, ...stored, ...pending, ...(mustScan && { isScanning: true }) };
+    return describe({ from: bucket.sites.self, to }, report, wallMs());
+  });
+}
+
+async function linksTo({ context, wallMs }: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+  const { self: to, isIncomplete } = bucket.sites;
+  const links: LinkStatus[] = [];
+  for (const from of sourcesOf(bucket.sites)) {
+    const stored = (await readOwnReport(context.kv, bucket, from, options))?.record;
+    links.push(describe({ from, to }, { ...noReport, ...stored, ...(isIncomplete && { isScanning: true }) }, wallMs()));
+  }
+  return links;
+}
+
+type Known = Omit<LinkReport, 'site' | 'siteNumber'>;
+
+function describe(ends: Pick<LinkStatus, 'from' | 'to'>, report: Known, nowMs: number): LinkStatus {
+  const { watermarkMs, pendingChanges, pendingBytes, contactMs, savedBytes } = report;
+  const state = stateOf(report, nowMs);
+  const stop: Partial<Known> = state === 'unreachable' ? {} : report;
+  return {
+    ...ends,
+    state,
+    watermarkMs,
+    pendingChanges,
+    pendingBytes,
+    savedBytes,
+    lastContactMs: contactMs,
+    problem: stop.problem,
+    remedy: remedyOf(stop),
+  };
+}
+
+function stateOf(report: Known, nowMs: number): LinkState {
+  if (isSilent(report, nowMs)) return 'unreachable';
+  if (report.problem !== undefined) return 'stopped';
+  if (report.isScanning) return 'scanning';
+  return report.pendingChanges > 0 ? 'catching-up' : 'in-sync';
+}

@@ -1,0 +1,303 @@
+/**
+ * The home's side of an undo. It receives the records of deleted versions, and commits each as a new version if its key
+ * is still as the caller saw it. Blocks that garbage collection has not deleted yet are used again, and the others are
+ * downloaded from the caller. No block is decrypted, so the ETag, the checksums and the encryption stay the same.
+ * The writes that a rejoin has set aside return in the same way, but in order.
+ */
+import type { CallOptions } from '../../../../base/async/abort.ts';
+import { eachBounded, mapBounded } from '../../../../base/async/promises.ts';
+import { Semaphore } from '../../../../base/async/semaphore.ts';
+import { giveAtEnd } from '../../../../base/block-memory.ts';
+import { settlesWithin } from '../../../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
+import { MiB } from '../../../../base/units.ts';
+import { findBucket } from '../../../../store/catalog/buckets.ts';
+import { enumField, flagField, listField, recordField, textField } from '../../../../store/catalog/codec/fields.ts';
+import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
+import { findReplaceable, stillCurrent } from '../../../../store/catalog/find-version.ts';
+import { protectionOf } from '../../../../store/catalog/object-lock.ts';
+import { type BucketRecord, classOf } from '../../../../store/catalog/records/bucket.ts';
+import { tombstoneKey } from '../../../../store/catalog/records/tombstone.ts';
+import {
+  type VersionName,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+  versionNameCodec,
+} from '../../../../store/catalog/records/version.ts';
+import { isReplicated, isWriter, requireHome } from '../../../../store/catalog/replicated.ts';
+import { insertedOrigin, realIdOf, stampsPerMs } from '../../../../store/catalog/stamps.ts';
+import { absent, type Stored, unchanged } from '../../../../store/catalog/stored.ts';
+import {
+  type NewVersion,
+  type PutVersion,
+  putVersion,
+  reloadBucket,
+  removeVersion,
+} from '../../../../store/catalog/versions.ts';
+import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
+import { WriteSession } from '../../../../store/object/content/write-session.ts';
+import { Downloader, maxManifestBytes } from '../../blocks/download.ts';
+import { adoptBlock, type Block } from '../../link/fetch-content.ts';
+import { withNewObjects } from '../../link/losses.ts';
+import { decodeMessage, type PeerMethod } from '../../peers.ts';
+import { idOf } from '../../protocol/core/merge.ts';
+import { bucketFields } from '../../protocol/messages.ts';
+import { type GuardParts, guardWrite, seeEarlierWrites } from '../../requests/guard.ts';
+import { WriteTransfer } from '../../requests/standby/write-transfer.ts';
+import { findAgreed } from '../../roles/agree.ts';
+import { changeTally } from './kept-monitor.ts';
+import { originalOf, type Restoration } from './plan-undo.ts';
+
+const restorationCodec = defineRecord('restoration', 1, {
+  version: required(1, recordField(versionCodec)),
+  becomesCurrent: required(2, flagField),
+  after: optional(3, recordField(versionNameCodec)),
+  removes: optional(4, recordField(versionNameCodec)),
+});
+
+const resultFields = {
+  /** `changed` means that the key or the bucket is no longer as the caller saw it. */
+  outcome: required(1, enumField(['restored', 'changed', 'failed'])),
+  reason: optional(2, textField),
+};
+export type Result = RecordOf<typeof resultFields>;
+
+const answerCodec = defineRecord('restore answer', 1, {
+  results: required(1, listField(recordField(defineRecord('result of a restoration', 1, resultFields)))),
+});
+
+/**
+ * While the home works, it sends zero bytes, so that the call does not count as stalled. No record begins with a zero
+ * byte.
+ */
+export const restoreAtHome = {
+  name: 'restore',
+  request: defineRecord('restore request', 1, {
+    ...bucketFields,
+    restorations: required(3, listField(recordField(restorationCodec))),
+    /** Whether versioning was enabled when the caller made its plan. */
+    keepsHistory: required(4, flagField),
+    isInOrder: required(5, flagField),
+  }),
+  answer: {
+    ...answerCodec,
+    decode: (bytes: Uint8Array) => answerCodec.decode(bytes.subarray(bytes.findIndex(Boolean))),
+  },
+};
+
+export type Batch = {
+  readonly bucket: BucketRecord;
+  readonly restorations: readonly Restoration[];
+  readonly keepsHistory: boolean;
+  /** The site that keeps the versions. The default is this site. */
+  readonly from?: string;
+  /** Each restoration commits after the previous one. If one fails, all later ones have the outcome `changed`. */
+  readonly isInOrder?: boolean;
+};
+
+const keepAliveMs = 5_000;
+const versionsAtOnce = 32;
+const blockBounds = { atOnce: 16, maxBytes: 16, bytesOf: () => 1 };
+
+export class Restorer {
+  readonly #parts: GuardParts;
+  readonly #memory = new Semaphore('blocks of an undo', 64 * MiB, Number.POSITIVE_INFINITY);
+
+  constructor(parts: GuardParts) {
+    this.#parts = parts;
+  }
+
+  get methods(): PeerMethod[] {
+    return [this.#method()];
+  }
+
+  #method(): PeerMethod {
+    const { name } = restoreAtHome;
+    const parts = this.#parts;
+    const restore = this.restore.bind(this);
+    return {
+      name,
+      async *answer(peer, bytes, { signal }) {
+        const request = decodeMessage(restoreAtHome.request, bytes, { site: peer.name, method: name });
+        const bucket = await findAgreed(parts, request, peer, { signal });
+        const work = restore({ ...request, bucket, from: peer.name }, { signal });
+        const ended = work.catch(() => undefined);
+        while (!(await settlesWithin(ended, keepAliveMs, { clock: parts.context.clock, signal })))
+          yield Uint8Array.of(0);
+        yield answerCodec.encode({ results: await work });
+      },
+    };
+  }
+
+  /** Resolves with one result for each restoration. Like a client's write, it waits for the standby. */
+  restore(batch: Batch, options: CallOptions): Promise<Result[]> {
+    const parts = this.#parts;
+    const { kv, clock } = parts.context;
+    const { bucket, from: site } = batch;
+    const downloader =
+      site === undefined
+        ? undefined
+        : new Downloader({ peers: parts.peers, site, clock, onBytes: () => undefined, ...options });
+    const work = async () => {
+      if (isReplicated(bucket) && isWriter(bucket.sites)) await seeEarlierWrites(parts, bucket, options);
+      const stored = await findBucket(kv, bucket.name, options);
+      requireHome(stored.record);
+      if (stored.record.id !== bucket.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
+      const distance = 1 + parts.context.random.integer(stampsPerMs);
+      let mayCommit = Promise.resolve(true);
+      const results = await mapBounded(batch.restorations, versionsAtOnce, (restoration) => {
+        const task = { ...restoration, bucket: stored, batch, downloader, distance, mayCommit };
+        const result = this.#restoreOne(task, options).catch(asFailure);
+        if (batch.isInOrder === true)
+          mayCommit = result.then(
+            ({ outcome }) => outcome === 'restored',
+            () => false,
+          );
+        return result;
+      });
+      // A link takes new objects off the bucket's losses, but no link brings these objects to the home.
+      const count = batch.restorations.filter((each, at) => each.becomesCurrent && results[at]?.outcome === 'restored');
+      await changeTally(parts, bucket.id, { update: (tally) => withNewObjects(tally, count.length) }, options);
+      return results;
+    };
+    return guardWrite(parts, { bucket: bucket.name, decides: true }, work, options);
+  }
+
+  async #restoreOne(task: Task, options: CallOptions): Promise<Result> {
+    if (task.removes !== undefined) return await this.#remove(task, task.removes, options);
+    const { context } = this.#parts;
+    const { record } = task.bucket;
+    const session = new WriteSession(context, { classId: classOf(record), quorum: record.writeQuorum });
+    try {
+      if ((await this.#planWrite(task, options)) === undefined) return { outcome: 'changed' };
+      await this.#storeContent(session, task, options);
+      if (!(await task.mayCommit)) return { outcome: 'changed' };
+      using toStandby = new WriteTransfer(this.#parts, this.#parts.sender, {
+        bucket: record.name,
+        key: task.version.key,
+      });
+      await toStandby.finish({ ...task.version, classId: session.classId }, options);
+      const committing = { ...options, contents: [task.version] };
+      return await session.commit<Result>(async (guard) => {
+        const write = await this.#planWrite(task, options);
+        if (write === undefined) return { outcome: 'changed' };
+        const version = { ...write.version, classId: session.classId };
+        const { kind } = await putVersion(context.kv, { ...write, cause: 'writeBack', version, guard }, options);
+        return kind === 'layout-moved' ? kind : { outcome: kind === 'committed' ? 'restored' : 'changed' };
+      }, committing);
+    } finally {
+      session.end();
+    }
+  }
+
+  async #remove({ bucket, mayCommit }: Task, version: VersionName, options: CallOptions): Promise<Result> {
+    const { kv, stamps } = this.#parts.context;
+    if (!(await mayCommit)) return { outcome: 'changed' };
+    // The empty condition makes the removal fail if this site is no longer the home.
+    const removal = { ...options, stamps, versionId: realIdOf(version), condition: () => undefined };
+    await removeVersion(kv, bucket, version.key, removal);
+    return { outcome: 'restored' };
+  }
+
+  /** Resolves with undefined if the restoration no longer fits the key or the bucket. */
+  async #planWrite(task: Task, options: CallOptions): Promise<Omit<PutVersion, 'guard'> | undefined> {
+    const { kv, stamps, random } = this.#parts.context;
+    const { version, becomesCurrent, after } = task;
+    const bucket = await reloadBucket(kv, task.bucket, options);
+    const { id, versioning, sites } = bucket.record;
+    if ((versioning === 'enabled') !== task.batch.keepsHistory) return undefined;
+    const found = await findReplaceable(kv, bucket.record, version.key, options);
+    const current = found.current?.record;
+    const write = {
+      bucket,
+      stamps,
+      found,
+      version: restoredFrom(version, stamps.passedMs()),
+      // The empty condition makes the write fail if this site is no longer the home.
+      condition: () => undefined,
+      expect: [unchanged(bucket), ...stillCurrent(bucket.record, found)],
+    };
+    const isInserted = !becomesCurrent || sites?.writers !== undefined;
+    const origin = isInserted ? insertedOrigin : stamps.origin;
+    const site = origin | (isReplicated(bucket.record) ? bucket.record.sites.selfNumber : 0);
+    const placedAt = (stamp: number, more: { readonly modifiedAtMs?: number }) => {
+      const name = { key: version.key, stamp, site };
+      const isFree = [absent(versionKey(id, name)), absent(tombstoneKey(id, name))];
+      return { ...write, place: { stamp, origin, ...more }, expect: [...write.expect, ...isFree] };
+    };
+    const { modifiedAtMs } = version;
+    if (!becomesCurrent) {
+      if (current === undefined || versioning !== 'enabled') return undefined;
+      if (version.stamp < current.stamp) return placedAt(version.stamp - task.distance, { modifiedAtMs });
+      return placedAt(current.stamp - 1 - random.integer(stampsPerMs), { modifiedAtMs });
+    }
+    if ((current && idOf(current)) !== (after && idOf(after))) return undefined;
+    // In a multi-primary bucket, another writer may have a newer version that has not arrived yet. The restored version
+    // sorts right after its original, so that it cannot hide that write. The distance is random, because a version that
+    // is restored twice needs two ids.
+    const above = Math.max(version.stamp, current?.stamp ?? 0);
+    const stamp = isInserted ? above + 1 + random.integer(stampsPerMs) : stamps.next(above).stamp;
+    if (version.isDeleteMarker) return placedAt(stamp, { modifiedAtMs });
+    return { ...placedAt(stamp, {}), event: { name: 'ObjectCreated:Copy', origin: undefined } };
+  }
+
+  async #storeContent(session: WriteSession, { version, downloader }: Task, options: CallOptions): Promise<void> {
+    const { blocks } = this.#parts.context;
+    const fetch = ({ name, bytes }: Block) =>
+      downloader?.download({ name, bytes, classId: version.classId }) ??
+      blocks.read({ name, classId: version.classId }, { ...options, skipsTiers: true });
+    const store = async (block: Block) => {
+      using _ = await this.#memory.acquire(Math.min(this.#memory.capacity, block.bytes ?? maxManifestBytes), options);
+      if (await adoptBlock(session, block, options)) return;
+      const pieces = [await fetch(block)];
+      using _pieces = giveAtEnd(pieces);
+      const { ref } = await session.write(pieces, options);
+      if (ref.name !== block.name) throw new CopysetError('block.damaged', 'a block arrived with wrong bytes');
+    };
+    const readNode = async ({ name }: Block) => {
+      await store({ name });
+      return decodeNode(await blocks.read({ name, classId: session.classId }, options));
+    };
+    await eachBounded(
+      walkContent(this.#parts.context, version, { ...options, readNode, skipsRepeats: true }),
+      blockBounds,
+      ({ ref }) => store(ref),
+      options,
+    );
+  }
+}
+
+type Task = Restoration & {
+  readonly bucket: Stored<BucketRecord>;
+  readonly batch: Batch;
+  readonly downloader: Downloader | undefined;
+  /** How far below its original an older version is inserted. A batch shares it, so that they keep their order. */
+  readonly distance: number;
+  /** Resolves when the restoration may commit, or with false if it must not. Its blocks are stored meanwhile. */
+  readonly mayCommit: Promise<boolean>;
+};
+
+/** A lock that no longer protects the version is left out, so that the bucket's default retention applies. */
+function restoredFrom(version: VersionRecord, nowMs: number): NewVersion {
+  const { lock } = version;
+  return {
+    ...version,
+    homeEpoch: 0,
+    changeCount: undefined,
+    parentStamp: undefined,
+    parentSite: undefined,
+    removedAtMs: undefined,
+    mayBeDeleted: undefined,
+    wasVersioned: undefined,
+    uploadId: undefined,
+    undoOf: originalOf(version),
+    lock: protectionOf(lock, { nowMs }) === undefined ? undefined : { ...lock, lineage: undefined },
+  };
+}
+
+/** Turns an error that concerns only one version into its result. Any other error ends the undo. */
+function asFailure(error: unknown): Result {
+  if (!isCopysetError(error, 'block.unavailable', 'block.damaged', 'request.too_large', 'object.locked')) throw error;
+  return { outcome: 'failed', reason: error.message };
+}

@@ -1,0 +1,252 @@
+/**
+ * Undoes deletes from the site that keeps the deleted versions. docs/decisions/undo.md explains the design.
+ *
+ * 1. The site catches up with the home, so that it knows all deletes, later writes and earlier undos.
+ * 2. It counts what there is to restore. A dry run ends here.
+ * 3. It sends the versions that become current to the home, in batches. The last files of checkpoints follow the rest,
+ *    in their original order, unless a file of their folder has failed or was skipped.
+ * 4. It catches up again, and sends the older versions. Each of them then has a newer version above it, and so never
+ *    appears as current.
+ */
+
+import type { CallOptions } from '../../../../base/async/abort.ts';
+import { CopysetError } from '../../../../base/errors.ts';
+import { MiB } from '../../../../base/units.ts';
+import type { UndoneVersion, UndoProgress, UndoRequest, UndoService } from '../../../../clients/admin/undo-service.ts';
+import { findBucket } from '../../../../store/catalog/buckets.ts';
+import { heldBackReason, IncompleteFolders, isLastFile, roleOf } from '../../../../store/catalog/last-files.ts';
+import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
+import { versionCodec } from '../../../../store/catalog/records/version.ts';
+import { isReplica, isReplicated, isWriter, sitesOf, sourcesOf } from '../../../../store/catalog/replicated.ts';
+import { withRetriedReads } from '../../../../store/kv/retried-reads.ts';
+import { isSiteFailure } from '../../peers.ts';
+import { type GuardParts, seeEarlierWrites } from '../../requests/guard.ts';
+import { askAbout, withCurrentRoles } from '../../roles/agree.ts';
+import { catchUpWith } from '../../roles/catch-up.ts';
+import { acceptDeletion, giveUp } from './kept-monitor.ts';
+import { type Decision, planUndo } from './plan-undo.ts';
+import { type Batch, type Restorer, type Result, restoreAtHome } from './restore-versions.ts';
+
+export type UndoParts = GuardParts & { readonly restorer: Restorer };
+
+export const perBatch = { versions: 256, recordBytes: MiB, contentBytes: 256 * MiB };
+/** This many last files are sorted at a time. */
+const perSort = { versions: 20_000, recordBytes: 64 * MiB, contentBytes: Number.POSITIVE_INFINITY };
+const versionsPerReport = 1_000;
+
+type Counts = { -readonly [Name in Exclude<keyof UndoProgress, 'isDone' | 'versions' | 'notes'>]: number };
+
+export function undoService(parts: UndoParts): Omit<UndoService, 'handleUnreplicated'> {
+  return {
+    undoDeletes: (request, options = {}) => undoDeletes(parts, request, options),
+    forgetDeleted: async ({ bucket, prefix, dryRun }, options = {}) => {
+      // A delete that is still on its way would be kept afterwards.
+      const warning = await catchUpWithAll(parts, bucket, options);
+      const { id } = (await findBucket(parts.context.kv, bucket, options)).record;
+      const selection = { bucketId: id, prefix, dryRun, upToMs: Number.POSITIVE_INFINITY };
+      const { versions, bytes } = await giveUp(parts, selection, options);
+      if (prefix === '' && dryRun !== true) await acceptDeletion(parts, bucket, options);
+      return { versions, bytes, ...(warning !== undefined && { warning }) };
+    },
+    acceptDeletion: async ({ bucket }, options = {}) => ({ wasReported: await acceptDeletion(parts, bucket, options) }),
+  };
+}
+
+async function* undoDeletes(
+  parts: UndoParts,
+  { bucket: name, prefix, sinceMs, dryRun = false }: UndoRequest,
+  options: CallOptions,
+): AsyncGenerator<UndoProgress> {
+  const counts: Counts = { total: 0, restored: 0, restoredBytes: 0, restoredEarlier: 0, skipped: 0, failed: 0 };
+  const finished: UndoneVersion[] = [];
+  const report = () => ({ isDone: false, ...counts, versions: finished.splice(0) });
+  const finish = ({ version: { key, bytes } }: Decision, isCurrent: boolean, result: Outcome) => {
+    finished.push({ key, bytes, isCurrent, ...result });
+    counts[result.outcome] += 1;
+    if (result.outcome === 'restored') counts.restoredBytes += bytes;
+    else if (isCurrent) incomplete.noteMissing(key);
+  };
+  const notes: string[] = [];
+  await catchUpWithHome(parts, name, options).catch((error: unknown) => {
+    if (!dryRun || !isSiteFailure(error)) throw error;
+    notes.push(`${error.message}.`);
+  });
+  const { record: bucket } = await findBucket(parts.context.kv, name, options);
+  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
+  const scope = { kv, bucket, prefix, sinceMs, signal: options.signal };
+
+  const incomplete = new IncompleteFolders(bucket);
+  const passes = new Set<Pass>();
+  let seen = 0;
+  for await (const decision of planUndo(scope)) {
+    if (decision.kind === 'restore') {
+      counts.total += 1;
+      passes.add(passOf(bucket, decision));
+      if (dryRun) finish(decision, decision.becomesCurrent, { outcome: 'restored' });
+    } else if (decision.kind === 'restored-earlier') counts.restoredEarlier += 1;
+    else finish(decision, true, { outcome: 'skipped', reason: 'it was written again after the delete' });
+    if (++seen % versionsPerReport === 0) yield report();
+  }
+  const elsewhere = whereElse(bucket);
+  if (seen === 0 && elsewhere !== undefined)
+    throw new CopysetError('precondition_failed', `This site has nothing to restore. ${elsewhere}`);
+  if (elsewhere !== undefined && isReplicated(bucket)) notes.push(`${elsewhere}.`);
+
+  for (const pass of passOrder.filter((each) => !dryRun && passes.has(each))) {
+    yield report();
+    const isWanted = (decision: Planned) => passOf(bucket, decision) === pass;
+    const send = pass === 'last-files' ? sendLastFiles : sendAtOnce;
+    for await (const outcomes of send(planUndo(scope), { ...options, parts, bucket, isWanted, incomplete })) {
+      for (const [decision, outcome] of outcomes) finish(decision, decision.becomesCurrent, outcome);
+      yield report();
+    }
+    await catchUpWithHome(parts, name, options);
+  }
+  if (passes.has('last-files') && bucket.checkpointRules !== undefined)
+    notes.push(
+      'Restored checkpoints count as changed, or as newer than higher steps. Before a job resumes, run ' +
+        '`copyset checkpoint latest` with the URL of its run, which says what to accept.',
+    );
+  yield { ...report(), isDone: true, notes };
+}
+
+const passOrder = ['current', 'last-files', 'older'] as const;
+type Pass = (typeof passOrder)[number];
+
+function passOf(bucket: BucketRecord, { becomesCurrent, version }: Planned): Pass {
+  if (!becomesCurrent) return 'older';
+  return !version.isDeleteMarker && isLastFile(bucket, version.key) ? 'last-files' : 'current';
+}
+
+type Sending = CallOptions & {
+  readonly parts: UndoParts;
+  readonly bucket: BucketRecord;
+  readonly isWanted: (decision: Planned) => boolean;
+  readonly incomplete: IncompleteFolders;
+};
+type Outcomes = AsyncGenerator<[Planned, Outcome][]>;
+
+async function* sendAtOnce(plan: AsyncIterable<Decision>, { parts, bucket, isWanted, signal }: Sending): Outcomes {
+  for await (const restorations of inBatches(plan, isWanted, perBatch)) {
+    const results = await sendToHome(parts, bucket, { restorations }, { signal });
+    yield restorations.map((decision, at) => [decision, outcomeOf(results[at])]);
+  }
+}
+
+/** Sends last files in their original order. Sorting them by step would hide a rollback. */
+async function* sendLastFiles(plan: AsyncIterable<Decision>, sending: Sending): Outcomes {
+  const { parts, bucket, isWanted, incomplete, signal } = sending;
+  const stepOf = ({ version }: Planned) => roleOf(bucket, version.key).checkpoints.at(-1)?.step ?? 0;
+  for await (const files of inBatches(plan, isWanted, perSort)) {
+    files.sort((left, right) => left.version.modifiedAtMs - right.version.modifiedAtMs || stepOf(left) - stepOf(right));
+    for await (let batch of inBatches(files, isWanted, perBatch)) {
+      while (batch.length > 0) {
+        const { held = [], free = [] } = Object.groupBy(batch, ({ version }) =>
+          incomplete.holdsBack(version.key) ? 'held' : 'free',
+        );
+        yield held.map((decision) => [decision, { outcome: 'skipped', reason: heldBackReason }]);
+        const results = await sendToHome(parts, bucket, { restorations: free, isInOrder: true }, { signal });
+        // The home stops at the first failure, so the files after it are sent again.
+        batch = free.splice(results.filter(({ outcome }) => outcome === 'restored').length + 1);
+        yield free.map((decision, at) => [decision, outcomeOf(results[at])]);
+      }
+    }
+  }
+}
+
+type Outcome = Pick<UndoneVersion, 'outcome' | 'reason'>;
+
+function outcomeOf(result: Result | undefined): Outcome {
+  if (result?.outcome === 'restored') return { outcome: 'restored' };
+  return { outcome: 'failed', reason: result?.reason ?? 'it changed during the undo; another run judges it again' };
+}
+
+/**
+ * Catches up with the home, and with the other writers that answer. The rest need not be waited for, because a restored
+ * version cannot hide their writes.
+ */
+export function catchUpWithHome(parts: UndoParts, name: string, options: CallOptions): Promise<void> {
+  const attempt = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket)) return;
+    if (isWriter(bucket.sites)) await seeEarlierWrites(parts, bucket, options);
+    if (!isReplica(bucket)) return;
+    const { home } = bucket.sites;
+    await catchUpWith({ parts, bucket, site: home }, options).catch((cause: unknown) => {
+      if (!isSiteFailure(cause)) throw cause;
+      const advice = `If that site is lost, first run \`copyset failover ${name} --force\` here`;
+      const message = `This command needs site ${home}, the home of bucket ${name}. ${cause.message}. ${advice}`;
+      throw new CopysetError(cause.code, message, { cause });
+    });
+  };
+  return withCurrentRoles(parts, name, attempt, options);
+}
+
+/** Resolves with a warning if a site from which this site receives deletes does not answer. */
+async function catchUpWithAll(parts: UndoParts, name: string, options: CallOptions): Promise<string | undefined> {
+  const attempt = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket)) return;
+    for (const site of sourcesOf(bucket.sites)) await catchUpWith({ parts, bucket, site }, options);
+  };
+  try {
+    await withCurrentRoles(parts, name, attempt, options);
+    return undefined;
+  } catch (error) {
+    if (!isSiteFailure(error)) throw error;
+    const advice = 'Run the command again when the link works';
+    return `${error.message}. Deletes may still be on their way, and this site will keep their versions. ${advice}.`;
+  }
+}
+
+/** If the deletes may have been made in this site, says where they can be undone. */
+function whereElse(bucket: BucketRecord): string | undefined {
+  const { name } = bucket;
+  if (!isReplicated(bucket))
+    return `Only a replica keeps deleted versions, and bucket ${name} is not replicated. A backup may have them`;
+  if (isReplica(bucket) && !isWriter(bucket.sites)) return undefined;
+  const others = sitesOf(bucket.sites).filter((site) => site !== bucket.sites.self);
+  const where = `Run the same command in site ${others.join(' or ')}`;
+  return `The versions that were deleted in site ${bucket.sites.self} are kept by the other sites. ${where}`;
+}
+
+type Planned = Extract<Decision, { kind: 'restore' }>;
+
+async function* inBatches(
+  decisions: AsyncIterable<Decision> | Iterable<Decision>,
+  isWanted: (decision: Planned) => boolean,
+  max: typeof perBatch,
+): AsyncGenerator<Planned[]> {
+  let batch: Planned[] = [];
+  let recordBytes = 0;
+  let contentBytes = 0;
+  for await (const decision of decisions) {
+    if (decision.kind !== 'restore' || !isWanted(decision)) continue;
+    batch.push(decision);
+    recordBytes += versionCodec.encode(decision.version).byteLength;
+    contentBytes += decision.version.bytes;
+    if (batch.length < max.versions && recordBytes < max.recordBytes && contentBytes < max.contentBytes) continue;
+    yield batch;
+    batch = [];
+    recordBytes = 0;
+    contentBytes = 0;
+  }
+  if (batch.length > 0) yield batch;
+}
+
+/**
+ * Has the home commit the restorations. The home may have moved since the plan was made, which does no harm, because
+ * every restoration has its own condition.
+ */
+export function sendToHome(
+  parts: UndoParts,
+  planned: BucketRecord,
+  { restorations, isInOrder = false }: Pick<Batch, 'restorations' | 'isInOrder'>,
+  options: CallOptions,
+) {
+  const request = { restorations, isInOrder, keepsHistory: planned.versioning === 'enabled' };
+  const attempt = async (bucket: BucketRecord): Promise<readonly Result[]> => {
+    if (bucket.id !== planned.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
+    if (!isReplica(bucket)) return await parts.restorer.restore({ ...request, bucket }, options);
+    return (await askAbout({ parts, bucket, site: bucket.sites.home }, restoreAtHome, request, options)).results;
+  };
+  return withCurrentRoles(parts, planned.name, attempt, options);
+}

@@ -1,0 +1,264 @@
+/**
+ * The caller's end of the calls between sites. Each call has a connection to itself, so no call waits for another, and
+ * several bulk answers together fill a link with a long delay. Connections are kept for later calls.
+ */
+import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
+import type { Duplex } from 'node:stream';
+import type { SecureContext } from 'node:tls';
+import { abortedError, LinkedAbort, throwIfAborted } from '../../../../base/async/abort.ts';
+import { equalBytes } from '../../../../base/bytes.ts';
+import type { Clock } from '../../../../base/clock.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../../../base/errors.ts';
+import { http } from '../../../../base/node-http.ts';
+import type { Log } from '../../../../base/observe/log.ts';
+import { maxMessageBytes, type PeerCallOptions, type Peers } from '../../peers.ts';
+import { dial, type Route } from './dial.ts';
+import {
+  complete,
+  decodeError,
+  fields,
+  limitMethod,
+  newSecureContext,
+  plainBytes,
+  protocolVersion,
+  stallMs,
+} from './protocol.ts';
+import { piecesOf, unlessStalled } from './stall.ts';
+
+export type PeerClientOptions = {
+  readonly clock: Clock;
+  readonly log: Log;
+  /** This site's limit for the bulk answers of a peer, in bytes per second. */
+  readonly limitOf: (site: string) => number | undefined;
+  /** Returns the route to a site, or undefined if the site is not in the group. It is called again for every call. */
+  readonly findRoute: (site: string) => Route | undefined;
+};
+
+export type PeerClient = Peers & {
+  /** Closes all connections. Running and later calls reject with `closed`. */
+  close(): Promise<void>;
+};
+
+const maxIdleConnections = 128;
+/**
+ * An idle connection is closed after this many stall timeouts. The listener waits twice as long, so it never closes a
+ * connection just as a call begins to use it.
+ */
+const idleStalls = 2;
+/** Without a return to their favorite addresses, all callers would gather at a few nodes during a rolling restart. */
+const retryFavoriteMs = 5 * 60_000;
+
+/** Does not connect before the first call. */
+export function connectToPeers(options: PeerClientOptions): PeerClient {
+  const settings = { ...options, secureContext: newSecureContext() };
+  const pools = new Map<string, Pool>();
+  let isClosed = false;
+  return {
+    async *call(site, method, message, callOptions = {}) {
+      throwIfAborted(callOptions.signal);
+      if (isClosed) throw stopping();
+      if (message.byteLength > maxMessageBytes)
+        throw new CopysetError('request.too_large', `A "${method}" message has more than ${maxMessageBytes} bytes`);
+      const route = options.findRoute(site);
+      if (route === undefined)
+        throw new CopysetError('site.unreachable', `Site ${site} is not in the group`, { details: { site } });
+      const pool = pools.get(site) ?? new Pool(site, route, settings);
+      pools.set(site, pool);
+      pool.follow(route);
+      yield* pool.call(method, message, callOptions);
+    },
+    async close() {
+      isClosed = true;
+      for (const pool of pools.values()) pool.close();
+    },
+  };
+}
+
+function stopping(): CopysetError {
+  return new CopysetError('closed', 'The server is stopping');
+}
+
+type Settings = PeerClientOptions & { readonly secureContext: SecureContext };
+
+/**
+ * The connections to one site. They all lead to one of its nodes if possible, because each node applies the bandwidth
+ * limit separately.
+ */
+class Pool {
+  readonly #site: string;
+  readonly #settings: Settings;
+  readonly #closing = new AbortController();
+  #route: Route;
+  /** The address that new connections try first. */
+  #preferred: string | undefined;
+  /** The address that was left for the favorite. It is tried second, because all others may be unreachable. */
+  #left: string | undefined;
+  #triedFavorite: { readonly address: string; readonly atMs: number } | undefined;
+  #agent: Agent;
+  /** The agents that were replaced and may still have running calls. */
+  #retired: Agent[] = [];
+  #sentLimit: number | undefined;
+
+  constructor(site: string, route: Route, settings: Settings) {
+    this.#site = site;
+    this.#route = route;
+    this.#settings = settings;
+    this.#agent = this.#newAgent();
+  }
+
+  /** Stops using the connections that the route no longer describes. */
+  follow(route: Route): void {
+    const isSameKey = route.identity === this.#route.identity && equalBytes(route.key, this.#route.key);
+    this.#route = route;
+    if (!isSameKey || (this.#preferred !== undefined && !route.addresses.includes(this.#preferred)))
+      this.#prefer(undefined);
+    if (route.favorite !== undefined) this.#tryFavorite(route.favorite);
+  }
+
+  #tryFavorite(address: string): void {
+    const atMs = this.#settings.clock.monotonicMs();
+    if (this.#triedFavorite?.address === address && atMs - this.#triedFavorite.atMs < retryFavoriteMs) return;
+    this.#triedFavorite = { address, atMs };
+    const left = this.#preferred;
+    if (left === address) return;
+    this.#prefer(address);
+    this.#left = left;
+  }
+
+  async *call(method: string, message: Uint8Array, options: PeerCallOptions): AsyncGenerator<Uint8Array> {
+    const { clock } = this.#settings;
+    const { upload, reachMs = stallMs } = options;
+    using call = new LinkedAbort(options.signal);
+    const { signal } = call;
+    const patience = { clock, ms: stallMs, signal };
+    const agent = this.#agent;
+    const request = this.#begin(method, upload && message.byteLength);
+    if (upload === undefined) request.end(message);
+    else sendUpload(request, message, upload).catch((error: unknown) => call.abort(toCopysetError(error)));
+    let outcome: string | undefined;
+    try {
+      const response = await unlessStalled(responseTo(request), { ...patience, ms: reachMs });
+      for await (const piece of piecesOf(response, patience)) {
+        if (this.#settings.limitOf(this.#site) !== this.#sentLimit) void this.#sendLimit();
+        if (response.statusCode === 200) yield plainBytes(piece);
+      }
+      outcome = response.trailers[fields.outcome] ?? '';
+    } catch (cause) {
+      if (signal.aborted) throw abortedError(signal);
+      this.#avoid(agent);
+      throw this.#explain(cause as Error);
+    } finally {
+      if (outcome === undefined || !request.writableFinished) request.destroy();
+    }
+    if (outcome === complete) return;
+    const error = decodeError(outcome, this.#site);
+    // The node that answered may be cut off from the rest of its site.
+    if (isCopysetError(error, 'kv.unreachable', 'closed', 'not_serving', 'site.refused')) this.#avoid(agent);
+    throw error;
+  }
+
+  close(): void {
+    this.#closing.abort(stopping());
+    for (const agent of [this.#agent, ...this.#retired]) agent.destroy();
+  }
+
+  #begin(method: string, messageBytes: number | undefined): ClientRequest {
+    const limit = this.#settings.limitOf(this.#site);
+    this.#sentLimit = limit;
+    const headers = {
+      [fields.version]: protocolVersion,
+      ...(limit === undefined ? {} : { [fields.limit]: limit }),
+      ...(messageBytes === undefined ? {} : { [fields.messageBytes]: messageBytes }),
+    };
+    return http.request({ agent: this.#agent, method: 'POST', path: `/${method}`, headers });
+  }
+
+  /** Tells the site about a new limit, so that it applies to the answers that are running. */
+  async #sendLimit(): Promise<void> {
+    try {
+      await Array.fromAsync(this.call(limitMethod, new Uint8Array(0), {}));
+    } catch (error) {
+      this.#settings.log.debug('The new bandwidth limit will be sent with the next call', { site: this.#site, error });
+    }
+  }
+
+  #explain(cause: Error): CopysetError {
+    if (this.#closing.signal.aborted) return stopping();
+    if (isCopysetError(cause, 'site.refused', 'site.unreachable')) return cause;
+    const reason = isCopysetError(cause) ? cause.message : `the connection was lost: ${cause.message}`;
+    const details = { site: this.#site };
+    return new CopysetError('site.unreachable', `Cannot reach site ${this.#site} (${reason})`, { cause, details });
+  }
+
+  /**
+   * Drops the idle connections after a failure, because they are probably dead too. The next call tries the next
+   * address.
+   */
+  #avoid(failed: Agent): void {
+    if (failed === this.#agent) this.#prefer(this.#addresses()[1] ?? this.#preferred);
+  }
+
+  #addresses(): readonly string[] {
+    const { addresses } = this.#route;
+    const first = Math.max(0, addresses.indexOf(this.#preferred ?? ''));
+    const inTurn = [...addresses.slice(first), ...addresses.slice(0, first)];
+    return [...new Set([...inTurn.slice(0, 1), ...inTurn.filter((each) => each === this.#left), ...inTurn])];
+  }
+
+  /** Replaces the agent. The calls that are running continue, and their connections are closed afterwards. */
+  #prefer(address: string | undefined): void {
+    const old = this.#agent;
+    this.#preferred = address;
+    this.#left = undefined;
+    this.#agent = this.#newAgent();
+    old.keepSocketAlive = () => false;
+    for (const socket of Object.values(old.freeSockets).flat()) socket?.destroy();
+    this.#retired = [...this.#retired, old].filter(({ sockets }) => Object.keys(sockets).length > 0);
+  }
+
+  #newAgent(): Agent {
+    const agent = new http.Agent({
+      keepAlive: true,
+      maxFreeSockets: maxIdleConnections,
+      timeout: idleStalls * stallMs,
+    });
+    agent.createConnection = (_, created) => {
+      this.#dial(agent).then(
+        (socket) => created?.(null, socket),
+        (error: Error) => created?.(error, undefined as never),
+      );
+      return undefined;
+    };
+    return agent;
+  }
+
+  async #dial(agent: Agent): Promise<Duplex> {
+    const route = { ...this.#route, addresses: this.#addresses() };
+    const dialing = { ...this.#settings, timeoutMs: stallMs / 3, signal: this.#closing.signal };
+    const { address, socket } = await dial(this.#site, route, dialing);
+    if (agent !== this.#agent) {
+      if (!this.#retired.includes(agent)) this.#retired.push(agent);
+    } else if (address === route.addresses[0]) this.#preferred = address;
+    else this.#prefer(address);
+    return socket;
+  }
+}
+
+function responseTo(request: ClientRequest): Promise<IncomingMessage> {
+  return new Promise((resolve, reject) => request.on('error', reject).once('response', resolve));
+}
+
+/** Asks for the next piece only when the previous one has been copied. If the upload fails, the body never ends. */
+async function sendUpload(request: ClientRequest, message: Uint8Array, upload: AsyncIterable<Uint8Array>) {
+  let wake: () => void = () => undefined;
+  request.once('close', () => wake()).write(message);
+  for await (const piece of upload) {
+    if (request.destroyed) return;
+    await new Promise<void>((resolve) => {
+      wake = resolve;
+      request.write(piece, () => resolve());
+    });
+    if (request.destroyed) return;
+  }
+  request.end();
+}

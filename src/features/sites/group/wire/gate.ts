@@ -1,0 +1,97 @@
+/** Turns accepted sockets into authenticated ones. `Newcomers` limits the number and the duration of handshakes. */
+import type { Socket } from 'node:net';
+import { TLSSocket, type TLSSocketOptions } from 'node:tls';
+import { type Clock, settlesWithin } from '../../../../base/clock.ts';
+import { Handshakes } from '../../../../base/handshakes.ts';
+import { type Newcomer, Newcomers } from '../../../../base/newcomers.ts';
+import type { Log } from '../../../../base/observe/log.ts';
+import { closeOnError } from '../../../../base/tls-errors.ts';
+import { newSecureContext } from './protocol.ts';
+
+/**
+ * The time between the starts of two reads of the keys is a multiple of what a read takes. Strangers can cause these
+ * reads, but every new connection waits for one, and so does the client whose request it will carry.
+ */
+const refreshInterval = { factor: 4, minMs: 5, maxMs: 50 };
+
+/** What the other end of a connection has proven to know. */
+export type Proof = { readonly identity: string; readonly key: Uint8Array };
+
+type GateOptions = {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly handshakeMs: number;
+  readonly findKey: (identity: string) => Uint8Array | undefined;
+  readonly refreshKeys: () => Promise<void>;
+  readonly onSecure: (socket: TLSSocket, proof: Proof) => void;
+};
+
+export class Gate {
+  readonly #options: GateOptions;
+  readonly #secureContext = newSecureContext();
+  readonly #handshakes = new Handshakes();
+  readonly #newcomers: Newcomers;
+  /** Resolves when the next refresh may start. */
+  #pause: Promise<unknown> = Promise.resolve();
+  /** The refresh that has not started yet. All connections that arrive before it starts wait for it. */
+  #nextRefresh: Promise<void> | undefined;
+
+  constructor(options: GateOptions) {
+    this.#options = options;
+    this.#newcomers = new Newcomers(options.clock, options.handshakeMs);
+  }
+
+  /** The socket must be paused. Never rejects. */
+  async admit(socket: Socket): Promise<void> {
+    const { clock, handshakeMs } = this.#options;
+    const newcomer = this.#newcomers.add(socket);
+    // Errors need no handling, because a `close` event follows each one.
+    socket.on('error', () => undefined);
+    // The keys that are already known must keep working while the catalog does not answer.
+    await settlesWithin(this.#refresh(), handshakeMs / 10, { clock });
+    if (!socket.destroyed) this.#startTls(socket, newcomer);
+  }
+
+  close(): void {
+    this.#newcomers.closeAll();
+  }
+
+  /** The listener has no certificate, so the handshake succeeds only with a known key. */
+  #startTls(socket: Socket, newcomer: Newcomer): void {
+    let proof: Proof | undefined;
+    const pskCallback = (_: unknown, identity: string) => {
+      const key = this.#options.findKey(identity);
+      proof = key && { identity, key };
+      return key ?? null;
+    };
+    const options = { isServer: true, secureContext: this.#secureContext, pskCallback };
+    const secure = new TLSSocket(socket, options as TLSSocketOptions);
+    closeOnError(secure);
+    this.#handshakes.begin(socket);
+    secure.on('keylog', () => this.#handshakes.noteWork(socket));
+    secure.once('secure', () => {
+      this.#handshakes.end(socket);
+      if (proof === undefined || !secure.isSessionReused()) return void secure.destroy();
+      newcomer.admit();
+      this.#options.onSecure(secure, proof);
+    });
+  }
+
+  #refresh(): Promise<void> {
+    const { clock, log, refreshKeys } = this.#options;
+    this.#nextRefresh ??= this.#pause.then(() => {
+      this.#nextRefresh = undefined;
+      const beganAtMs = clock.monotonicMs();
+      const done = refreshKeys().catch((error: unknown) => log.debug('Cannot read the keys of other sites', { error }));
+      this.#pause = done.then(() => clock.sleep(pauseAfter(clock.monotonicMs() - beganAtMs)));
+      return done;
+    });
+    return this.#nextRefresh;
+  }
+}
+
+function pauseAfter(tookMs: number): number {
+  const { factor, minMs, maxMs } = refreshInterval;
+  const intervalMs = Math.min(maxMs, Math.max(minMs, factor * tookMs));
+  return Math.max(0, intervalMs - tookMs);
+}

@@ -1,0 +1,336 @@
+/**
+ * Wraps the object store, so that requests to a replicated bucket wait for other sites where its roles demand that.
+ *
+ * - A site that has just started first hears from the other sites, because it may have been replaced or restored.
+ * - A write waits while the home moves.
+ * - No request is served from a copy that is known to be wrong: a copy that was restored, is being scanned, or lacks a
+ *   write that this site has forwarded (unseen-writes.ts).
+ * - After a write, the standby confirms it. That includes a write that has changed nothing or has failed its condition,
+ *   because its answer reveals a state that the standby may lack.
+ * - A standby that keeps failing must also confirm before an upload. The log keeps the data of failed writes for it, so
+ *   clients that retry would otherwise fill the home's disks. A delete goes ahead, because it can mend a stopped link.
+ * - With `readsLatest`, a replica catches up before a read, and a home has the standby confirm after it.
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import type { CheckpointInfo, CheckpointPage, LatestCheckpoint } from '../../../base/checkpoints/contract.ts';
+import { deadline } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { BucketChangeOptions } from '../../../base/notifications.ts';
+import type { Wrapper } from '../../../base/wrapper.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
+import {
+  isReplica,
+  isReplicated,
+  isWriter,
+  type ReplicatedBucket,
+  readOwnReport,
+  requireHome,
+  sourcesOf,
+} from '../../../store/catalog/replicated.ts';
+import { readRecord } from '../../../store/catalog/stored.ts';
+import { findUnseenWrite, type Keys } from '../../../store/catalog/unseen-writes.ts';
+import { bucketInfo } from '../../../store/object/info.ts';
+import type { BucketChange, BucketInfo, ObjectPath, ObjectStore, WriteOptions } from '../../../store/object/store.ts';
+import { isSiteFailure } from '../peers.ts';
+import { hasKeptHistory } from '../protocol/core/roles.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { withCurrentRoles } from '../roles/agree.ts';
+import type { CatchUp } from '../roles/catch-up.ts';
+import { enableObjectLock } from '../roles/enable-object-lock.ts';
+import { mayAnswer } from '../roles/link-reports.ts';
+import type { RoleExchange } from '../roles/role-exchange.ts';
+import type { DataSender } from './standby/data-sender.ts';
+
+export type GuardParts = SiteParts & {
+  readonly catchUp: CatchUp;
+  readonly exchange: RoleExchange;
+  readonly sender: DataSender;
+};
+
+const maxHoldMs = 5_000;
+const holdPollMs = 20;
+const unseenPollMs = 100;
+const maxWriteDelayMs = 2_000;
+
+const below = (bucket: string, prefix: string) => ({ bucket, key: prefix, isPrefix: true });
+const source = ({ bucket, key }: ObjectPath) => ({ bucket, key, isForCopy: true });
+const adding = ({ bucket, key }: ObjectPath) => ({ bucket, key, addsData: true });
+const checkpointAt = (bucket: string, path: string) => ({ bucket, key: path, isPrefix: path.endsWith('/') });
+
+export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<ObjectStore> {
+  // A site that is in no group skips the guard, which saves a read of the bucket's record in each request.
+  const read = <T>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
+    parts.exchange.isAlone ? work() : guardRead(parts, target, work, { signal });
+  const search = <T extends Found>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
+    parts.exchange.isAlone ? work() : guardSearch(parts, target, work, { signal });
+  const write = <T>(target: Omit<Write, 'decides'>, { signal, condition }: WriteOptions = {}, work: () => Promise<T>) =>
+    guardWrite(parts, { ...target, decides: condition !== undefined }, work, { signal });
+  const decide = <T>(bucket: string, { signal }: CallOptions = {}, work: () => Promise<T>) =>
+    guardWrite(parts, { bucket, decides: true }, work, { signal });
+  return {
+    // Requests begin with this call, so they are guarded even on a node that has not read its new group yet.
+    headBucket: async (bucket, options) => {
+      const info = await store.headBucket(bucket, options);
+      if (info.sites !== undefined) parts.exchange.noteReplicatedBucket();
+      return info;
+    },
+    get: (bucket, key, options) => read({ bucket, key }, options, () => store.get(bucket, key, options)),
+    head: (bucket, key, options) => read({ bucket, key }, options, () => store.head(bucket, key, options)),
+    list: (bucket, query, options) =>
+      read(below(bucket, query.prefix), options, () => store.list(bucket, query, options)),
+    listVersions: (bucket, query, options) =>
+      read(below(bucket, query.prefix), options, () => store.listVersions(bucket, query, options)),
+    listLocks: (bucket, query, options) =>
+      read(below(bucket, query.prefix), options, () => store.listLocks(bucket, query, options)),
+    listCheckpoints: (bucket, query, options) =>
+      search(below(bucket, query.prefix), options, () => store.listCheckpoints(bucket, query, options)),
+    latestCheckpoint: (bucket, run, options) =>
+      search(below(bucket, run), options, () => store.latestCheckpoint(bucket, run, options)),
+    checkpointProgress: (bucket, path, options) =>
+      read(checkpointAt(bucket, path), options, () => store.checkpointProgress(bucket, path, options)),
+    copyPart: (from, to, options) => read(source(from), options, () => store.copyPart(from, to, options)),
+    copy: (from, to, options) =>
+      read(source(from), options, () => write(adding(to), options, () => store.copy(from, to, options))),
+    put: (bucket, key, object, options) =>
+      write(adding({ bucket, key }), options, () => store.put(bucket, key, object, options)),
+    delete: (bucket, key, options) => write({ bucket, key }, options, () => store.delete(bucket, key, options)),
+    completeUpload: (upload, completion, options) =>
+      write(adding(upload), options, () => store.completeUpload(upload, completion, options)),
+    createUpload: async (bucket, key, options) => {
+      await admit(parts, { bucket, decides: options.fence !== undefined }, { signal: options.signal });
+      return await store.createUpload(bucket, key, options);
+    },
+    changeObject: (bucket, key, change, options) =>
+      decide(bucket, options, () => store.changeObject(bucket, key, change, options)),
+    acquireLock: (lock, options) => decide(lock.bucket, options, () => store.acquireLock(lock, options)),
+    renewLock: (lock, options) => decide(lock.bucket, options, () => store.renewLock(lock, options)),
+    releaseLock: (lock, options = {}) => decide(lock.bucket, options, () => store.releaseLock(lock, options)),
+    changeBucket: (bucket, change, options) =>
+      decide(bucket, options, () => changeBucket(parts, store, { name: bucket, change }, options ?? {})),
+    // An open upload exists only in the site where it began.
+    putPart: store.putPart,
+    abortUpload: store.abortUpload,
+    listParts: store.listParts,
+    listUploads: store.listUploads,
+    // A new bucket is not replicated yet, and the store refuses to delete a replicated one.
+    createBucket: store.createBucket,
+    deleteBucket: store.deleteBucket,
+    // As with `headBucket`, a site reads settings and keys from its own copy, even while it is cut off.
+    listBuckets: store.listBuckets,
+    listCheckpointRules: store.listCheckpointRules,
+    freeQuota: store.freeQuota,
+    findKeyChain: store.findKeyChain,
+    // The other site and the mirror use guarded stores themselves.
+    forward: store.forward,
+    askMirror: store.askMirror,
+    openPlan: store.openPlan,
+    // The limits of teams concern no bucket.
+    payForRequest: store.payForRequest,
+    payForBody: store.payForBody,
+    payForBytes: store.payForBytes,
+    chargeRequests: store.chargeRequests,
+    takeUploadTurn: store.takeUploadTurn,
+  };
+}
+
+/** Changes the bucket's settings. Turning object lock on in a replicated bucket needs all its sites. */
+async function changeBucket(
+  parts: GuardParts,
+  store: ObjectStore,
+  { name, change }: { readonly name: string; readonly change: BucketChange },
+  options: BucketChangeOptions,
+): Promise<BucketInfo> {
+  const { objectLock, ...rest } = change;
+  if (objectLock === undefined) return await store.changeBucket(name, change, options);
+  if (Object.keys(rest).length > 0) await store.changeBucket(name, rest, options);
+  const enable = async (bucket: BucketRecord) =>
+    isReplicated(bucket) && bucket.objectLock === undefined
+      ? bucketInfo(await enableObjectLock(parts, bucket, objectLock, options))
+      : await store.changeBucket(name, { objectLock }, options);
+  return await withCurrentRoles(parts, name, enable, options);
+}
+
+async function findReplicated({ context }: SiteParts, name: string, options: CallOptions) {
+  const bucket = (await readRecord(context.kv, bucketCodec, bucketKey(name), options))?.record;
+  return bucket !== undefined && isReplicated(bucket) ? bucket : undefined;
+}
+
+/** `isForCopy` marks the source of a copy. That read cannot be forwarded, because the copy may go to another bucket. */
+type Read = Keys & { readonly bucket: string; readonly isForCopy?: boolean };
+
+async function guardRead<T>(parts: GuardParts, read: Read, work: () => Promise<T>, options: CallOptions) {
+  let bucket = await findForRead(parts, read.bucket, options);
+  // A replica that only follows has no writes of its own, so the home can answer a read of a key with an unseen write.
+  // `requireHome` throws the error that makes the S3 API forward the read.
+  if (bucket && onlyFollows(bucket) && read.isForCopy !== true && findUnseenWrite(bucket, read)) requireHome(bucket);
+  bucket = await waitUntilSeen(parts, bucket, read, options);
+  return await readCopy(parts, bucket, work, options);
+}
+
+type Found = LatestCheckpoint | CheckpointPage;
+
+/**
+ * Guards a search for checkpoints. An unseen write does not send it to the home, which could name a step that has not
+ * arrived here. The search waits only if such a write may have changed a checkpoint that it has found complete.
+ */
+async function guardSearch<T extends Found>(
+  parts: GuardParts,
+  read: Read,
+  work: () => Promise<T>,
+  options: CallOptions,
+) {
+  const bucket = await findForRead(parts, read.bucket, options);
+  const found = await readCopy(parts, bucket, work, options);
+  if (bucket === undefined) return found;
+  const mayHaveChanged = ({ url }: CheckpointInfo) =>
+    findUnseenWrite(bucket, checkpointAt(bucket.name, url.slice(`s3://${bucket.name}/`.length))) !== undefined;
+  if (!completeIn(found).some(mayHaveChanged)) return found;
+  return await readCopy(parts, await waitUntilSeen(parts, bucket, read, options), work, options);
+}
+
+function completeIn(found: Found): readonly CheckpointInfo[] {
+  if ('checkpoints' in found) return found.checkpoints.filter(({ state }) => state === 'complete');
+  return found.outcome === 'found' ? [found.checkpoint] : [];
+}
+
+/** Runs a read on this site's copy, if that can be trusted. `found` is undefined unless the bucket is replicated. */
+async function readCopy<T>(
+  parts: GuardParts,
+  found: ReplicatedBucket | undefined,
+  work: () => Promise<T>,
+  options: CallOptions,
+) {
+  if (found !== undefined) requireTrustedCopy(found);
+  if (found?.sites.readsLatest !== true) return await work();
+  const { name } = found;
+  await parts.exchange.waitForSites(found, { needsAnswers: false }, options);
+  const catchUp = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket)) return undefined;
+    requireTrustedCopy(bucket);
+    await parts.catchUp.withSources(bucket, options);
+    return bucket;
+  };
+  const before = await withCurrentRoles(parts, name, catchUp, options);
+  return await settled(parts, { name, before }, work, options);
+}
+
+/** Resolves with the bucket if it is replicated. A home or writer that has just started first hears from the others. */
+async function findForRead(parts: GuardParts, name: string, options: CallOptions) {
+  const { contacts } = parts.exchange;
+  const bucket = await findReplicated(parts, name, options);
+  if (bucket === undefined || onlyFollows(bucket)) return bucket;
+  const hasWaited = await parts.exchange.waitForSites(bucket, { needsAnswers: false }, options);
+  return hasWaited || contacts !== parts.exchange.contacts ? await findReplicated(parts, name, options) : bucket;
+}
+
+function onlyFollows(bucket: ReplicatedBucket): boolean {
+  return isReplica(bucket) && !isWriter(bucket.sites);
+}
+
+/**
+ * Throws if this copy was restored or is being scanned. It may then have deleted objects, or lack acknowledged ones.
+ */
+function requireTrustedCopy(bucket: ReplicatedBucket): void {
+  if (bucket.sites.isIncomplete === true || bucket.sites.hold === 'restored') requireHome(bucket);
+}
+
+/** Resolves with the bucket's record once no unseen write concerns the keys. Rejects if that takes too long. */
+async function waitUntilSeen(parts: GuardParts, found: ReplicatedBucket | undefined, keys: Keys, options: CallOptions) {
+  const { clock } = parts.context;
+  const endMs = clock.monotonicMs() + maxHoldMs;
+  for (let bucket = found; bucket !== undefined; bucket = await findReplicated(parts, bucket.name, options)) {
+    const unseen = findUnseenWrite(bucket, keys);
+    if (unseen === undefined) return bucket;
+    if (clock.monotonicMs() >= endMs) {
+      const problem = `This request depends on a write that site ${unseen.site} has made for this site`;
+      throw new CopysetError('site.unreachable', `${problem}, and that write has not arrived here yet; try again`);
+    }
+    await clock.sleep(unseenPollMs, options);
+  }
+  return undefined;
+}
+
+/** `decides` is true for a write that only the home may make, such as a conditional write. */
+type Write = { readonly bucket: string; readonly key?: string; readonly decides: boolean; readonly addsData?: boolean };
+
+export async function guardWrite<T>(parts: GuardParts, write: Write, work: () => Promise<T>, options: CallOptions) {
+  const before = await admit(parts, write, options);
+  if (write.addsData === true && before !== undefined && parts.catchUp.isStandbyFailing(before))
+    await confirm(parts, { name: write.bucket, before }, options);
+  if (before?.sites.readsLatest === true && isWriter(before.sites)) await seeEarlierWrites(parts, before, options);
+  return await settled(parts, { name: write.bucket, before }, work, options);
+}
+
+/**
+ * Waits until the write may begin, and resolves with the bucket if it is replicated. The store itself refuses a write
+ * that this site may not make.
+ */
+async function admit(parts: GuardParts, { bucket: name, key, decides }: Write, options: CallOptions) {
+  const { clock } = parts.context;
+  const { contacts } = parts.exchange;
+  let bucket = parts.exchange.isAlone ? undefined : await findReplicated(parts, name, options);
+  if (bucket === undefined) return undefined;
+  const hasWaited = await parts.exchange.waitForSites(bucket, { needsAnswers: decides }, options);
+  if (hasWaited || contacts !== parts.exchange.contacts) bucket = await findReplicated(parts, name, options);
+  const endMs = clock.monotonicMs() + maxHoldMs;
+  while (bucket?.sites.hold !== undefined && bucket.sites.hold !== 'restored' && clock.monotonicMs() < endMs) {
+    await clock.sleep(holdPollMs, options);
+    bucket = await findReplicated(parts, name, options);
+  }
+  if (bucket === undefined || key === undefined) return bucket;
+  const { sites } = bucket;
+  const isMadeHere = sites.home === sites.self || (isWriter(sites) && !decides);
+  return isMadeHere ? await waitUntilSeen(parts, bucket, { key }, options) : bucket;
+}
+
+/**
+ * A client that has written in another site expects its next write to replace the earlier write. So a writer catches up
+ * first, but only with the sites that it can reach, because it must accept writes during a partition.
+ */
+export async function seeEarlierWrites(
+  parts: GuardParts,
+  bucket: ReplicatedBucket,
+  options: CallOptions,
+): Promise<void> {
+  const { kv, clock } = parts.context;
+  using limit = deadline(clock, maxWriteDelayMs, 'catching up before a write', options);
+  const catchUp = async (site: string) => {
+    const report = await readOwnReport(kv, bucket, site, options);
+    if (report !== undefined && !mayAnswer(report.record, parts.wallMs())) return;
+    await parts.catchUp.withSite(bucket, site, limit).catch((error: unknown) => {
+      if (!isSiteFailure(error) && !isCopysetError(error, 'conflict')) throw error;
+    });
+  };
+  await Promise.all(sourcesOf(bucket.sites).map(catchUp));
+}
+
+type Request = { readonly name: string; readonly before: ReplicatedBucket | undefined };
+
+/** Runs the work, and holds back its result until that can be trusted. */
+async function settled<T>(parts: GuardParts, request: Request, work: () => Promise<T>, options: CallOptions) {
+  const result = await work().catch(async (error: unknown) => {
+    if (isCopysetError(error, 'not_found', 'precondition_failed', 'object.locked'))
+      await confirm(parts, request, options);
+    throw error;
+  });
+  await confirm(parts, request, options);
+  return result;
+}
+
+/**
+ * Waits until the standby has the result, and throws if this site's copy was replaced or restored during the request.
+ * The roles are read after the work, because the bucket may have got a standby while a long upload was running.
+ */
+async function confirm(parts: GuardParts, { name, before }: Request, options: CallOptions): Promise<void> {
+  // A site that is still in no group reads nothing more, so a failing catalog cannot fail a write that is durable.
+  if (before === undefined && (parts.exchange.isAlone || !(await findReplicated(parts, name, options)))) return;
+  const wait = async (bucket: BucketRecord) => {
+    const { sites } = bucket;
+    if (sites === undefined) return;
+    if (sites.hold === 'restored' || (before !== undefined && !hasKeptHistory(before.sites, sites)))
+      throw new CopysetError('site.unreachable', `This site stopped serving bucket ${name} during the request`);
+    if (isReplicated(bucket)) await parts.catchUp.waitForStandby(bucket, options);
+  };
+  await withCurrentRoles(parts, name, wait, options);
+}

@@ -1,0 +1,79 @@
+/** Wraps the object store, so that its writes send their data to the standby first. data-sender.ts explains why. */
+
+import type { Wrapper } from '../../../../base/wrapper.ts';
+import type { ObjectPath, ObjectStore, PartInfo, UploadPath, WriteOptions } from '../../../../store/object/store.ts';
+import type { GuardParts } from '../guard.ts';
+import type { PartSender } from './part-sender.ts';
+import { WriteTransfer } from './write-transfer.ts';
+
+export function sendDataFirst(
+  parts: GuardParts & { readonly partSender: PartSender },
+  store: ObjectStore,
+): Wrapper<ObjectStore> {
+  const { sender, partSender, exchange } = parts;
+  const write = async <O extends WriteOptions, T>(path: ObjectPath, options: O, work: (options: O) => Promise<T>) => {
+    if (exchange.isAlone) return await work(options);
+    using toStandby = new WriteTransfer(parts, sender, path);
+    return await work({ ...options, toStandby });
+  };
+  const sendPart = (upload: UploadPath, part: PartInfo) => {
+    if (!exchange.isAlone) partSender.add(upload, part);
+    return part;
+  };
+  const forgetParts = ({ bucket, id }: UploadPath) => {
+    if (!exchange.isAlone) sender.forget(bucket, id);
+  };
+  return {
+    put: (bucket, key, object, options = {}) =>
+      write({ bucket, key }, options, (all) => store.put(bucket, key, object, all)),
+    copy: (from, to, options = {}) => write(to, options, (all) => store.copy(from, to, all)),
+    putPart: async (upload, number, body, options) => {
+      const part = await store.putPart(upload, number, body, options);
+      return options?.isScratch === true ? part : sendPart(upload, part);
+    },
+    copyPart: async (from, to, options) => sendPart(to, await store.copyPart(from, to, options)),
+    completeUpload: async (upload, completion, options = {}) => {
+      const info = await write(upload, options, (all) => store.completeUpload(upload, completion, all));
+      forgetParts(upload);
+      return info;
+    },
+    abortUpload: async (upload, options) => {
+      await store.abortUpload(upload, options);
+      forgetParts(upload);
+    },
+    // These writes store no blocks.
+    createBucket: store.createBucket,
+    changeBucket: store.changeBucket,
+    deleteBucket: store.deleteBucket,
+    delete: store.delete,
+    changeObject: store.changeObject,
+    createUpload: store.createUpload,
+    acquireLock: store.acquireLock,
+    renewLock: store.renewLock,
+    releaseLock: store.releaseLock,
+    // These calls write nothing to this store.
+    headBucket: store.headBucket,
+    freeQuota: store.freeQuota,
+    listBuckets: store.listBuckets,
+    findKeyChain: store.findKeyChain,
+    get: store.get,
+    head: store.head,
+    list: store.list,
+    listVersions: store.listVersions,
+    listParts: store.listParts,
+    listUploads: store.listUploads,
+    listLocks: store.listLocks,
+    listCheckpointRules: store.listCheckpointRules,
+    listCheckpoints: store.listCheckpoints,
+    latestCheckpoint: store.latestCheckpoint,
+    checkpointProgress: store.checkpointProgress,
+    payForRequest: store.payForRequest,
+    payForBody: store.payForBody,
+    payForBytes: store.payForBytes,
+    chargeRequests: store.chargeRequests,
+    takeUploadTurn: store.takeUploadTurn,
+    forward: store.forward,
+    askMirror: store.askMirror,
+    openPlan: store.openPlan,
+  };
+}

@@ -1,0 +1,115 @@
+/**
+ * Sends the data of one write to the standby. A client waits for the answer to a PUT for about a minute, and nothing
+ * can be sent to it meanwhile. So its body is read only as fast as the link carries it, and little is left at the end.
+ */
+import { type CallOptions, LinkedAbort, raceAbort } from '../../../../base/async/abort.ts';
+import { newId, type UploadId } from '../../../../base/ids.ts';
+import { findBucket } from '../../../../store/catalog/buckets.ts';
+import type { PendingBlock, SizedContent, StandbyTransfer } from '../../../../store/object/standby-transfer.ts';
+import type { ObjectPath } from '../../../../store/object/store.ts';
+import type { SiteParts } from '../../protocol/parts.ts';
+import type { DataSender } from './data-sender.ts';
+import { windowBytes } from './messages.ts';
+
+/** The body is read ahead of the standby by at most the bytes that the link carries in this time, on average. */
+const maxLeadMs = 2_000;
+const partNumbers = 2 ** 16;
+
+type Sending = { readonly bytes: number; readonly stored: Promise<void> };
+
+/** Dispose of the transfer when its write has ended. */
+export class WriteTransfer implements StandbyTransfer, Disposable {
+  readonly #parts: SiteParts;
+  readonly #sender: DataSender;
+  readonly #path: ObjectPath;
+  #id: UploadId | undefined;
+  /** The field is set when the first early part is sent. `abort` cancels the unfinished parts when the write ends. */
+  #running: { readonly abort: LinkedAbort; readonly sinceMs: number } | undefined;
+  /** Short blocks wait here until they fill an early part together. */
+  #gathered: PendingBlock[] = [];
+  readonly #sending: Sending[] = [];
+  #sentParts = 0;
+  #storedBytes = 0;
+  #waitedMs = 0;
+  #waitsSinceMs: number | undefined;
+
+  /** For the completion of a multipart upload, `path` has the upload's id. */
+  constructor(parts: SiteParts, sender: DataSender, path: ObjectPath & { readonly id?: UploadId }) {
+    this.#parts = parts;
+    this.#sender = sender;
+    this.#path = path;
+    this.#id = path.id;
+  }
+
+  async pace(block: PendingBlock, options: CallOptions): Promise<void> {
+    const { kv, clock } = this.#parts.context;
+    const { record: bucket } = await findBucket(kv, this.#path.bucket, options);
+    if (this.#sender.standbyOf(bucket) === undefined) return;
+    this.#gathered.push(block);
+    if (totalBytes(this.#gathered) < bucket.blockBytes) return;
+    this.#running ??= { abort: new LinkedAbort(options.signal), sinceMs: clock.monotonicMs() };
+    const blocks = this.#gathered.splice(0);
+    const stored = this.#sendBlocks(blocks, this.#running.abort);
+    // The promise is awaited later, unless the write fails first.
+    stored.catch(() => undefined);
+    this.#sending.push({ bytes: totalBytes(blocks), stored });
+    const bytesPerMs = this.#storedBytes / Math.max(1, clock.monotonicMs() - this.#running.sinceMs);
+    await this.#waiting(() => this.#drainTo(Math.min(windowBytes, bytesPerMs * maxLeadMs), options));
+  }
+
+  async finish(content: SizedContent, options: CallOptions): Promise<void> {
+    if (content.bytes <= this.#parts.limits.maxBytesAfterCommit) return;
+    await this.#waiting(async () => {
+      await this.#drainTo(0, options);
+      // Writes of the same content need different numbers, because the link uses up one early part for each version.
+      const number = this.#parts.context.random.integer(partNumbers);
+      await this.#send(content, { number, isWhole: true }, options);
+    });
+  }
+
+  waitedMs(): number {
+    const nowMs = this.#parts.context.clock.monotonicMs();
+    return this.#waitedMs + nowMs - (this.#waitsSinceMs ?? nowMs);
+  }
+
+  [Symbol.dispose](): void {
+    if (this.#running === undefined) return;
+    using abort = this.#running.abort;
+    abort.abort(undefined);
+    if (this.#id !== undefined) this.#sender.forget(this.#path.bucket, this.#id);
+  }
+
+  async #sendBlocks(pending: readonly PendingBlock[], { signal }: CallOptions): Promise<void> {
+    const number = ++this.#sentParts % partNumbers;
+    const blocks = await Promise.all(pending.map(({ written }) => written));
+    const content = { classId: (pending[0] as PendingBlock).classId, blocks, bytes: totalBytes(pending) };
+    await this.#send(content, { number, isWhole: false }, { signal });
+    this.#storedBytes += content.bytes;
+  }
+
+  #send(content: SizedContent, part: { readonly number: number; readonly isWhole: boolean }, options: CallOptions) {
+    const { bucket, key } = this.#path;
+    this.#id ??= newId<UploadId>(this.#parts.context.random);
+    const { classId, blocks, manifest, manifestDepth, bytes } = content;
+    const data = { ...part, transfer: this.#id, key, classId, blocks, manifest, manifestDepth, bytes };
+    return this.#sender.send(bucket, data, { signal: options.signal, hasProgress: this.#storedBytes > 0 });
+  }
+
+  async #drainTo(bytes: number, { signal }: CallOptions): Promise<void> {
+    while (totalBytes(this.#sending) > bytes) await raceAbort((this.#sending.shift() as Sending).stored, signal);
+  }
+
+  async #waiting(work: () => Promise<void>): Promise<void> {
+    this.#waitsSinceMs = this.#parts.context.clock.monotonicMs();
+    try {
+      await work();
+    } finally {
+      this.#waitedMs = this.waitedMs();
+      this.#waitsSinceMs = undefined;
+    }
+  }
+}
+
+function totalBytes(items: readonly { readonly bytes: number }[]): number {
+  return items.reduce((sum, { bytes }) => sum + bytes, 0);
+}

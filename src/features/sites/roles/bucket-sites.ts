@@ -1,0 +1,217 @@
+/**
+ * Decides which sites have a bucket, and in which roles. The home changes the roles and tells the other sites at once.
+ * A change that weakens a guarantee needs `force`. No change of the sites ever deletes an object.
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { counted } from '../../../base/counted.ts';
+import { CopysetError, isCopysetError, needsForce } from '../../../base/errors.ts';
+import { newId } from '../../../base/ids.ts';
+import { planNewBucket } from '../../../store/catalog/bucket-count.ts';
+import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
+import { isEmpty } from '../../../store/catalog/buckets.ts';
+import { requireNoRules } from '../../../store/catalog/checkpoints.ts';
+import { removesOnlyAtHome } from '../../../store/catalog/object-lock.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
+import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
+import { linkKey, linkReportKey } from '../../../store/catalog/records/link.ts';
+import { isReplica, isReplicated, requireHome, sitesOf, sourcesOf } from '../../../store/catalog/replicated.ts';
+import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
+import { checkBucketName } from '../../../store/object/names.ts';
+import { ask, type GroupView, isMember, isSiteFailure, type Peer } from '../peers.ts';
+import { changedRoles, checkRoles, guaranteesLost } from '../protocol/core/change-roles.ts';
+import {
+  hasSameSiteRole,
+  haveSameRoles,
+  isOnlyBehindUnder,
+  onlyRoles,
+  takesBack,
+  ticketOf,
+} from '../protocol/core/roles.ts';
+import { offerBucket } from '../protocol/messages.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { independentCopy, nameTaken, replicatedElsewhere, rolesChanged } from '../protocol/problems.ts';
+import type { ForcedOptions, RoleChange } from '../replication.ts';
+import { withCurrentRoles } from './agree.ts';
+import { releaseStandby, standbyRisks } from './arbiter.ts';
+import { catchUpWith } from './catch-up.ts';
+import { requireSites } from './enable-object-lock.ts';
+import { adoptNewerRoles, changeSites, storeSites } from './store-roles.ts';
+
+type Request = { readonly group: GroupView; readonly name: string; readonly change: RoleChange };
+
+/** See `Replication.replicate`. If it is interrupted, the same call finishes the work. */
+export function setRoles(parts: SiteParts, request: Request, options: ForcedOptions): Promise<void> {
+  const attempt = (record: BucketRecord) => trySetRoles(parts, record, request, options);
+  return withCurrentRoles(parts, request.name, attempt, { signal: options.signal });
+}
+
+async function trySetRoles(
+  parts: SiteParts,
+  record: BucketRecord,
+  { group, change }: Request,
+  { force, ...options }: ForcedOptions,
+): Promise<void> {
+  const { context, peers } = parts;
+  const plan = (bucket: BucketRecord) => {
+    checkHome(bucket);
+    const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(context.random) });
+    checkRoles(sites, { group, change, hasArbiter: parts.arbiter !== undefined });
+    if (sites.writers !== undefined) requireNoRules(bucket);
+    return sites;
+  };
+  // A site that has left the group gets nothing anyway, so nothing is lost if a list of sites leaves it out.
+  const lossesOf = ({ name, sites: own }: BucketRecord, next: BucketSites) =>
+    guaranteesLost(name, own && { ...own, replicas: own.replicas.filter((site) => isMember(group, site)) }, next);
+  const planned = plan(record);
+  if (!isReplicated(record)) await requireRoom(parts, group.self, options);
+  const added = planned.replicas.filter((site) => record.sites?.replicas.includes(site) !== true);
+  // Existing replicas get the offer too, in case an earlier call was interrupted. They need not be reachable, unless
+  // the change turns on `readsLatest`: a replica that missed that would go on serving stale reads.
+  const needsAll = planned.readsLatest === true && record.sites?.readsLatest !== true && force !== true;
+  // `force` overrules an independent copy only if the command lists the sites. An operator who forces the removal of a
+  // standby does not mean to give up such a copy.
+  const overrulesCopies = force === true && change.sites !== undefined;
+  const offerTo = (site: string, bucket: BucketRecord, onlyChecks: boolean) =>
+    ask({ peers, site }, offerBucket, { bucket, onlyChecks, force: overrulesCopies }, options).catch(
+      (error: unknown) => {
+        // A new replica must accept. An existing replica may be unreachable, and its refusal counts only if the command
+        // names it.
+        const isNeeded = needsAll || added.includes(site);
+        const isNamed = change.sites !== undefined || site === change.standby;
+        if (isNeeded || !isCopysetError(error) || (isNamed && error.code !== 'site.unreachable')) throw error;
+      },
+    );
+  const offerToAll = (bucket: BucketRecord, onlyChecks: boolean) =>
+    Promise.all(planned.replicas.map((site) => offerTo(site, bucket, onlyChecks)));
+  const checkOffers = () => offerToAll({ ...record, sites: planned }, true);
+  const losses = force === true ? [] : lossesOf(record, planned);
+  if (losses.length > 0) {
+    // The refusal names everything that `--force` would accept.
+    const refusals = await checkOffers().then(() => [], sentencesOfRefusal);
+    const risks = await standbyRisks(parts, record, planned, options);
+    throw needsForce([...losses, ...risks, ...refusals]);
+  }
+  await checkOffers();
+  if (removesOnlyAtHome(record)) await requireSites(parts, added, options);
+  const drained = await collectWrites(parts, record, planned, { ...options, force });
+  const transition = async (bucket: BucketRecord) => {
+    const sites = plan(bucket);
+    if (bucket.sites !== undefined && haveSameRoles(bucket.sites, sites)) return undefined;
+    // Object lock was turned on meanwhile, so the command must begin again and raise the levels of the new sites.
+    if (removesOnlyAtHome(bucket) && !removesOnlyAtHome(record)) throw rolesChanged(bucket.name);
+    // A site may have become a writer since the bucket was read, and its writes have not been collected.
+    const isCollected = drained !== undefined && hasSameSiteRole(drained, bucket.sites);
+    const hasUncollected = !isCollected && leavingWriters(bucket, sites).length > 0;
+    if (force !== true && (hasUncollected || lossesOf(bucket, sites).length > 0)) throw rolesChanged(bucket.name);
+    // A suspension is one step of many in a failover, so its `force` does not extend to the arbiter.
+    const overrulesArbiter = force === true && change.suspendsStandby !== true;
+    if (isReplicated(bucket)) await releaseStandby(parts, bucket, sites, { ...options, force: overrulesArbiter });
+    return { sites };
+  };
+  await offerToAll(await storeSites(parts, record, transition, options), false);
+}
+
+async function requireRoom({ context, limits }: SiteParts, { name }: Peer, options: CallOptions): Promise<void> {
+  if ((await context.buckets.where(isReplicated, options)).length < limits.maxBuckets) return;
+  const hint = 'use prefixes of fewer buckets, or end a replication with `copyset bucket replicate BUCKET --stop`';
+  const problem = `Site ${name} has ${counted(limits.maxBuckets, 'replicated bucket')}, which is the limit`;
+  throw new CopysetError('request.too_large', problem, { details: { hint } });
+}
+
+function sentencesOfRefusal(error: unknown): string[] {
+  if (!isCopysetError(error, 'precondition_failed')) throw error;
+  return [`${error.message}.`];
+}
+
+function checkHome(bucket: BucketRecord): void {
+  const refuse = (problem: string) => new CopysetError('precondition_failed', `Bucket ${bucket.name} ${problem}`);
+  if (bucket.isRootOnly === true) throw refuse('belongs to a rejoin, and cannot be replicated');
+  // Such a restore adds versions with their old ids. If one of them had a tombstone, the replicas would ignore it.
+  const keepsIds = bucket.restore !== undefined && (bucket.restore.isNew || bucket.partlyRestoredFrom !== undefined);
+  if (keepsIds && !isReplicated(bucket)) throw refuse('is being restored from a backup. Finish the restore first');
+  if (isReplica(bucket)) throw refuse(`has its home in site ${bucket.sites.home}. Run the command there`);
+  requireHome(bucket);
+}
+
+function leavingWriters(bucket: BucketRecord, next: BucketSites): string[] {
+  return isReplicated(bucket) ? sourcesOf(bucket.sites).filter((site) => ticketOf(next, site) === undefined) : [];
+}
+
+/**
+ * Makes the other writers stop, and catches up with those that lose their role. If that fails, all writers resume,
+ * unless `force` gives up the missing writes. Resolves with the roles under which the writers have stopped, or with
+ * undefined if no writer loses its role.
+ */
+export async function collectWrites(
+  parts: SiteParts,
+  found: BucketRecord,
+  next: BucketSites,
+  { force, ...options }: ForcedOptions,
+): Promise<BucketSites | undefined> {
+  const leaving = leavingWriters(found, next);
+  if (!isReplicated(found) || leaving.length === 0) return undefined;
+  const drain = (isDraining: true | undefined) => (sites: BucketSites) => ({
+    sites: { ...sites, isDraining, changeCount: sites.changeCount + 1 },
+  });
+  const bucket = await changeSites(parts, found, drain(true), options);
+  for (const site of leaving)
+    await catchUpWith({ parts, bucket, site }, options).catch(async (error: unknown) => {
+      if (force === true && isSiteFailure(error)) return;
+      await changeSites(parts, bucket, drain(undefined), { signal: parts.stopping });
+      if (!isSiteFailure(error)) throw error;
+      throw needsForce([`Site ${site} may have writes that this site lacks, and they would never arrive.`]);
+    });
+  return bucket.sites;
+}
+
+export type Offer = {
+  readonly bucket: BucketRecord;
+  readonly self: Peer;
+  readonly from: string;
+  readonly onlyChecks?: boolean;
+  readonly force?: boolean | undefined;
+};
+
+/**
+ * Creates the replica, or takes back a dropped copy. An independent copy of the same bucket may be in use, so it
+ * becomes a replica again only if it is empty or with `force`. Its scan stops if it has versions of its own. Rejects
+ * with `already_exists` if another bucket has the name.
+ */
+export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallOptions): Promise<void> {
+  const { bucket: offered, self, from, onlyChecks, force } = offer;
+  const { kv, bucketDefaults } = parts.context;
+  const { name, id, createdAtMs } = offered;
+  checkBucketName(name);
+  if (offered.sites?.home !== from || !offered.sites.replicas.includes(self.name))
+    throw new CopysetError('site.refused', `Site ${from} offered a bucket that it does not replicate to ${self.name}`);
+  const roles = onlyRoles(offered.sites);
+  // If the roles list this site as a writer, the ticket belongs to an earlier copy, whose log is gone.
+  const spentTicket = ticketOf(roles, self.name);
+  const sites = { ...roles, self: self.name, selfNumber: self.number, spentTicket, isIncomplete: true };
+  const key = bucketKey(name);
+  const attempt = async () => {
+    const stored = await readRecord(kv, bucketCodec, key, options);
+    const own: BucketRecord = stored?.record ?? { ...bucketDefaults, name, id, createdAtMs };
+    const isKnown = own.id === id && isReplicated(own) && own.sites.lineage === roles.lineage;
+    if (!isKnown && isReplicated(own)) throw replicatedElsewhere(own);
+    if (own.id !== id) throw nameTaken(name, self.name);
+    const isWelcome = isKnown || force === true || (own.sites !== undefined && takesBack(roles, own.sites));
+    if (!isWelcome && !(await isEmpty(kv, own, options))) throw independentCopy(name, self.name);
+    if (!isKnown && onlyChecks === true) await requireRoom(parts, self, options);
+    if (isKnown || onlyChecks === true) return { commit: {}, value: own };
+    const isOnlyBehind = (own.sites && isOnlyBehindUnder(roles, own.sites)) || undefined;
+    const value = { ...own, ...sharedSettings(offered), sites: { ...sites, isOnlyBehind } };
+    const stale = sitesOf(roles).flatMap((site) => [
+      linkKey(id, site),
+      linkReportKey(id, { from: site, to: self.name }),
+    ]);
+    const count = stored === undefined ? await planNewBucket(kv, id, options) : { expect: [], put: [] };
+    const put = [{ key, value: bucketCodec.encode(value) }, ...count.put];
+    return { commit: { expect: [asRead(key, stored), ...count.expect], put, delete: stale }, value };
+  };
+  const bucket = await transact(kv, attempt, options);
+  if (onlyChecks === true) return;
+  await adoptNewerRoles(parts, bucket, roles, options);
+  parts.onNewRoles();
+}

@@ -1,0 +1,89 @@
+/**
+ * What a site's departure from the group means for the replicated buckets. A departure never creates a second home:
+ *
+ * - The site that is gone keeps read-only copies.
+ * - The buckets whose home it was keep their roles, and have no working home until another site takes over.
+ * - The other buckets drop the site from their replicas. A standby is dropped only if it was removed with `--force`.
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { newId } from '../../../base/ids.ts';
+import { nameBuckets } from '../../../clients/admin/replication-status.ts';
+import { readConfirmed } from '../../../store/catalog/confirm-reads.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { isHome, isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import { type GroupView, isMember } from '../peers.ts';
+import { changedRoles } from '../protocol/core/change-roles.ts';
+import { dropped } from '../protocol/core/roles.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { releaseStandby } from './arbiter.ts';
+import { storeSites } from './store-roles.ts';
+import { surveyGroup } from './survey-group.ts';
+
+/**
+ * Makes the buckets fit the list of sites. The group is read after the caller has read the buckets, so that a site
+ * which has just joined is not mistaken for a removed site.
+ */
+export async function followGroup(parts: SiteParts, buckets: readonly ReplicatedBucket[], options: CallOptions) {
+  if (buckets.length === 0) return;
+  const read = () => parts.readGroup(options);
+  const group = (await read()) ?? (await readConfirmed(parts.context.kv, read, options));
+  for (const bucket of buckets) {
+    const { self, selfNumber } = bucket.sites;
+    if (group?.self.name !== self || group.self.number !== selfNumber) await dropCopy(parts, bucket, options);
+    else if (sitesToDrop(bucket, group).length > 0) await dropSites(parts, bucket, group, options);
+  }
+}
+
+function dropCopy(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<unknown> {
+  const plan = (now: BucketRecord) =>
+    isReplicated(now) && now.sites.selfNumber === bucket.sites.selfNumber
+      ? { sites: dropped(now.sites, now.sites, newId(parts.context.random)) }
+      : undefined;
+  return storeSites(parts, bucket, plan, options);
+}
+
+function sitesToDrop(bucket: BucketRecord, group: GroupView): string[] {
+  if (!isHome(bucket) || bucket.sites.hold === 'restored') return [];
+  const { replicas, standby } = bucket.sites;
+  const mayGo = (site: string) => site !== standby?.site || group.forcedOut?.includes(site) === true;
+  return replicas.filter((site) => !isMember(group, site) && mayGo(site));
+}
+
+function dropSites(parts: SiteParts, found: ReplicatedBucket, group: GroupView, options: CallOptions) {
+  const plan = async (bucket: BucketRecord) => {
+    const gone = sitesToDrop(bucket, group);
+    if (!isReplicated(bucket) || gone.length === 0) return undefined;
+    const { standby, replicas } = bucket.sites;
+    const losesStandby = standby !== undefined && gone.includes(standby.site);
+    if (losesStandby) parts.log.warn('A bucket has no standby, because that site was removed.', { bucket: found.name });
+    const change = { sites: replicas.filter((site) => !gone.includes(site)), ...(losesStandby && { standby: null }) };
+    const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(parts.context.random) });
+    await releaseStandby(parts, bucket, sites, { ...options, force: true, isGone: true });
+    return { sites };
+  };
+  return storeSites(parts, found, plan, options);
+}
+
+/** See `Replication.lossesWithout`. */
+export async function lossesWithout(parts: SiteParts, group: GroupView, site: string, options: CallOptions) {
+  const { buckets } = await surveyGroup(parts, group, options);
+  const named = (some: readonly { readonly name: string }[]) => nameBuckets(some.map(({ name }) => ({ bucket: name })));
+  const homeOf = buckets.filter(({ roles }) => roles.home === site);
+  const standbyOf = buckets.filter(({ roles }) => roles.standby?.site === site);
+  // Any replica of a multi-primary bucket may accept writes until it hears of its removal, so catching up is not
+  // enough.
+  const writerOf = buckets.filter(({ roles }) => roles.writers !== undefined && roles.replicas.includes(site));
+  const losses = [
+    homeOf.length > 0 &&
+      `Site ${site} is the home of ${named(homeOf)}, which would accept no writes and lack those that have not been ` +
+        `replicated. To avoid that, first run \`copyset failover --from ${site}\` in another site.`,
+    standbyOf.length > 0 &&
+      `Site ${site} is the standby of ${named(standbyOf)}, whose acknowledged writes could then be lost with the ` +
+        'home. To avoid that, first choose another one with `copyset bucket replicate BUCKET --standby SITE`.',
+    writerOf.length > 0 &&
+      `Site ${site} accepts writes to ${named(writerOf)}, and its last ones may never be replicated. To avoid that, ` +
+        "first run `copyset bucket replicate BUCKET --no-multi-primary` at the bucket's home, which collects them.",
+  ];
+  return losses.filter((loss) => loss !== false);
+}
