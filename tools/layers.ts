@@ -330,8 +330,8 @@ export const modules: Readonly<Record<string, Module>> = {
       'features/sites',
     ],
     purpose: [
-      'An edge, which lists some buckets of a site and caches their blocks on a disk.',
-      'It serves what it has while the site cannot be reached.',
+      'An edge caches some buckets of a site on a disk, and serves them even while the site cannot be reached.',
+      'The module also has the side of the site, which answers its edges.',
     ],
   },
   'features/backup': {
@@ -486,6 +486,23 @@ export const modules: Readonly<Record<string, Module>> = {
     purpose: ['The `copyset` command line.', 'It parses arguments, runs a command and reports its errors.'],
   },
 };
+
+/**
+ * The layers of features/sites, from the top. Each imports only the layers after it. The feature's `start.ts` is above
+ * them all, and its two contracts are below them all.
+ */
+export const siteLayers: readonly string[] = [
+  'start.ts',
+  'admin',
+  'requests',
+  'link',
+  'blocks',
+  'roles',
+  'protocol',
+  'group',
+  'replication.ts',
+  'peers.ts',
+];
 
 /** The innermost module that contains `path`, which is relative to src/. */
 export function moduleOf(path: string): string | undefined {

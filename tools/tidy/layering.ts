@@ -1,6 +1,6 @@
 /** Checks that imports follow tools/layers.ts, and that no files import each other in a cycle. */
 import { driverFolders, driverUsers } from '../folder-rules.ts';
-import { folderOf, folders, moduleOf, modules } from '../layers.ts';
+import { folderOf, folders, moduleOf, modules, siteLayers } from '../layers.ts';
 import { isTestCode, isWithin, productPath, type Rule, type Source, type Violation } from './source.ts';
 
 export const layering: Rule = (sources) => sources.filter((source) => !isTestCode(source.path)).flatMap(checkImports);
@@ -9,6 +9,7 @@ function checkImports(source: Source): Violation[] {
   const from = productPath(source.path);
   if (from === undefined) return [];
   if (moduleOf(from) === undefined) return [violation(source, 1, 'the file is in no module of tools/layers.ts')];
+  if (siteLayerOf(from) === -1) return [violation(source, 1, 'the file is in no layer of tools/layers.ts')];
   return source.imports.flatMap(({ file, line, typeOnly }) => {
     const problem = file === undefined ? undefined : problemOf(from, file, typeOnly);
     return problem === undefined ? [] : [violation(source, line, problem)];
@@ -25,8 +26,19 @@ function problemOf(from: string, file: string, typeOnly: boolean): string | unde
     const users = `${driverUsers.join(', ')} and tests`;
     return `${driver} is a driver: only ${users} import its code; import the contract in ${imported}/ instead`;
   }
-  if (imported === module) return undefined;
+  if (imported === module) return problemOfSiteLayers(from, to);
   return problemOfFolders(module, imported) ?? problemOfModules(module, imported);
+}
+
+/** Returns the index in `siteLayers`, -1 for a file of the sites that is in no layer, or undefined for other files. */
+function siteLayerOf(path: string): number | undefined {
+  return moduleOf(path) === 'features/sites' ? siteLayers.indexOf(path.split('/')[2] ?? '') : undefined;
+}
+
+function problemOfSiteLayers(from: string, to: string): string | undefined {
+  const [own = 0, imported = 0] = [siteLayerOf(from), siteLayerOf(to)];
+  if (imported >= own || imported === -1) return undefined;
+  return `${siteLayers[own]} may not import ${siteLayers[imported]}: a layer imports only the layers below it`;
 }
 
 /** Checks the rules that no entry in the table of modules can override. */

@@ -67,6 +67,17 @@ describe('layers', () => {
     ]);
   });
 
+  test('a layer of the sites imports only the layers and the contracts below it, even for types', () => {
+    const check = (from: string, to: string) =>
+      messages(`src/features/sites/${from}`, `import type { A } from '${to}';`);
+    expect(check('link/x.ts', '../roles/x.ts')).toEqual([]);
+    expect(check('group/wire/x.ts', '../../replication.ts')).toEqual([]);
+    expect(check('roles/x.ts', '../link/x.ts')).toEqual([expect.stringContaining('roles may not import link')]);
+    expect(check('admin/x.ts', '../start.ts')).toHaveLength(1);
+    expect(check('replication.ts', './group/x.ts')).toHaveLength(1);
+    expect(check('other.ts', './peers.ts')).toEqual(['the file is in no layer of tools/layers.ts']);
+  });
+
   test('dynamic imports and re-exports are checked too', () => {
     expect(messages('src/store/kv/x.ts', "await import('../catalog/x.ts');")).toHaveLength(1);
     expect(messages('src/store/kv/x.ts', "export { a } from '../catalog/x.ts';")).toHaveLength(1);
