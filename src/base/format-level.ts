@@ -4,7 +4,7 @@
  */
 import { CopysetError } from './errors.ts';
 
-/** The level of new stores, and the lowest that is accepted. It is that of version 0.3.0, and never changes. */
+/** The level of new stores, and the lowest that is accepted. It never changes once a version has been published. */
 export const firstFormatLevel = 11;
 
 /** The highest level that this program can read and write. store/catalog/format-level.ts raises a store to it. */
