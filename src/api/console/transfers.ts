@@ -13,9 +13,10 @@ import { percentDecode, splitTarget, uriEncode } from '../../clients/s3/sigv4/ca
 import type { HeaderPair } from '../../clients/s3/sigv4/sign.ts';
 import { allowSlowBody } from '../admin/http/listener.ts';
 import { newQueues } from '../s3/http/admission.ts';
-import { Exchange, type ExchangeContext } from '../s3/http/exchange.ts';
+import { Exchange } from '../s3/http/exchange.ts';
 import { HttpDate } from '../s3/http/http-date.ts';
 import { PortableTransport } from '../s3/http/portable-transport.ts';
+import type { ExchangeContext } from '../s3/http/running-request.ts';
 import type { ReplyHead } from '../s3/http/transport.ts';
 import { defaultS3Limits, minHeldBytes } from '../s3/limits.ts';
 import { parseQuery, type RequestHead } from '../s3/request.ts';

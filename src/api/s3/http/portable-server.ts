@@ -9,7 +9,7 @@ import { http } from '../../../base/node-http.ts';
 import { httpBudgetOf } from '../../../base/read-budget.ts';
 import { newQueues } from './admission.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from './client-errors.ts';
-import { Exchange, type ExchangeContext } from './exchange.ts';
+import { Exchange } from './exchange.ts';
 import { HttpDate } from './http-date.ts';
 import {
   contextOptions,
@@ -21,6 +21,7 @@ import {
   tlsOptions,
 } from './http-server.ts';
 import { PortableTransport } from './portable-transport.ts';
+import type { ExchangeContext } from './running-request.ts';
 import { tooSlow } from './transport.ts';
 
 export async function startPortableHttpServer(options: HttpServerOptions): Promise<HttpServer> {

@@ -1,0 +1,69 @@
+/** Passes a request on to the site that must serve it: the home of its bucket, or the upstream of an edge. */
+
+import { assignRequestTo } from '../../../../base/async/current-team.ts';
+import type { ByteSource } from '../../../../base/byte-source.ts';
+import { isCopysetError } from '../../../../base/errors.ts';
+import { anonymousTeam } from '../../../../base/team.ts';
+import type { AuthorizedRequest } from '../../authorizer.ts';
+import { type Destination, hasMoved } from '../../forwarding.ts';
+import type { Reply } from '../../operation.ts';
+import { RepeatableBody } from '../../repeatable-body.ts';
+import type { IncomingBody } from '../../s3-api.ts';
+import { type RunningRequest, uncountedBytes } from '../running-request.ts';
+
+export function forward(request: RunningRequest, destination: Destination, body: ByteSource): Promise<Reply> {
+  const { context, head, form, outcome } = request;
+  // The other site verifies a form again, so it needs the fields as well as the file.
+  const source = form === undefined ? body : form.original();
+  if (source === undefined) throw hasMoved(destination.site);
+  const { signal } = request.transport;
+  outcome.forwardedTo = destination.site;
+  request.admission.stopCountingAsLoad();
+  const { address: clientAddress, isSecure, tlsVersion } = request.client;
+  const origin = { requestId: request.id, clientAddress, isSecure, tlsVersion, team: outcome.team };
+  const asking = outcome.team === undefined ? askForTeam(request) : {};
+  return context.s3Api.forward(head, { ...destination, ...origin, ...asking, source, signal });
+}
+
+/**
+ * Forwards a request after all if `serveHere` refuses it and names the home. That happens if the home has just moved,
+ * if the body has conditions, or if this site's copy of the object is outdated. Nothing was changed in that case.
+ */
+export async function serveOrForward(
+  request: RunningRequest,
+  authorized: AuthorizedRequest,
+  incoming: IncomingBody,
+  serveHere: (request: RunningRequest, authorized: AuthorizedRequest, incoming: IncomingBody) => Promise<Reply>,
+): Promise<Reply> {
+  const { s3Api, limits } = request.context;
+  // Signed chunks add to the size of a document.
+  const maxBytes = authorized.operation.body === 'document' ? 2 * limits.maxDocumentBytes : 0;
+  const body = new RepeatableBody(incoming.source, maxBytes);
+  try {
+    return await serveHere(request, authorized, { ...incoming, source: body });
+  } catch (error) {
+    if (!isCopysetError(error, 'site.not_home') || error.details.home === undefined) throw error;
+    const options = { signal: incoming.signal, client: request.client, needsHome: true, form: request.form };
+    const routed = await s3Api.authorizer.authorize(request.head, options);
+    if (!('destination' in routed)) throw error;
+    const source = body.again();
+    if (source === undefined) throw hasMoved(routed.destination.site);
+    using _held = body.heldBytes > uncountedBytes ? await s3Api.holdResponse(body.heldBytes, incoming) : undefined;
+    return await forward(request, routed.destination, source);
+  }
+}
+
+/** Returns the options with which a forwarded request learns its team from the other site. */
+function askForTeam(request: RunningRequest) {
+  const { context, transport, client, head } = request;
+  const { likelyClients } = context.queues;
+  const connection = transport.socket ?? request;
+  const sender = { connection, address: client.address, accessKeyId: context.s3Api.unverifiedKey(head) };
+  const onTeam = (team: string) => {
+    likelyClients.learn(sender, team);
+    if (team !== anonymousTeam) request.team = team;
+    assignRequestTo(team);
+    transport.budget?.chargeTo(team);
+  };
+  return { onTeam, likelyClient: likelyClients.guess(sender) };
+}

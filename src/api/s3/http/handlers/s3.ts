@@ -1,0 +1,58 @@
+/** Authorizes a request to the S3 API, and then runs its operation or forwards it to the bucket's home. */
+
+import { raceAbort } from '../../../../base/async/abort.ts';
+import { settlesWithin } from '../../../../base/clock.ts';
+import type { AuthorizedRequest } from '../../authorizer.ts';
+import { actionOf, type Reply } from '../../operation.ts';
+import type { IncomingBody } from '../../s3-api.ts';
+import type { RunningRequest } from '../running-request.ts';
+import { forward, serveOrForward } from './forward.ts';
+
+export async function serveS3Request(request: RunningRequest): Promise<Reply> {
+  const { context, admission, client, form, outcome } = request;
+  const { signal } = request.transport;
+  const authorized = await context.s3Api.authorizer.authorize(request.head, {
+    signal,
+    client,
+    form,
+    admit: (identity, isUrgent) => request.admit(identity, isUrgent),
+  });
+  outcome.target = authorized.target;
+  outcome.versionId = authorized.query.get('versionId');
+  outcome.operation = authorized.operation.name;
+  outcome.action = actionOf(authorized.operation, authorized.query);
+  // Only the other site authorizes a request that is forwarded.
+  const readsBody = !('destination' in authorized) && authorized.operation.body !== 'none';
+  const entering = admission.enterAuthorized({ readsBody });
+  if (entering !== undefined) await entering;
+  const requester = request.chargeTo(authorized.identity);
+  const sizes = 'destination' in authorized ? undefined : authorized.formSizes;
+  const source = form?.file(sizes) ?? admission.readBody();
+  if ('destination' in authorized) return await forward(request, authorized.destination, source);
+  const { method, authorizesKeys, isUrgent } = authorized.operation;
+  const audit = method === 'GET' || method === 'HEAD' || isUrgent ? undefined : request.openAudit();
+  const room = authorizesKeys ? undefined : audit?.begin();
+  if (room !== undefined) await room;
+  const incoming = { audit, source, requester, requestId: request.id, signal, link: admission.link };
+  if (authorized.ownSite === undefined) return await serveHere(request, authorized, incoming);
+  return await serveOrForward(request, authorized, incoming, serveHere);
+}
+
+async function serveHere(request: RunningRequest, authorized: AuthorizedRequest, incoming: IncomingBody) {
+  const reply = await request.context.s3Api.serve(authorized, incoming);
+  return reply.body.kind === 'late' ? await chooseReply(reply, request) : reply;
+}
+
+/**
+ * Replaces a late reply with the ordinary one if that is ready within `lateReplyMs`, or before the headers are known.
+ * Otherwise it adds the headers, which are then final.
+ */
+async function chooseReply(reply: Reply, { context, transport }: RunningRequest): Promise<Reply> {
+  if (reply.body.kind !== 'late') return reply;
+  const { clock, limits } = context;
+  const { signal } = transport;
+  const { reply: work, headers } = reply.body;
+  if (await settlesWithin(work, limits.lateReplyMs, { clock, signal })) return await work;
+  const ordinary = await raceAbort(Promise.race([work, headers.proposed]), signal);
+  return ordinary ?? { ...reply, headers: { ...reply.headers, ...headers.send() } };
+}
