@@ -1,7 +1,7 @@
 /** A whole site in memory: the real modules above memory drivers, for tests of everything above the volumes. */
 
 import { MemoryBudget } from '../../src/base/async/memory-budget.ts';
-import { newTurns } from '../../src/base/async/turns.ts';
+import { newTransferPermits } from '../../src/base/async/transfer-permits.ts';
 import { BlockMemory } from '../../src/base/block-memory.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { KeyRing } from '../../src/base/encryption/key-ring.ts';
@@ -62,7 +62,7 @@ export type MemoryStorageOptions = {
   readonly bucketDefaults?: Partial<BucketOptions>;
   readonly graceMs?: number;
   /** Maximum size of the blocks in transfer at the same time. */
-  readonly turnBytes?: number;
+  readonly permitBytes?: number;
   readonly memoryBytes?: number;
   /** Objects up to this size count as small; by default none. */
   readonly smallBytes?: number;
@@ -96,7 +96,7 @@ export type MemoryStorage = {
 /** All stores in memory have this master key, so that they can read each other's objects. */
 const masterKeys = { ...newMasterKeys(seededRandom(0)), names: ['named'] };
 
-const patientTurns = { minBytes: 1, timeoutMs: { client: 60_000, disks: 60_000, network: 1 } };
+const patientPermits = { minBytes: 1, timeoutMs: { client: 60_000, disks: 60_000, network: 1 } };
 const smallLimits = { ...defaultObjectLimits, minBlockBytes: 1024, minPartBytes: 16 * 1024 };
 
 export async function startMemoryStorage(options: MemoryStorageOptions): Promise<MemoryStorage> {
@@ -153,7 +153,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     memory,
     confirmations: newConfirmationLimit(),
     teamLimiter: new TeamLimiter(options.limitClock ?? clock),
-    turns: newTurns({ ...patientTurns, capacityBytes: options.turnBytes ?? 2 ** 30 }, clock),
+    permits: newTransferPermits({ ...patientPermits, capacityBytes: options.permitBytes ?? 2 ** 30 }, clock),
     blockMemory,
     nodes: new ManifestNodes(),
     keys: { ring: new KeyRing(async () => masterKeys, clock) },

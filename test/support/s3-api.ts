@@ -165,7 +165,7 @@ export type TestS3ApiOptions = Pick<
 
 type MemoryOptions = Pick<
   MemoryStorageOptions,
-  'memoryBytes' | 'smallBytes' | 'reservedForSmallBytes' | 'maxWaitMs' | 'turnBytes'
+  'memoryBytes' | 'smallBytes' | 'reservedForSmallBytes' | 'maxWaitMs' | 'permitBytes'
 >;
 
 export type StartS3Api = (options?: TestS3ApiOptions) => Promise<TestS3Api>;

@@ -84,7 +84,7 @@ export function auditingAccess(store: ObjectStore, begin: BeginAccessChange): Wr
     payForBody: store.payForBody,
     payForBytes: store.payForBytes,
     chargeRequests: store.chargeRequests,
-    takeUploadTurn: store.takeUploadTurn,
+    takeUploadPermit: store.takeUploadPermit,
     openPlan: store.openPlan,
   };
 }

@@ -138,8 +138,8 @@ export class Authorizer {
       ? this.#authenticator.authenticate({ head, query }, options)
       : this.#authenticateForm({ head, query }, form, options));
     const { identity } = request;
-    const turn = options.admit?.(identity, this.#isUrgent(request, target));
-    if (turn !== undefined) await turn;
+    const admitting = options.admit?.(identity, this.#isUrgent(request, target));
+    if (admitting !== undefined) await admitting;
     const { headers } = request.head;
     const isEdgesOwn = limitToEdge(head, target, identity);
     const policies = new Policies(this.#accessOf);

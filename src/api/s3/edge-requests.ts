@@ -179,7 +179,7 @@ export function withoutDecryption(store: ObjectStore): Wrapper<ObjectStore> {
     payForBody: store.payForBody,
     payForBytes: store.payForBytes,
     chargeRequests: store.chargeRequests,
-    takeUploadTurn: store.takeUploadTurn,
+    takeUploadPermit: store.takeUploadPermit,
     askMirror: store.askMirror,
     openPlan: store.openPlan,
     // A request with an edge's key is never forwarded; see `needsOwnCopy`.

@@ -30,7 +30,7 @@ export type SideCall = {
   /** Call this before an authorized change. It waits for room in the audit log, or rejects with `busy`. */
   readonly beginChange: () => Promise<void> | undefined;
   readonly beginAccessChange: BeginAccessChange;
-  /** Waits for the turn of the verified sender, or rejects with `busy`. Charge the request's memory to the result. */
+  /** Waits until the verified sender may start, or rejects with `busy`. Charge the request's memory to the result. */
   admit(identity: Identity): Promise<Requester>;
   /** Call this before waiting for another server. That wait would otherwise make this server delay requests. */
   readonly stopCountingAsLoad: () => void;

@@ -96,7 +96,7 @@ function limitedStore(store: ObjectStore, limits: AclLimits): Wrapper<ObjectStor
     payForBody: store.payForBody,
     payForBytes: store.payForBytes,
     chargeRequests: store.chargeRequests,
-    takeUploadTurn: store.takeUploadTurn,
+    takeUploadPermit: store.takeUploadPermit,
     forward: store.forward,
     askMirror: store.askMirror,
     openPlan: store.openPlan,

@@ -47,7 +47,7 @@ export function inSameBuckets(store: ObjectStore, bucketIds: BucketIds): Wrapper
     payForBytes: store.payForBytes,
     chargeRequests: store.chargeRequests,
     payForBody: store.payForBody,
-    takeUploadTurn: store.takeUploadTurn,
+    takeUploadPermit: store.takeUploadPermit,
     // The other site authorizes the request itself, and the operator has named the mirror's bucket.
     forward: store.forward,
     askMirror: store.askMirror,

@@ -1,12 +1,12 @@
 /**
- * The bandwidth limit for one peer, as a token bucket that all bulk answers share. They take turns, and each turn sends
- * what the limit allows in 20 ms. So no answer stalls behind a large one, and a new limit applies to the next turn.
+ * The bandwidth limit for one peer, as a token bucket that all bulk answers share. They take turns, and each slice is
+ * what the limit allows in 20 ms. So no answer stalls behind a large one, and a new limit applies to the next slice.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import type { Clock } from '../../base/clock.ts';
 
-const turnMs = 20;
+const sliceMs = 20;
 /** The size of the token bucket. It makes up for timers that fire late. */
 const burstMs = 100;
 const none = Number.POSITIVE_INFINITY;
@@ -17,7 +17,7 @@ export class Bandwidth {
   readonly #clock: Clock;
   readonly #ownLimit: () => number | undefined;
   /** The queue needs no limit of its own, because each running answer waits at most once. */
-  readonly #turns = new Semaphore('bandwidth', 1, Number.POSITIVE_INFINITY);
+  readonly #lock = new Semaphore('bandwidth', 1, Number.POSITIVE_INFINITY);
   #paidUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock, ownLimit: () => number | undefined) {
@@ -32,10 +32,10 @@ export class Bandwidth {
 
   /** Waits until some of the wanted bytes may be sent, and returns how many. The result is at least 1. */
   async take(wantedBytes: number, options: CallOptions): Promise<number> {
-    using _turn = await this.#turns.acquire(1, options);
+    using _permit = await this.#lock.acquire(1, options);
     const bytesPerMs = Math.max(1, this.limit) / 1000;
     if (bytesPerMs === none) return wantedBytes;
-    const bytes = Math.min(wantedBytes, Math.ceil(bytesPerMs * turnMs));
+    const bytes = Math.min(wantedBytes, Math.ceil(bytesPerMs * sliceMs));
     const nowMs = this.#clock.monotonicMs();
     this.#paidUntilMs = Math.max(this.#paidUntilMs, nowMs - burstMs) + bytes / bytesPerMs;
     if (this.#paidUntilMs > nowMs) await this.#clock.sleep(this.#paidUntilMs - nowMs, options);

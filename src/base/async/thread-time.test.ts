@@ -105,14 +105,14 @@ test('the requests of a team start one by one only while it uses much more than 
   const { clock, time, work, longestTurn } = startThread();
   const request = () =>
     runForTeam('crowd', async () => {
-      await time.turnToStart();
+      await time.waitToStart();
       clock.nowMs += 2;
     });
   const burst = () => nextTurn().then(() => longestTurn(() => many(64, request)));
   expect([await burst(), await burst()]).toEqual([128, 128]);
   await Promise.all([work('quiet', 1), work('crowd', 200)]);
   expect(await burst()).toBe(2);
-  expect(runForTeam('quiet', () => time.turnToStart())).toBeUndefined();
+  expect(runForTeam('quiet', () => time.waitToStart())).toBeUndefined();
 });
 
 test('work that needs many turns does not wait for a long step of a heavy team in each', async () => {

@@ -144,7 +144,7 @@ class ThreadTime {
    * Await this before a request starts; it returns undefined if there is no need to wait. The requests of a heavy team
    * start one in each step, so that even their code that never pauses cannot add up to a long turn.
    */
-  turnToStart(): Promise<void> | undefined {
+  waitToStart(): Promise<void> | undefined {
     if (this.isPauseDue() || this.#isHeavy()) return this.#wait('short');
     // A request must not run on in the step that has verified it, because those of other teams wait for such steps.
     return this.#step === undefined || this.#step.account === this.#payer ? undefined : this.#wait('short');

@@ -93,7 +93,7 @@ export class TokenBucket {
 
   async #take(queue: Semaphore, chooseAmount: () => number, options: CallOptions): Promise<Taken> {
     const before = this.emptyMs;
-    using _turn = await queue.acquire(1, options);
+    using _permit = await queue.acquire(1, options);
     await this.#awaitRepayment(queue === this.#long ? 0 : headStartMs, options);
     const amount = chooseAmount();
     this.charge(amount);

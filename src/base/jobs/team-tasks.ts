@@ -31,7 +31,7 @@ const pausePerSearchTime = 9;
 export async function runTeamTasks(job: TeamJob, options: RoundOptions): Promise<void> {
   const { clock, findTasks, pauseMs, teamsAtOnce = defaultTeamsAtOnce } = job;
   const { signal, mayContinue = () => true, noteProgress } = options;
-  const turns = new TeamSemaphore('tasks', { capacity: teamsAtOnce, capacityOfTeam: 1, maxWaitersOfTeam: 1 });
+  const permits = new TeamSemaphore('tasks', { capacity: teamsAtOnce, capacityOfTeam: 1, maxWaitersOfTeam: 1 });
   const busy = new Set<string>();
   let failure: { readonly error: unknown } | undefined;
   let pause = Promise.withResolvers<void>();
@@ -44,7 +44,7 @@ export async function runTeamTasks(job: TeamJob, options: RoundOptions): Promise
     try {
       for (const task of tasks) {
         if (steps.isPauseDue()) await steps.pause({ signal });
-        using _ = await turns.acquire(1, { team, signal });
+        using _ = await permits.acquire(1, { team, signal });
         if (!mayContinue()) break;
         await task.run();
         noteProgress?.();

@@ -38,9 +38,9 @@ const perPage = { runs: 100, checkpoints: 1000 } as const;
 const questions = { capacity: 16, capacityOfTeam: 2, maxWaitersOfTeam: 4096 };
 
 export function checkpointCalls(context: ObjectContext): CheckpointCalls<CallOptions & Charged> {
-  const turns = new TeamSemaphore('questions about checkpoints', questions);
-  const inTurn = <T>({ requester, signal }: CallOptions & Charged, answer: () => Promise<T>) =>
-    turns.use(1, answer, { team: requester?.team, signal });
+  const permits = new TeamSemaphore('questions about checkpoints', questions);
+  const withPermit = <T>({ requester, signal }: CallOptions & Charged, answer: () => Promise<T>) =>
+    permits.use(1, answer, { team: requester?.team, signal });
   const find = async (name: string, options: CallOptions) => (await findBucket(context.kv, name, options)).record;
   /** Waiting requests for one run share an answer. A request that arrives after the search has begun gets a new one. */
   const waiting = new Map<string, { answer?: LatestCheckpoint }>();
@@ -49,13 +49,15 @@ export function checkpointCalls(context: ObjectContext): CheckpointCalls<CallOpt
     listCheckpoints: async (name, { rule, ...query }, options = {}) => {
       const bucket = await find(name, options);
       const checkpointRules = rule === undefined ? bucket.checkpointRules : changedRules(bucket, { put: rule });
-      return inTurn(options, async () => list(await openView(context, { ...bucket, checkpointRules }, options), query));
+      return withPermit(options, async () =>
+        list(await openView(context, { ...bucket, checkpointRules }, options), query),
+      );
     },
     latestCheckpoint: async (name, run, options = {}) => {
       const key = `${name}/${run}`;
       const group = getOrCreate(waiting, key, (): { answer?: LatestCheckpoint } => ({}));
       const close = () => waiting.get(key) === group && waiting.delete(key);
-      return inTurn(options, async () => {
+      return withPermit(options, async () => {
         close();
         const bucket = withoutKeep(await find(name, options));
         group.answer ??= await latest(await openView(context, bucket, options), run);
@@ -63,7 +65,7 @@ export function checkpointCalls(context: ObjectContext): CheckpointCalls<CallOpt
       }).finally(close);
     },
     checkpointProgress: async (name, path, options = {}) =>
-      inTurn(options, async () =>
+      withPermit(options, async () =>
         progress(await openView(context, withoutKeep(await find(name, options)), options), path),
       ),
   };

@@ -62,7 +62,7 @@ export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrappe
     payForBody: store.payForBody,
     payForBytes: store.payForBytes,
     chargeRequests: store.chargeRequests,
-    takeUploadTurn: store.takeUploadTurn,
+    takeUploadPermit: store.takeUploadPermit,
     // The edge's catalog lacks the records that these calls read.
     freeQuota: atUpstream,
     findKeyChain: atUpstream,

@@ -22,7 +22,7 @@ import { createEdgeStore } from './edge-store.ts';
 import { Fetcher } from './fetcher.ts';
 import { memberHandlers } from './fleet/handlers.ts';
 import { type MemberSettings, Membership, refuseFormerMember } from './fleet/membership.ts';
-import { forwardInTurns, forwardTurns } from './forward-in-turns.ts';
+import { forwardPermits, forwardWithPermits } from './forward-permits.ts';
 import { Pins } from './pins.ts';
 import { Upstream, type UpstreamOptions } from './upstream.ts';
 import { View } from './view.ts';
@@ -131,8 +131,8 @@ function forwardFrom({ fetcher: { upstream }, view }: Parts, options: EdgeOption
     upstream.throwIfDown();
     return await forward(...request);
   };
-  const turns = options.member === undefined ? forwardTurns.ofSingleEdge : forwardTurns.ofMember;
-  return forwardInTurns(unlessDown, turns, options.clock);
+  const permits = options.member === undefined ? forwardPermits.ofSingleEdge : forwardPermits.ofMember;
+  return forwardWithPermits(unlessDown, permits, options.clock);
 }
 
 async function* warm(

@@ -72,7 +72,7 @@ export class Fetcher {
   readonly #lanes: Readonly<
     Record<'small' | 'large', { readonly downloader: Downloader; readonly memory: TeamSemaphore }>
   >;
-  /** Each team waits for its own turn, and then shares the transfer with the others. */
+  /** Each team waits for its own permit, and then shares the transfer with the others. */
   readonly #fromSite: RunningFetches<Uint8Array | undefined>;
   readonly #transfers = new RunningFetches((block) => this.#transfer(block));
   readonly #prefetchLimit = new TeamSemaphore('prefetches', {
@@ -87,7 +87,10 @@ export class Fetcher {
     this.cache = cache;
     this.upstream = upstream;
     this.fleet = fleet;
-    this.#fromSite = new RunningFetches((block, call) => this.#fetchInTurn(block, call), { signal, takesTurns: true });
+    this.#fromSite = new RunningFetches((block, call) => this.#fetchWithPermit(block, call), {
+      signal,
+      needsPermit: true,
+    });
     this.shared = fleet && new SharedCache({ ...options, fleet, fromSite: this.#fromSite });
     this.#options = options;
     const onBytes = (bytes: number) => upstream.noteBytes(bytes);
@@ -188,7 +191,7 @@ export class Fetcher {
   }
 
   /** A transfer that has begun keeps its memory until it ends, even if the signal aborts. */
-  async #fetchInTurn(block: Wanted, options: CallOptions): Promise<Uint8Array | undefined> {
+  async #fetchWithPermit(block: Wanted, options: CallOptions): Promise<Uint8Array | undefined> {
     const { name, bytes = maxManifestBytes } = block;
     using _ = await this.#laneOf(block).memory.acquire(Math.max(minChargedBytes, bytes), options);
     return this.cache.touch(name) ? undefined : await this.#transfers.join(block);

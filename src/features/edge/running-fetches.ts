@@ -14,10 +14,10 @@ type Run<T> = { readonly result: Promise<T>; readonly abandoned: LinkedAbort; ca
 /** The signal aborts all fetches. */
 type Options = CallOptions & {
   /**
-   * Set this if a fetch waits for a turn of its team. Other teams then do not share it, because they would wait in that
-   * team's queue. It is aborted when its last caller has left.
+   * Set this if a fetch waits for a permit of its team. Other teams then do not share it, because they would wait in
+   * that team's queue. It is aborted when its last caller has left.
    */
-  readonly takesTurns?: boolean;
+  readonly needsPermit?: boolean;
 };
 
 export class RunningFetches<T> {
@@ -49,7 +49,7 @@ export class RunningFetches<T> {
       if (running === undefined || !isCopysetError(error, 'block.unavailable', 'request.aborted')) throw error;
     } finally {
       run.callers -= 1;
-      if (run.callers === 0 && signal?.aborted && this.#options.takesTurns) run.abandoned.abort(undefined);
+      if (run.callers === 0 && signal?.aborted && this.#options.needsPermit) run.abandoned.abort(undefined);
     }
     return await this.join(block, { signal });
   }
@@ -59,7 +59,7 @@ export class RunningFetches<T> {
   }
 
   #keyOf(name: BlockName): string {
-    return this.#options.takesTurns ? `${name} ${currentTeam()}` : name;
+    return this.#options.needsPermit ? `${name} ${currentTeam()}` : name;
   }
 
   #start(key: string, block: Block): Run<T> {

@@ -42,7 +42,7 @@ const maxPauseMs = 30_000;
 
 export class Delivery {
   readonly #parts: DeliveryParts;
-  readonly #turns = new TeamSemaphore('events', requests);
+  readonly #permits = new TeamSemaphore('events', requests);
   /** The teams that have waiting events. */
   #teams = new Map<string, TeamDelivery>();
 
@@ -61,7 +61,7 @@ export class Delivery {
       while (control.mayContinue() && (await delivery.sendPage(call))) control.noteProgress();
     };
     const deliveryOf = (team: string) =>
-      this.#teams.get(team) ?? new TeamDelivery({ ...this.#parts, team, turns: this.#turns });
+      this.#teams.get(team) ?? new TeamDelivery({ ...this.#parts, team, permits: this.#permits });
     const findTasks = async () => {
       this.#teams = new Map((await namesIn(kv, eventsFor(name), call)).map((team) => [team, deliveryOf(team)]));
       return [...this.#teams].map(([team, delivery]) => ({ team, run: () => deliver(delivery) }));
@@ -72,7 +72,7 @@ export class Delivery {
   }
 }
 
-type TeamParts = DeliveryParts & { readonly team: string; readonly turns: TeamSemaphore };
+type TeamParts = DeliveryParts & { readonly team: string; readonly permits: TeamSemaphore };
 
 class TeamDelivery {
   /** Why events are left in the queue. */
@@ -112,14 +112,14 @@ class TeamDelivery {
   }
 
   async #sendAll(entries: readonly Entry[], options: CallOptions) {
-    const { webhook, sender, turns } = this.#parts;
+    const { webhook, sender, permits } = this.#parts;
     const events = entries.map((entry) => ({ ...entry, record: eventCodec.decode(entry.value) }));
     const byObject = Map.groupBy(events, ({ record }) => `${record.bucket}/${record.key}`);
     const accepted: Uint8Array[] = [];
     let failure: Failure | undefined;
     await mapBounded([...byObject.values()], maxParallel, async (ofObject) => {
       for (const { key, value, record } of ofObject) {
-        using _ = await turns.acquire(1, options);
+        using _ = await permits.acquire(1, options);
         if (failure?.isDown === true) return;
         const id = `evt_${hex(sha256(value)).slice(0, 32)}`;
         const failed = await webhook.send(id, eventMessage(record, sender()), options);

@@ -59,7 +59,7 @@ export class Copier {
   /** The keys for which the target had no room, with the error messages. */
   readonly #unfit = new Map<string, string>();
   /** The end of the latest work on each key that is in use. */
-  readonly #turns = new Map<string, Promise<unknown>>();
+  readonly #latestWork = new Map<string, Promise<unknown>>();
   #full = { pauses: 0, untilMs: 0 };
   #wakeUp = Promise.withResolvers<void>();
 
@@ -148,26 +148,26 @@ export class Copier {
   }
 
   /** The ledger allows one caller for each key, and the copy of a shard also works on its last file. */
-  async #inTurn<T>(key: string, work: () => Promise<T>): Promise<T> {
-    const turn = this.#turns.get(key)?.then(work, work) ?? work();
-    this.#turns.set(key, turn);
+  async #exclusively<T>(key: string, work: () => Promise<T>): Promise<T> {
+    const running = this.#latestWork.get(key)?.then(work, work) ?? work();
+    this.#latestWork.set(key, running);
     try {
-      return await turn;
+      return await running;
     } finally {
-      if (this.#turns.get(key) === turn) this.#turns.delete(key);
+      if (this.#latestWork.get(key) === running) this.#latestWork.delete(key);
     }
   }
 
   async #withdrawLastFiles(context: CopyContext, shard: string): Promise<void> {
     if (!context.target.deletes) return;
     for (const key of lastFilesAbove(context.bucket, shard))
-      await this.#inTurn(key, async () => (await KeyCopy.open(context, key)).withdraw());
+      await this.#exclusively(key, async () => (await KeyCopy.open(context, key)).withdraw());
   }
 
   async #work(context: CopyContext, key: string, due: Due, session: LinkedAbort): Promise<void> {
     let again: Again = {};
     try {
-      again = await this.#inTurn(key, () => this.#attempt(context, key, due));
+      again = await this.#exclusively(key, () => this.#attempt(context, key, due));
     } catch (error) {
       session.abort(error);
     }

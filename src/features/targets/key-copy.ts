@@ -54,7 +54,7 @@ export type Obstacle = { readonly problem: string; readonly isNameTaken?: true }
 /** Why an object is not copied now. Without a key to wait for, it is tried again after a pause. */
 export type Hindrance = Obstacle | { readonly waitsFor: string | undefined };
 
-type Turn = {
+type CopyHooks = {
   readonly isLoggedDelete: boolean;
   /** Called before a version is written. */
   readonly findHindrance: (record: VersionRecord) => Promise<Hindrance | undefined>;
@@ -91,17 +91,17 @@ export class KeyCopy {
   }
 
   /** Resolves with the reason if the object is not copied. After an obstacle, the caller must call `setAside`. */
-  async run(turn: Turn): Promise<Hindrance | undefined> {
+  async run(hooks: CopyHooks): Promise<Hindrance | undefined> {
     const { target, confirmation, signal } = this.#context;
     let current = await this.#findCurrent(this.#key);
-    if (current === undefined && !turn.isLoggedDelete && target.deletes && this.#records.copy !== undefined) {
+    if (current === undefined && !hooks.isLoggedDelete && target.deletes && this.#records.copy !== undefined) {
       // Only the lack of a record says that the object was deleted.
       await confirmation.ensure({ signal });
       current = await this.#findCurrent(this.#key);
     }
-    if (current !== undefined) return await this.#copy(current, turn);
+    if (current !== undefined) return await this.#copy(current, hooks);
     if (await this.#isUnrecorded()) return { problem: describeLeftover(target) };
-    await this.#remove(turn);
+    await this.#remove(hooks);
     return undefined;
   }
 
@@ -148,7 +148,7 @@ export class KeyCopy {
     return current?.isDeleteMarker ? undefined : current;
   }
 
-  async #copy(record: VersionRecord, turn: Turn): Promise<Hindrance | undefined> {
+  async #copy(record: VersionRecord, hooks: CopyHooks): Promise<Hindrance | undefined> {
     const { target, destination } = this.#context;
     if (record.encryption?.kind === 'sse-c') return { problem: "it is encrypted with a client's key (SSE-C)" };
     const content = contentOf(target, record, this.#context);
@@ -158,9 +158,9 @@ export class KeyCopy {
     const verdict = found === undefined ? 'outdated' : await this.#judge(found, version, content);
     if (verdict === 'foreign' && !target.overwrites) return { problem: nameIsTaken, isNameTaken: true };
     if (verdict !== 'equal') {
-      const hindrance = await turn.findHindrance(record);
+      const hindrance = await hooks.findHindrance(record);
       if (hindrance !== undefined) return hindrance;
-      if (found !== undefined) await turn.beforeLoss();
+      if (found !== undefined) await hooks.beforeLoss();
     }
     const written =
       found !== undefined && verdict === 'equal'
@@ -204,7 +204,7 @@ export class KeyCopy {
     return (await find()) ?? (await destination.checkReachable().then(find));
   }
 
-  async #remove(turn?: Turn): Promise<void> {
+  async #remove(hooks?: CopyHooks): Promise<void> {
     const { target, destination } = this.#context;
     const { copy } = this.#records;
     if (copy === undefined || !target.deletes) return await this.#settle(copy);
@@ -212,7 +212,7 @@ export class KeyCopy {
     // The record of an object that another program has edited stays, because only it reveals the edit.
     if (found !== undefined && !isOwn(found, copy)) return await this.#settle(found.isSigned ? copy : undefined);
     if (found !== undefined) {
-      await turn?.beforeLoss();
+      await hooks?.beforeLoss();
       await this.#announce(found.origin);
     }
     await destination.remove(this.#key, found, async (key) => (await this.#findCurrent(key)) !== undefined);

@@ -4,7 +4,7 @@
  *
  * 1. The client sends `call` with a new id. It can abort the call with `cancel`.
  * 2. To check a condition on the source of a copy, the main thread sends `ask`, and the client sends `answer`. It
- *    answers `announce` in the same way. For `takeUploadTurn`, that message has a number, and the answer ends the turn.
+ *    answers `announce` in the same way. For `takeUploadPermit`, that message has a number, and the answer releases it.
  * 3. The main thread replies with `done` or `failed`.
  *
  * The body of an object or part stays in the client's thread, which fills its blocks (fills.ts). A download borrows
@@ -209,7 +209,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   payForBody: { args: 2, options: {} },
   payForBytes: { args: 3, options: {} },
   chargeRequests: { args: 2, options: {} },
-  takeUploadTurn: { args: 1, options: {} },
+  takeUploadPermit: { args: 1, options: {} },
   acquireLock: { args: 1, options: { accessKey: true } },
   renewLock: { args: 1, options: {} },
   releaseLock: { args: 1, options: {} },

@@ -153,8 +153,8 @@ class StoreListener implements StoreServer {
     const running: Running = { team: call.team, cancel: new AbortController() };
     this.#running.set(id, running);
     try {
-      const turn = call.verb === 'renewLock' || call.verb === 'releaseLock' ? undefined : threadTime.turnToStart();
-      if (turn !== undefined) await turn;
+      const waiting = call.verb === 'renewLock' || call.verb === 'releaseLock' ? undefined : threadTime.waitToStart();
+      if (waiting !== undefined) await waiting;
       if (this.#isClosed) throwIfAborted(running.cancel.signal);
       const value = await this.#answer(call, running);
       this.#outbox.add({ kind: 'done', id, value });

@@ -3,12 +3,12 @@ import { expect, onTestFinished, test } from 'vitest';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { KiB } from '../../base/units.ts';
-import { minTurns } from '../../store/object/limits/upload-turns.ts';
+import { minPermits } from '../../store/object/limits/upload-permits.ts';
 import { createObjectStore } from '../../store/object/object-store.ts';
 import { serveStore } from './serve-store.ts';
 import { connectStore } from './thread-store.ts';
 
-test('threads share the limits of a team, and a thread that ends gives its turns back', async () => {
+test('threads share the limits of a team, and a thread that ends gives its permits back', async () => {
   const { context } = await startMemoryStorage({ volumes: 3 });
   const connect = () => {
     const { port1, port2 } = new MessageChannel();
@@ -17,14 +17,14 @@ test('threads share the limits of a team, and a thread that ends gives its turns
   };
   const [first, second] = [connect(), connect()];
   const member = { team: 'user:a', limits: { writeBytes: 256 * KiB } };
-  for (let turn = 0; turn < minTurns; turn++) {
+  for (let taken = 0; taken < minPermits; taken++) {
     const started = Promise.withResolvers<void>();
     const holdForever = () => new Promise<void>(() => started.resolve());
-    first.store.takeUploadTurn(member, { announce: holdForever }).catch(() => undefined);
+    first.store.takeUploadPermit(member, { announce: holdForever }).catch(() => undefined);
     await started.promise;
   }
   const waits: number[] = [];
-  const next = second.store.takeUploadTurn(member, { announce: async (waitedMs) => void waits.push(waitedMs) });
+  const next = second.store.takeUploadPermit(member, { announce: async (waitedMs) => void waits.push(waitedMs) });
   await second.store.listBuckets();
   expect(waits).toEqual([]);
   await first.server.close(new CopysetError('closed', 'the thread ended'));

@@ -43,9 +43,9 @@ export class ListingGaps {
   /** The gaps of each team by the names of their listings, the least recently used first. */
   readonly #byTeam = new Map<string, Map<string, readonly Gap[]>>();
   /** A team runs one check of the change log at a time. The admission of requests limits how many wait. */
-  readonly #turns: TeamQueue = new TeamQueue(
-    () => this.#turns.held < checksAtOnce,
-    (team) => this.#turns.heldBy(team) === 0,
+  readonly #permits: TeamQueue = new TeamQueue(
+    () => this.#permits.held < checksAtOnce,
+    (team) => this.#permits.heldBy(team) === 0,
   );
   /** The last incarnation that was seen. A gap needs one from before its page, because a failover may lose markers. */
   #incarnation: string | undefined;
@@ -88,8 +88,8 @@ export class ListingGaps {
       this.#replace(listing, before, undefined);
       return undefined;
     }
-    await this.#turns.take(listing.team, 1, call);
-    // An earlier turn may have confirmed or dropped the gap, so concurrent requests share one check.
+    await this.#permits.take(listing.team, 1, call);
+    // An earlier check may have confirmed or dropped the gap, so concurrent requests share one check.
     const known = this.#furthestAround(listing, key);
     let gap: Gap | undefined;
     try {
@@ -98,7 +98,7 @@ export class ListingGaps {
     } finally {
       // A check that has failed drops the gap, so that no client can have it repeated.
       if (known !== undefined) this.#replace(listing, known, gap);
-      this.#turns.release(listing.team, 1);
+      this.#permits.release(listing.team, 1);
     }
   }
 

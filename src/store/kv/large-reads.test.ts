@@ -53,12 +53,12 @@ test('four pages run at a time; small reads, other teams and jobs pass them', as
   expect((await finish(reads)).slice(-4)).toEqual([250, 10, 10, 10]);
 });
 
-test('a slow database gets one page at a time, and reads without a turn are refused', async () => {
+test('a slow database gets one page at a time, and reads without a permit are refused', async () => {
   const { crowd, finish } = slowDatabase(8_000);
   expect((await finish(crowd(7))).slice(3)).toEqual([8_000, 16_000, 24_000, 'busy']);
 });
 
-test('an aborted read leaves the queue, but keeps a turn that it has', async () => {
+test('an aborted read leaves the queue, but keeps a permit that it has', async () => {
   const { startsMs, crowd, finish } = slowDatabase(10);
   const abort = new AbortController();
   const reads = [...crowd(50, abort), ...crowd(1)];

@@ -19,7 +19,7 @@ const slowReadMs = 500;
 const maxWaitMs = 20_000;
 const maxWaitersOfTeam = 10_000;
 
-/** Returns a view of the store whose large reads wait for their turn. They reject with `busy` if they get none. */
+/** Returns a view of the store whose large reads wait for a permit. They reject with `busy` if they get none. */
 export function withQueuedReads(kv: Kv, clock: Clock): Wrapper<Kv> {
   const reads = new LargeReads(kv, clock);
   return {
@@ -54,7 +54,7 @@ class LargeReads {
     const entries = Math.min(Math.max(query.limit, minEntries), pageEntries);
     if (!this.#queue.tryTake(team, entries)) await this.#wait(team, entries, signal);
     const sinceMs = this.#clock.monotonicMs();
-    // The database works on after an abort, so the read keeps its turn until it has ended.
+    // The database works on after an abort, so the read keeps its permit until it has ended.
     const reading = this.#kv.range(query).finally(() => {
       const isSlow = this.#clock.monotonicMs() - sinceMs >= slowReadMs;
       this.#pages = isSlow ? 1 : Math.min(this.#pages + 1, pagesAtOnce);

@@ -63,7 +63,7 @@ export class LocalMember {
   /** The monotonic time at which the running etcd was started. */
   startedAtMs: number | undefined;
   readonly #node: MemberHost;
-  readonly #turn = new Semaphore("changes of this node's member", 1, 64);
+  readonly #lock = new Semaphore("changes of this node's member", 1, 64);
   #supervision: { readonly stopping: AbortController; readonly done: Promise<void> } | undefined;
   #failures = 0;
   readonly #gauge: SystemDiskGauge;
@@ -101,13 +101,13 @@ export class LocalMember {
 
   /** Does nothing if the node has no member, is halted, or runs its member already. It does not wait for etcd. */
   async start(): Promise<void> {
-    using _ = await this.#turn.acquire(1);
+    using _ = await this.#lock.acquire(1);
     this.#start(undefined);
   }
 
   /** Starts a member that was just added to the cluster, in a new folder. `initialCluster` is `NAME=PEER_URL,...`. */
   async join({ id, initialCluster }: { readonly id: string; readonly initialCluster: string }): Promise<void> {
-    using _ = await this.#turn.acquire(1);
+    using _ = await this.#lock.acquire(1);
     assert(this.#node.file.member === undefined, 'a node sets its member aside before it gets another one');
     await this.#stop();
     try {
@@ -120,13 +120,13 @@ export class LocalMember {
   }
 
   async stop(): Promise<void> {
-    using _ = await this.#turn.acquire(1);
+    using _ = await this.#lock.acquire(1);
     await this.#stop();
   }
 
   /** Stops the member with this id for good. Its folder remains a source for a recovery. */
   async stopAsOldCopy(id: string): Promise<void> {
-    using _ = await this.#turn.acquire(1);
+    using _ = await this.#lock.acquire(1);
     if (this.#node.file.member?.id !== id) return;
     await this.#stop();
     this.#report(oldCopy);
@@ -135,7 +135,7 @@ export class LocalMember {
 
   /** Records `listedPeers`. Without any, the move is over, and the member restarts to get rid of its relay. */
   async answerAs(listedPeers: readonly string[] | undefined): Promise<void> {
-    using _ = await this.#turn.acquire(1);
+    using _ = await this.#lock.acquire(1);
     await this.#node.update((file) => withListedPeers(file, listedPeers));
     await writeCredentials(this.#node);
     if (listedPeers === undefined) await this.#restartForRelay();
@@ -144,7 +144,7 @@ export class LocalMember {
   /** Gives the member a relay although its own move is over, or ends that. */
   async relayForOthers({ isWanted }: { readonly isWanted: boolean }): Promise<void> {
     if (isWanted === this.#relaysForOthers) return;
-    using _ = await this.#turn.acquire(1);
+    using _ = await this.#lock.acquire(1);
     this.#relaysForOthers = isWanted;
     await this.#restartForRelay();
   }
@@ -161,7 +161,7 @@ export class LocalMember {
 
   /** Stops the member and removes it from site.json. Returns the absolute path of its folder, which is kept. */
   async setAside(): Promise<string | undefined> {
-    using _ = await this.#turn.acquire(1);
+    using _ = await this.#lock.acquire(1);
     await this.#stop();
     const { member } = this.#node.file;
     await this.#node.update((file) => ({ ...file, member: undefined }));

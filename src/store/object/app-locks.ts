@@ -22,7 +22,7 @@ const oneForEachTeam = { capacity: Infinity, capacityOfTeam: 1, maxWaitersOfTeam
 export function appLocks({ kv, stamps, limits }: ObjectContext): AppLocks {
   const catalog = { kv, wallMs: () => stamps.next().modifiedAtMs };
   const grants = new TeamSemaphore('requests for locks', oneForEachTeam);
-  // A release has an urgent turn, which renewals need too. So it must not wait behind grants.
+  // A release has an urgent permit, which renewals need too. So it must not wait behind grants.
   const releases = new TeamSemaphore('releases of locks', oneForEachTeam);
   return {
     acquireLock: async (lock, options) => {

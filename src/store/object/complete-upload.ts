@@ -45,7 +45,7 @@ import type { CompletedPart, CompleteOptions, Completion, ObjectHeaders, ObjectI
 import { cutNewVersion } from './tensors/cut-new-version.ts';
 import { checkWriter, forgetParts, placedAs } from './uploads.ts';
 
-/** A completion of this many parts needs little memory, and therefore no turn. */
+/** A completion of this many parts needs little memory, and therefore no permit. */
 const fewParts = 100;
 
 /**
@@ -60,7 +60,7 @@ export async function completeUpload(
   options: CompleteOptions,
 ): Promise<ObjectInfo> {
   const count = completion.parts.length;
-  using _turn = count > fewParts ? await context.listTurns?.parts.acquire(count, options) : undefined;
+  using _permit = count > fewParts ? await context.listPermits?.parts.acquire(count, options) : undefined;
   const request = await digestOf(context, completion, options);
   for (let tries = 0; tries < maxAttempts; tries++) {
     const bucket = await findBucket(context.kv, path.bucket, options);
@@ -296,7 +296,7 @@ async function joinParts(
   options: CallOptions,
 ): Promise<Content> {
   const hasManifests = parts.some(({ manifest }) => manifest !== undefined);
-  using _turn = hasManifests ? await context.listTurns?.manifests.acquire(1, options) : undefined;
+  using _permit = hasManifests ? await context.listPermits?.manifests.acquire(1, options) : undefined;
   const { maxObjectBlocks } = context.limits;
   const builder = new ContentBuilder(context, session, options);
   const costs = new ListCosts(context.pace, options);

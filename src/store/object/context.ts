@@ -3,7 +3,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BodyMemory } from '../../base/async/memory-budget.ts';
 import type { TeamSemaphore } from '../../base/async/team-semaphore.ts';
-import type { Turns } from '../../base/async/turns.ts';
+import type { TransferPermits } from '../../base/async/transfer-permits.ts';
 import type { BlockMemory } from '../../base/block-memory.ts';
 import type { CheckpointCalls } from '../../base/checkpoints/contract.ts';
 import type { Clock } from '../../base/clock.ts';
@@ -21,7 +21,7 @@ import type { Room } from '../replica/room.ts';
 import type { CountRead } from './content/cached-blocks.ts';
 import type { ManifestNodes } from './content/manifest.ts';
 import type { WritePace } from './limits/contract.ts';
-import type { ListTurns } from './limits/list-costs.ts';
+import type { ListPermits } from './limits/list-costs.ts';
 import type { TeamLimiter } from './limits/team-limiter.ts';
 import type { ReadAhead } from './read-ahead/read-ahead.ts';
 import type { RunningWrites } from './running-writes.ts';
@@ -99,14 +99,14 @@ export type ObjectContext = {
   /** Limits the bytes of the blocks that commits read again. */
   readonly confirmations: TeamSemaphore;
   /** Limits how many bytes of large blocks are transferred at the same time. */
-  readonly turns: Turns;
+  readonly permits: TransferPermits;
   readonly teamLimiter: TeamLimiter;
   /** Set for a request whose team has a limit on writes. */
   readonly pace?: WritePace | undefined;
   /** Set for a copy whose team has a limit on reads. */
   readonly readPace?: Pick<WritePace, 'pay'> | undefined;
   /** Set for copies and completions. */
-  readonly listTurns?: ListTurns | undefined;
+  readonly listPermits?: ListPermits | undefined;
   /** Set for a client's request that can order hashing without sending the bytes. */
   readonly acquireHashSlot?: ((options: CallOptions) => Promise<Disposable>) | undefined;
   /** The pool of read buffers. */

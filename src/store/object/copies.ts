@@ -7,7 +7,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { acquireForBlock, MemoryBudget } from '../../base/async/memory-budget.ts';
-import { unlimitedTurns } from '../../base/async/turns.ts';
+import { unlimitedPermits } from '../../base/async/transfer-permits.ts';
 import { giveAtEnd } from '../../base/block-memory.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
@@ -206,7 +206,7 @@ async function shareContent(
   session: WriteSession,
   { source, options }: ContentCopy,
 ): Promise<Content> {
-  using _turn = source.manifest && (await context.listTurns?.manifests.acquire(1, options));
+  using _permit = source.manifest && (await context.listPermits?.manifests.acquire(1, options));
   const costs = new ListCosts(context.pace, options);
   const share = async (ref: BlockRef) => {
     await costs.add(sharedBlockBytes);
@@ -335,7 +335,7 @@ async function withBody<T>(
   const writing = Math.max(1, Math.min(spaceFor(declaredBytes), 2 * spaceFor(blockBytes)));
   using _memory = await context.memory.acquire(Math.min(writing + reading, context.memory.maxBytes), options);
   const paid = { ...context, readPace: undefined };
-  const withMemory = (bytes: number) => ({ ...paid, memory: memoryOf(context, bytes), turns: unlimitedTurns });
+  const withMemory = (bytes: number) => ({ ...paid, memory: memoryOf(context, bytes), permits: unlimitedPermits });
   const source = { ...withMemory(reading), skipsCaches: isCodedClass(readable.content.classId) };
   const buffers = asBuffers(readInSteps(source, readable, range, options));
   const seal = async () => ({ checksum: undefined });

@@ -15,7 +15,7 @@ import type { ObjectContext } from './context.ts';
 import { copyObject, copyPart } from './copies.ts';
 import { getPart } from './get-part.ts';
 import { bucketInfo, listedBucket } from './info.ts';
-import { ListTurns } from './limits/list-costs.ts';
+import { ListPermits } from './limits/list-costs.ts';
 import { changeObject, deleteObject, getObject, headObject, putObject } from './objects.ts';
 import type { Charged, ObjectStore } from './store.ts';
 import { abortUpload, createUpload, listUploadParts, uploadPart } from './uploads.ts';
@@ -43,10 +43,10 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
         };
   const listing = { ...context, gaps: new ListingGaps(context.kv) };
   const hashSlots = new TeamSemaphore('verifications of hub-hash', hashCapacity);
-  const listTurns = new ListTurns();
+  const listPermits = new ListPermits();
   const copying = ({ requester }: Charged): ObjectContext => ({
     ...charging({ requester }),
-    listTurns,
+    listPermits,
     readPace: requester && context.teamLimiter.paceOf(requester, 'readBytes'),
     acquireHashSlot: requester && (({ signal }) => hashSlots.acquire(1, { signal, team: shareOf(requester) })),
   });

@@ -58,7 +58,7 @@ export type QueueView = Pick<Holdings, 'backlog'> & {
 export class QueueSummary {
   readonly #kv: Kv;
   readonly #clock: Clock;
-  readonly #turn = new Semaphore('the summary of the repair queue', 1, 1_000);
+  readonly #lock = new Semaphore('the summary of the repair queue', 1, 1_000);
   #followed: FollowedQueue | undefined;
   #wantedUntilMs = Number.NEGATIVE_INFINITY;
   #pauseMs = idleMs;
@@ -110,7 +110,7 @@ export class QueueSummary {
   async #step({ rereads }: { readonly rereads: boolean }, { signal }: CallOptions) {
     const call = { signal };
     const beganMs = this.#clock.monotonicMs();
-    using _ = await this.#turn.acquire(1, call);
+    using _ = await this.#lock.acquire(1, call);
     const status = await this.#kv.status(call);
     // A round may drop the summary while this step waits.
     let followed = this.#followed;

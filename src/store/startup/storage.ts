@@ -1,7 +1,7 @@
 /** Creates and connects the parts of the storage layer: volumes, layouts, blocks, objects and repair. */
 
 import { MemoryBudget } from '../../base/async/memory-budget.ts';
-import { newTurns } from '../../base/async/turns.ts';
+import { newTransferPermits } from '../../base/async/transfer-permits.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import type { BlockMemory } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
@@ -114,7 +114,7 @@ const maxWaitMs = 20_000;
  * core busy, because a block of 8 MiB is processed in a few milliseconds. A transfer that waits for a storage engine
  * uses no CPU, so it stops counting toward the limit almost at once.
  */
-const turnLimits = {
+const permitLimits = {
   capacityBytes: 32 * 2 ** 20,
   minBytes: 256 * 1024,
   timeoutMs: { client: 50, disks: 2_000, network: 10 },
@@ -171,7 +171,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     memory,
     confirmations: newConfirmationLimit(),
     teamLimiter: new TeamLimiter(clock),
-    turns: newTurns(turnLimits, clock),
+    permits: newTransferPermits(permitLimits, clock),
     blockMemory,
     keys: options.keys,
     nodes: new ManifestNodes(),

@@ -25,7 +25,7 @@ export type Request = {
 };
 
 /** A site has gone on with its own copy, which had the effects of the requests in `kept`. */
-type Turn = { readonly site: string; kept: ReadonlySet<Request> };
+type Divergence = { readonly site: string; kept: ReadonlySet<Request> };
 
 /** Records what has happened since all sites were last equal. Without an entry here, nothing may be missing. */
 export class Risks {
@@ -33,11 +33,11 @@ export class Risks {
    * failover.md: a forced failover loses what the new home lacks, but a ready standby has what its epoch has
    * acknowledged.
    */
-  readonly failovers: (Turn & { readonly rank: number; readonly losslessFor: number | undefined })[] = [];
+  readonly failovers: (Divergence & { readonly rank: number; readonly losslessFor: number | undefined })[] = [];
   /** sites.md: a writer that is dropped or removed keeps the writes that have not reached the home. */
-  readonly droppedWriters: Turn[] = [];
+  readonly droppedWriters: Divergence[] = [];
   /** sites.md: `--stop` makes an independent bucket of what the copy has. The map is keyed by the new lineage. */
-  readonly separations = new Map<string | undefined, Turn>();
+  readonly separations = new Map<string | undefined, Divergence>();
   /** sites.md: a site that was restored from an old copy has forgotten its own later writes. */
   readonly restored = new Set<string>();
   /** failover.md: a standby that was dismissed with `--force` while it was cut off still believes that it is ready. */
@@ -58,7 +58,7 @@ export class Risks {
   /** Works like `excuses`, but does not count restores. */
   overrules(request: Request, now: History): boolean {
     const { lineage, rank } = request.history ?? now;
-    const isLeftBehind = ({ kept }: Turn) => !kept.has(request);
+    const isLeftBehind = ({ kept }: Divergence) => !kept.has(request);
     if (lineage !== now.lineage) {
       const separation = this.separations.get(now.lineage);
       if (separation === undefined ? this.separations.has(lineage) : isLeftBehind(separation)) return true;

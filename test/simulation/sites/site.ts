@@ -182,7 +182,7 @@ export class SimSite {
     const pause = async (options?: CallOptions) => {
       if (clock.isStopped || random.float() < 0.1) await clock.sleep(random.integer(this.maxCatalogDelayMs), options);
     };
-    const turn = new Semaphore('commits', 1, Number.POSITIVE_INFINITY);
+    const lock = new Semaphore('commits', 1, Number.POSITIVE_INFINITY);
     const delayed =
       <A extends unknown[], R>(call: (...args: A) => Promise<R>) =>
       async (...args: A) => {
@@ -202,7 +202,7 @@ export class SimSite {
       close: kv.close.bind(kv),
       commit: delayed(async (commit: Commit, options?: CallOptions) => {
         await pause(options);
-        using _ = await turn.acquire();
+        using _ = await lock.acquire();
         const result = await kv.commit(commit, options);
         if (result.committed) onCommit(this, commit);
         return result;

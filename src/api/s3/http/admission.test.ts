@@ -52,12 +52,12 @@ test('requests wait for their turn, and only those beyond the queue of their tea
   await expect.poll(() => delayed().map(({ team }) => team)).toEqual(Array(3).fill('user:busy'));
 });
 
-test('a request that has waited too long leaves the queue and takes no turn', async () => {
+test('a request that has waited too long leaves the queue and takes no permit', async () => {
   const { s3, busy, status, release } = await start({ maxWaitersOfTeam: 1, maxWaitMs: 1 });
   expect([await status(busy), await status(busy)]).toEqual([503, 503]);
   release();
   await s3.recorded(4);
-  expect(s3.records.filter(({ error }) => error?.message.includes('got no turn'))).toHaveLength(2);
+  expect(s3.records.filter(({ error }) => error?.message.includes('got no permit'))).toHaveLength(2);
   expect(await status(busy)).toBe(200);
 });
 

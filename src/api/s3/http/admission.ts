@@ -5,7 +5,7 @@
  * 1. The caller verifies the signature, so that nobody can use the share of another team.
  * 2. The renewal or release of a lock is authorized first, and then waits only for others of its kind and team. If it
  *    is denied, it waits like an ordinary request.
- * 3. Any other request waits for the limits of its team (pacer.ts), and then for its turn in the load limiter. Its body
+ * 3. Any other request waits for the limits of its team (pacer.ts), and then for a permit of the load limiter. Its body
  *    has not been read yet, and takes nothing from the limits until the request is authorized.
  * 4. A request is refused when its waits add up to `maxWaitMs`, or if `maxWaitersOfTeam` of its team already wait.
  */
@@ -97,7 +97,7 @@ export class Admission {
     return requester.limits === undefined ? this.#enterLoad() : this.#enterWithLimits(requester);
   }
 
-  /** Works like `enter` for the turns that only an authorized request gets. */
+  /** Works like `enter` for the permits that only an authorized request gets. */
   enterAuthorized({ readsBody }: { readonly readsBody: boolean }): Promise<void> | undefined {
     if (!this.hasEntered) return this.#enterUrgent();
     return readsBody && this.#pacer?.pacesBody === true ? this.#enterBody(this.#pacer) : undefined;
@@ -166,7 +166,7 @@ export class Admission {
     const sinceMs = clock.monotonicMs();
     const leftMs = Math.max(0, limits.maxWaitMs - this.waitedMs);
     using limit = new LinkedAbort(this.#transport.signal);
-    const cancel = clock.timer(leftMs, () => limit.abort(this.#busy(`got no turn within ${limits.maxWaitMs} ms`)));
+    const cancel = clock.timer(leftMs, () => limit.abort(this.#busy(`got no permit within ${limits.maxWaitMs} ms`)));
     try {
       if (this.#countWaiters(1) > limits.maxWaitersOfTeam) throw this.#busy('has too many requests waiting');
       return await step(limit.signal, leftMs);

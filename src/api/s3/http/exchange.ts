@@ -58,8 +58,8 @@ export class Exchange {
     const { head, admission, outcome } = request;
     const { queues, s3Api } = this.#context;
     const { signal } = this.#transport;
-    const turn = queues.arrivals.pass();
-    if (turn !== undefined) await turn;
+    const arriving = queues.arrivals.pass();
+    if (arriving !== undefined) await arriving;
     try {
       checkHead(request);
       if (head.headers.has('origin')) this.#crossOrigin = await s3Api.crossOrigin.headersFor(head, { signal });

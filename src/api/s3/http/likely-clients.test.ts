@@ -3,7 +3,7 @@ import { LikelyClients } from './likely-clients.ts';
 
 const sender = (accessKeyId: string) => ({ connection: {}, address: '192.0.2.1', accessKeyId });
 
-test('neither child keys nor invented keys get turns of their own', () => {
+test('neither child keys nor invented keys get permits of their own', () => {
   const clients = new LikelyClients();
   for (const key of ['parent', 'child']) clients.learn(sender(key), 'user:a');
   for (const key of ['x', 'y']) clients.learn(sender(key), 'anonymous');
@@ -26,7 +26,7 @@ test("a team that names another's key does not draw the owner into its queue", (
   expect(clients.guess(owner)).toBe('user:a');
 });
 
-test('a forged key id does not take the turns of its owner', () => {
+test('a forged key id does not take the permits of its owner', () => {
   const clients = new LikelyClients();
   const [owner, forger] = [sender('key'), sender('key')];
   clients.learn(owner, 'user:a');

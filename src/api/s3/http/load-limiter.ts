@@ -48,7 +48,7 @@ export class LoadLimiter {
     return this.#queue.tryTake(team, 1) ? this.#workOf(team) : undefined;
   }
 
-  /** Waits for the team's turn. The caller must bound the time and the number of such waits. */
+  /** Waits until the team may start a request. The caller must bound the time and the number of such waits. */
   async begin(team: string, options: CallOptions = {}): Promise<Work> {
     if (this.#cancelRecheck === undefined) this.#recheckLater();
     try {

@@ -138,7 +138,7 @@ test('a small upload waits before it takes memory', async () => {
   expect((await waiting).status).toBe(200);
 });
 
-test('ten large uploads run at the lowest limit, and those that end pass their turns on', async () => {
+test('ten large uploads run at the lowest limit, and those that end pass their permits on', async () => {
   const { api, time, ask, begin } = await start({ writeBytes: MiB }, { limits: { maxWaitMs: 50 } });
   // The debt keeps the uploads waiting for the limit, so that none is idle.
   await api.storage.store.payForBody({ team: 'user:team', limits: { writeBytes: MiB } }, 2 * MiB);
@@ -157,7 +157,7 @@ test('ten large uploads run at the lowest limit, and those that end pass their t
   expect([time.seconds, (await ask('HEAD', '/bucket')).status]).toEqual([0, 200]);
 });
 
-test('silent uploads lose their turns, and get new ones when their data arrives', async () => {
+test('silent uploads lose their permits, and get new ones when their data arrives', async () => {
   const { time, ask, begin } = await start({ writeBytes: MiB }, { limits: { maxWaitMs: 4_000 } });
   const silent = await Promise.all(Array.from({ length: 10 }, () => begin('PUT', '/bucket/key', uploadOf(3 * MiB))));
   for (const connection of silent) await connection.arrived(/100 Continue/);
@@ -183,12 +183,12 @@ test.each([
     return othersEnd.promise;
   };
   const member = { team: 'user:team', limits: undefined };
-  const turns = Array.from({ length: 10 }, () => api.storage.store.takeUploadTurn(member, { announce }));
-  await until('the others have all turns', () => others === 10, { pollMs: 5 });
+  const permits = Array.from({ length: 10 }, () => api.storage.store.takeUploadPermit(member, { announce }));
+  await until('the others have all permits', () => others === 10, { pollMs: 5 });
   paused.send(content.subarray(sent, 2 * MiB));
   expect((await paused.receive()).status).toBe(200);
   othersEnd.resolve();
-  await Promise.all(turns);
+  await Promise.all(permits);
 });
 
 test('a body that is denied, unexpected or never sent costs no bytes', async () => {

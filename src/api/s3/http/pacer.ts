@@ -2,13 +2,14 @@
  * Keeps one request within the limits of its team, by delaying it. Requests of teams without limits have no pacer.
  *
  * 1. When its sender is verified, the request pays for itself. When it is authorized, it pays for a small body, and a
- *    large upload waits for its turn. Only these waits can end in a refusal, and they hold no memory.
+ *    large upload waits for a permit. Only these waits can end in a refusal, and they hold no memory.
  * 2. A large body and the response are paid for in slices while they are transferred. These waits have no deadline.
  *    They count neither as load nor as waiting for the client, so no timeout ends the transfer.
  * 3. A transfer pays nothing while it holds memory that it cannot give back and for which another team has waited.
- * 4. A client that hardly sends loses its turn, and the team gets back what was paid in advance. Such an upload waits
- *    for a turn again when its data arrives. So does one of the Hub, which is authorized just before it is read.
- *    The next turn may be free only in an hour, so the upload continues without one after `maxWaitMs`, or at once if it
+ * 4. A client that hardly sends loses its permit, and the team gets back what was paid in advance. Such an upload waits
+ *    for a permit again when its data arrives. So does one of the Hub, which is authorized just before it is read.
+ *    The next permit may be free only in an hour, so the upload continues without one after `maxWaitMs`, or at once if
+ *    it
  *    was well under way.
  */
 
@@ -26,9 +27,9 @@ import type { BodySink, Transport } from './transport.ts';
 const maxPrepaidBytes = MiB;
 /** A client is idle if the server waits for it during most of such a period, and gets fewer bytes than this. */
 const idle = { periodMs: 250, waitMs: 200, bytes: 16 * KiB };
-/** An upload may send this much without a turn. */
-const bytesWithoutTurn = 64 * KiB;
-/** An upload that loses its turn after this much needs no new one. It still pays for its bytes. */
+/** An upload may send this much without a permit. */
+const bytesWithoutPermit = 64 * KiB;
+/** An upload that loses its permit after this much needs no new one. It still pays for its bytes. */
 const underWayBytes = MiB;
 
 type Timing = { readonly clock: Clock; readonly maxWaitMs: number };
@@ -48,9 +49,9 @@ export class Pacer {
   readonly #clock: Clock;
   readonly #maxWaitMs: number;
   readonly #isLarge: boolean;
-  /** Undefined while the upload has no turn. */
-  #endTurn: (() => void) | undefined;
-  #needsTurnAtBytes = bytesWithoutTurn;
+  /** Undefined while the upload has no permit. */
+  #releasePermit: (() => void) | undefined;
+  #needsPermitAtBytes = bytesWithoutPermit;
   #stopWatching: (() => void) | undefined;
   #hasEnded = false;
   #paidBytes = 0;
@@ -82,7 +83,7 @@ export class Pacer {
 
   /** Works like `start` for the body of an authorized request. */
   async startBody(signal: AbortSignal): Promise<number> {
-    if (this.#isLarge) return await this.#takeTurn(signal);
+    if (this.#isLarge) return await this.#takePermit(signal);
     const bytes = this.#bodyBytes ?? 0;
     const waitedMs = await this.#store.payForBody(this.#member, bytes, { signal });
     this.#paidBytes = bytes;
@@ -96,27 +97,27 @@ export class Pacer {
     this.#giveBack();
   }
 
-  #takeTurn(signal: AbortSignal): Promise<number> {
+  #takePermit(signal: AbortSignal): Promise<number> {
     const begun = Promise.withResolvers<number>();
     const announce = async (waitedMs: number) => {
       begun.resolve(waitedMs);
       if (this.#hasEnded) return;
       this.#watchClient();
       await new Promise<void>((resolve) => {
-        this.#endTurn = resolve;
+        this.#releasePermit = resolve;
       });
     };
-    this.#store.takeUploadTurn(this.#member, { signal, announce }).catch(begun.reject);
+    this.#store.takeUploadPermit(this.#member, { signal, announce }).catch(begun.reject);
     return begun.promise;
   }
 
-  async #takeLateTurn(signal: AbortSignal): Promise<number> {
-    using limit = deadline(this.#clock, this.#maxWaitMs, 'the wait for a turn', { signal });
+  async #takeLatePermit(signal: AbortSignal): Promise<number> {
+    using limit = deadline(this.#clock, this.#maxWaitMs, 'the wait for a permit', { signal });
     try {
-      return await this.#takeTurn(limit.signal);
+      return await this.#takePermit(limit.signal);
     } catch (error) {
       if (signal.aborted || !limit.signal.aborted) throw error;
-      this.#needsTurnAtBytes = Infinity;
+      this.#needsPermitAtBytes = Infinity;
       return this.#maxWaitMs;
     }
   }
@@ -134,9 +135,9 @@ export class Pacer {
   #giveBack(): void {
     const { receivedBytes } = this.#transport;
     this.#stopWatching?.();
-    this.#endTurn?.();
-    this.#endTurn = undefined;
-    this.#needsTurnAtBytes = receivedBytes >= underWayBytes ? Infinity : receivedBytes + bytesWithoutTurn;
+    this.#releasePermit?.();
+    this.#releasePermit = undefined;
+    this.#needsPermitAtBytes = receivedBytes >= underWayBytes ? Infinity : receivedBytes + bytesWithoutPermit;
     if (this.#paidBytes <= receivedBytes) return;
     // This call fails only while the server stops.
     void this.#store.payForBody(this.#member, receivedBytes - this.#paidBytes).catch(throwIfBug);
@@ -150,19 +151,21 @@ export class Pacer {
 
   /** Call this when bytes of the body have arrived. If it returns a function, the body must wait for that. */
   duePayment(): (() => Promise<void>) | undefined {
-    const isDue = this.pacesBody && (this.#needsTurn || this.#paidBytes < this.#transport.receivedBytes);
+    const isDue = this.pacesBody && (this.#needsPermit || this.#paidBytes < this.#transport.receivedBytes);
     return isDue ? () => this.#payForReceived() : undefined;
   }
 
-  get #needsTurn(): boolean {
-    return this.#isLarge && this.#endTurn === undefined && this.#transport.receivedBytes > this.#needsTurnAtBytes;
+  get #needsPermit(): boolean {
+    return (
+      this.#isLarge && this.#releasePermit === undefined && this.#transport.receivedBytes > this.#needsPermitAtBytes
+    );
   }
 
   async #payForReceived(): Promise<void> {
-    if (this.#needsTurn) await this.#wait(async (signal) => ({ waitedMs: await this.#takeLateTurn(signal) }));
+    if (this.#needsPermit) await this.#wait(async (signal) => ({ waitedMs: await this.#takeLatePermit(signal) }));
     const { receivedBytes } = this.#transport;
-    // Only the client of an upload with a turn is watched, so no other pays in advance.
-    const aheadBytes = this.#endTurn === undefined ? 0 : maxPrepaidBytes;
+    // Only the client of an upload with a permit is watched, so no other pays in advance.
+    const aheadBytes = this.#releasePermit === undefined ? 0 : maxPrepaidBytes;
     const goalBytes = Math.max(receivedBytes, Math.min(this.#expectedBytes, receivedBytes + aheadBytes));
     while (this.#paidBytes < receivedBytes)
       this.#paidBytes += await this.#pay('writeBytes', goalBytes - this.#paidBytes);

@@ -75,12 +75,12 @@ export class RunningRequest {
     this.transport.budget?.chargeTo(this.team ?? requester.team);
     const entering = this.admission.enter(requester, { isUrgent });
     if (isUrgent) return entering;
-    return entering === undefined ? threadTime.turnToStart() : entering.then(() => threadTime.turnToStart());
+    return entering === undefined ? threadTime.waitToStart() : entering.then(() => threadTime.waitToStart());
   }
 
-  /** A request that fails before it is verified waits as an anonymous one. It keeps its error if it gets no turn. */
+  /** A request that fails before it is verified waits as an anonymous one. It keeps its error if it gets no permit. */
   async admitFailure(): Promise<void> {
-    // The sender of a forwarded request has queued it already, and holds a turn that all teams need.
+    // The sender of a forwarded request has queued it already, and holds a permit that all teams need.
     if (this.head.forwarded !== undefined && !this.admission.hasSender) return;
     await this.admission
       .enter(requesterOf(anonymous, this.client.address), { isUrgent: false })

@@ -67,12 +67,12 @@ export class SharedCache {
   #refusesUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: SharedCacheOptions) {
-    const inTurns = { signal: options.signal, takesTurns: true };
+    const withPermits = { signal: options.signal, needsPermit: true };
     this.#options = options;
-    this.#fromSeeders = new RunningFetches((block, call) => this.#askSeeders(block, call), inTurns);
+    this.#fromSeeders = new RunningFetches((block, call) => this.#askSeeders(block, call), withPermits);
     this.#fromFormerSeeders = new RunningFetches(
       async (block, call) => ({ askedBytes: block.bytes, received: await this.#askFormerSeeders(block, call) }),
-      inTurns,
+      withPermits,
     );
   }
 

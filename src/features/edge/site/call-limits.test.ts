@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
 import { limited } from './call-limits.ts';
 
-test('calls wait in order, and a bounded number of unread answers pass their turn on', async () => {
+test('calls wait in order, and a bounded number of unread answers pass their permit on', async () => {
   const time = new SimTime();
   const begun: number[] = [];
   const answer = async function* (_: unknown, message: Uint8Array) {

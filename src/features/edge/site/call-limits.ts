@@ -21,28 +21,28 @@ const unreadPerRunning = 2;
 
 /**
  * Calls beyond `running` wait in order, and those beyond `waiting` are refused with `busy`. The connections of a frozen
- * member last for minutes, so a call whose answer is not being read passes its turn on. Such calls have their own
+ * member last for minutes, so a call whose answer is not being read passes its permit on. Such calls have their own
  * limit.
  */
 export function limited(method: PeerMethod, { running, waiting }: CallLimit, clock: Clock): PeerMethod {
   const forEachEdge = (name: string, capacityOfTeam: number, maxWaitersOfTeam: number) =>
     new TeamSemaphore(name, { capacity: Infinity, capacityOfTeam, maxWaitersOfTeam });
-  const turns = forEachEdge(`${method.name} calls`, running, waiting);
+  const permits = forEachEdge(`${method.name} calls`, running, waiting);
   const unread = forEachEdge(`unread ${method.name} answers`, unreadPerRunning * running, 0);
   return {
     ...method,
     async *answer(peer, message, options) {
       const team = peer.name;
-      const turn = await turns.acquire(1, { ...options, team });
-      let held = turn;
-      const passTurnOn = () => {
-        held = unread.tryAcquire(1, { team }) ?? turn;
-        if (held !== turn) turn.release();
+      const permit = await permits.acquire(1, { ...options, team });
+      let held = permit;
+      const passPermitOn = () => {
+        held = unread.tryAcquire(1, { team }) ?? permit;
+        if (held !== permit) permit.release();
       };
       let stopTimer: (() => void) | undefined;
       try {
         for await (const piece of method.answer(peer, message, options)) {
-          stopTimer = waiting > 0 && held === turn ? clock.timer(unreadMs, passTurnOn) : undefined;
+          stopTimer = waiting > 0 && held === permit ? clock.timer(unreadMs, passPermitOn) : undefined;
           yield piece;
           stopTimer?.();
         }

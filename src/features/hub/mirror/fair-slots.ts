@@ -10,23 +10,23 @@ import type { Cause } from './contract.ts';
 type Need = Cause & { readonly slots?: number };
 
 export class FairSlots {
-  readonly #turns: TeamSemaphore;
+  readonly #permits: TeamSemaphore;
   /** This work outlasts its request, so strangers with many addresses need a common bound. */
   readonly #places: TeamPlaces;
 
   constructor(name: string, slots: number) {
-    this.#turns = new TeamSemaphore(name, { capacity: slots, capacityOfTeam: slots / 2, maxWaitersOfTeam: 256 });
+    this.#permits = new TeamSemaphore(name, { capacity: slots, capacityOfTeam: slots / 2, maxWaitersOfTeam: 256 });
     this.#places = new TeamPlaces(name, 2048);
   }
 
   wouldWait(need: Need): boolean {
-    return this.#turns.wouldWait(need.slots ?? 1, clientOf(need));
+    return this.#permits.wouldWait(need.slots ?? 1, clientOf(need));
   }
 
   /** Rejects with `busy` if the client's queue is full. */
   async use<T>(need: Need, work: () => Promise<T>, { signal }: CallOptions): Promise<T> {
     using _ = this.#places.take(need.requester?.team ?? serverTeam);
-    return await this.#turns.use(need.slots ?? 1, work, { team: clientOf(need), signal });
+    return await this.#permits.use(need.slots ?? 1, work, { team: clientOf(need), signal });
   }
 }
 

@@ -128,7 +128,7 @@ export class Fetches {
         const problem = `The upstream has sent ${file.path} with a wrong hash`;
         throw hubError('UpstreamFailed', `${problem}. Delete what you have of this file, and try again in a minute`);
       }
-      const result = locks.length > 0 ? 'held' : await this.#leadInTurn(task);
+      const result = locks.length > 0 ? 'held' : await this.#leadWithPermit(task);
       if (result === 'stored') return;
       if (result === 'lost' && ++lostLocks === maxLostLocks)
         throw new CopysetError('busy', `The mirror has lost its lock for ${file.path} ${maxLostLocks} times`);
@@ -143,7 +143,7 @@ export class Fetches {
    * A large file may wait minutes for a slot, but its clients give up after ten seconds of silence. So it first gets a
    * head start of a few KiB, which follow-fetch.ts sends to them byte by byte.
    */
-  #leadInTurn(task: Task): Promise<Result> {
+  #leadWithPermit(task: Task): Promise<Result> {
     const { bucket, fetch, file, cause } = task;
     if (file.size <= maxSmallBytes) return this.#small.use(cause, () => this.#lead(task, false), bucket.options);
     const need = { ...cause, slots: Math.ceil(partBytesOf(file) / minPartBytes) };

@@ -130,7 +130,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     payForBody: store.payForBody,
     payForBytes: store.payForBytes,
     chargeRequests: store.chargeRequests,
-    takeUploadTurn: store.takeUploadTurn,
+    takeUploadPermit: store.takeUploadPermit,
   };
 }
 

@@ -15,9 +15,9 @@ import type { Endpoint } from './endpoint.ts';
 import type { Damage, Exclusions } from './exclusions.ts';
 import { type Member, transact } from './member.ts';
 import { readStartTime } from './metrics.ts';
+import { takePermit } from './permit.ts';
 import type { Survey, SurveyOptions } from './survey.ts';
 import { putOf, readOf } from './transaction.ts';
-import { takeTurn } from './turn.ts';
 import { judge, type Verdict } from './verdict.ts';
 
 /** A `review` scans the records only if the hashes leave a doubt. */
@@ -100,8 +100,8 @@ export class Referee {
     const via = members.findLast(({ id }) => this.#exclusions.mayUse(id)) ?? members[0];
     try {
       if (via === undefined || !(await this.#hasDoubts(members))) return;
-      await using _ = await takeTurn(via, { key: space.turn, clock, ...call });
-      // The client that had the turn before may have done the work.
+      await using _ = await takePermit(via, { key: space.permit, clock, ...call });
+      // The client that had the permit before may have done the work.
       await this.#exclusions.transact(via, { success: [] }, call);
       if (await this.#hasDoubts(members)) await this.#compare(via, 'review', call);
     } finally {

@@ -55,7 +55,7 @@ type KeySpaceOptions = { readonly ownsCluster?: boolean; readonly keysPerWindow?
  * - `c` + a number is a placeholder for writes that did not happen (key-sums.ts);
  * - `d` + key is an entry;
  * - `m` lists the addresses that the cluster's members had when they were last seen (own-cluster.ts);
- * - `r` exists while a client has the turn to compare the members (turn.ts);
+ * - `r` exists while a client has the permit to compare the members (permit.ts);
  * - `s` is the secret of the hash that chooses the boundaries;
  * - `t` is the revision to which the change log was trimmed;
  * - `v` + a member's id is the start time of its last process that was compared (referee.ts);
@@ -73,7 +73,7 @@ export class KeySpace {
   readonly secretKey: Uint8Array;
   readonly head: Uint8Array;
   readonly addresses: Uint8Array;
-  readonly turn: Uint8Array;
+  readonly permit: Uint8Array;
   readonly trimmed: Uint8Array;
   readonly marks: Uint8Array;
   /** The range in which every record must verify. If the store owns the cluster, it covers damaged prefixes too. */
@@ -91,7 +91,7 @@ export class KeySpace {
     this.addresses = concatBytes(prefix, utf8('m'));
     this.secretKey = concatBytes(prefix, utf8('s'));
     this.trimmed = concatBytes(prefix, utf8('t'));
-    this.turn = concatBytes(prefix, utf8('r'));
+    this.permit = concatBytes(prefix, utf8('r'));
     this.marks = concatBytes(prefix, utf8('x'));
     this.all = ownsCluster
       ? { key: zeroKey, rangeEnd: zeroKey }
@@ -131,7 +131,7 @@ export class KeySpace {
       this.boundaries.key,
       this.head,
       this.addresses,
-      this.turn,
+      this.permit,
       this.secretKey,
       this.trimmed,
       this.compared(''),

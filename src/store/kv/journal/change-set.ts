@@ -34,7 +34,7 @@ export async function changeSet(service: JournalService, places: readonly Journa
   try {
     const members = learners.map((place) => group.member(place));
     await allDone(members.map((member) => fillLearner(service, member)));
-    await service.inTurn(async () => {
+    await service.exclusively(async () => {
       assertStillInGroup(group, members);
       isBegun = true;
       await commitSetChange(group, ids);

@@ -278,7 +278,7 @@ export type JournalService = {
   readonly context: JournalContext;
   readonly group: JournalGroup;
   /** Runs `work` between two batches. Rejects immediately while the store is read-only. */
-  inTurn<T>(work: () => Promise<T>): Promise<T>;
+  exclusively<T>(work: () => Promise<T>): Promise<T>;
   /** Adds directories to the list that a recovery reads. `keepPlaces` replaces the whole list. */
   addPlaces(places: readonly JournalPlace[]): void;
   keepPlaces(places: readonly JournalPlace[]): void;

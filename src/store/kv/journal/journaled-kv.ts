@@ -112,7 +112,7 @@ export class JournaledKv implements Kv {
   readonly #group: JournalGroup;
   readonly #places = new Map<VolumeId, JournalPlace>();
   readonly #queue: CommitQueue;
-  readonly #turn = new Semaphore('turns to write the log', 1, Number.POSITIVE_INFINITY);
+  readonly #lock = new Semaphore('writes to the log', 1, Number.POSITIVE_INFINITY);
   readonly #changing = new Semaphore('changes of the set of journals', 1, 16);
   readonly #scrubbing = new Semaphore('scrubs of the journals', 1, 16);
   readonly #stop: AbortController;
@@ -132,12 +132,12 @@ export class JournaledKv implements Kv {
     this.#group = group;
     this.#openedAt = group.position?.head.revision ?? 0;
     this.#addPlaces(places);
-    const run = (commits: readonly Commit[]) => this.#inTurn(() => this.#runBatch(commits));
+    const run = (commits: readonly Commit[]) => this.#exclusively(() => this.#runBatch(commits));
     this.#queue = new CommitQueue({ limits: context.limits, run, gather: context.gather });
     this.#service = {
       context: this.#context,
       group,
-      inTurn: (work) => this.#inTurn(work),
+      exclusively: (work) => this.#exclusively(work),
       addPlaces: (more) => this.#addPlaces(more),
       keepPlaces: (only) => {
         this.#places.clear();
@@ -240,8 +240,8 @@ export class JournaledKv implements Kv {
     for (const place of places) this.#places.set(place.id, place);
   }
 
-  async #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    using _ = await this.#turn.acquire();
+  async #exclusively<T>(work: () => Promise<T>): Promise<T> {
+    using _ = await this.#lock.acquire();
     this.#refuseReadOnly();
     try {
       return await work();
@@ -293,7 +293,7 @@ export class JournaledKv implements Kv {
   }
 
   async #recoverOnce(): Promise<boolean> {
-    using _ = await this.#turn.acquire();
+    using _ = await this.#lock.acquire();
     try {
       await recover(this.#context, this.#group, [...this.#places.values()]);
     } catch (error) {

@@ -74,7 +74,7 @@ export async function rebuildJournal(
   await member.settled();
   const { context, group } = service;
   const { inner, storeId, limits, stopping } = context;
-  const begun = await service.inTurn(async () => {
+  const begun = await service.exclusively(async () => {
     if (member.isActive) return undefined; // A recovery has already reactivated the journal.
     const { head } = present(group.position, 'the position of the log');
     const { set } = group;
@@ -123,7 +123,7 @@ async function repairDamage(service: JournalService, member: Member, damage: Dam
 async function takeSnapshot(service: JournalService, member: Member): Promise<void> {
   const { context, group } = service;
   const { inner, storeId, clock, stopping } = context;
-  const { held, point, set, coveredBytes } = await service.inTurn(async () => ({
+  const { held, point, set, coveredBytes } = await service.exclusively(async () => ({
     held: await holdSnapshot(inner, stopping),
     point: present(group.position, 'the position of the log').head,
     set: group.set,

@@ -114,7 +114,7 @@ export class SqliteKv implements StagingKv {
   /** Damage that these scans find does not make the store fail. */
   readonly #examinations: Snapshots;
   readonly #failed = Promise.withResolvers<CopysetError>();
-  readonly #turn = new Semaphore('writes to the catalog', 1, maxWaitingWriters);
+  readonly #lock = new Semaphore('writes to the catalog', 1, maxWaitingWriters);
   readonly #queue = new CommitQueue({
     limits: queueLimits,
     run: (commits) => this.#commitGroup(commits),
@@ -203,7 +203,7 @@ export class SqliteKv implements StagingKv {
   async maintain(options: CallOptions = {}): Promise<void> {
     if (!this.isFull) return this.#shrink(options);
     this.#admit(options);
-    using _ = await this.#turn.acquire(1, options);
+    using _ = await this.#lock.acquire(1, options);
     this.#transactions.refuseFailed();
     this.#transactions.regainReserve();
   }
@@ -242,7 +242,7 @@ export class SqliteKv implements StagingKv {
 
   async apply(changes: readonly Change[], options: CallOptions = {}): Promise<void> {
     this.#admit(options);
-    using _ = await this.#turn.acquire(1, options);
+    using _ = await this.#lock.acquire(1, options);
     this.#transactions.refuseFailed();
     const fresh = checkReplay(changes, this.#status.revision);
     this.#cache.forget(fresh);
@@ -257,7 +257,7 @@ export class SqliteKv implements StagingKv {
 
   async restore(snapshot: KvSnapshot, options: CallOptions = {}): Promise<void> {
     this.#admit(options);
-    using _ = await this.#turn.acquire(1, options);
+    using _ = await this.#lock.acquire(1, options);
     this.#admit(options);
     this.#restoring = true;
     this.#cache.clear();
@@ -305,7 +305,7 @@ export class SqliteKv implements StagingKv {
   }
 
   async #stage(commits: readonly Commit[], options: CallOptions): Promise<StagedBatch> {
-    const permit = await this.#turn.acquire(1, options);
+    const permit = await this.#lock.acquire(1, options);
     try {
       this.#transactions.refuseFailed();
       return this.#staged(this.#evaluate(commits), permit);
@@ -358,7 +358,7 @@ export class SqliteKv implements StagingKv {
 
   /** Runs one transaction after the writes that are already waiting. `bytes` estimates how much it writes. */
   async #write<T>(options: CallOptions, work: (writer: SqliteWriter) => T, bytes = 0): Promise<T> {
-    using _ = await this.#turn.acquire(1, options);
+    using _ = await this.#lock.acquire(1, options);
     this.#transactions.refuseFailed();
     return this.#transactions.run(work, bytes);
   }
@@ -377,7 +377,7 @@ export class SqliteKv implements StagingKv {
 
   async #finish(): Promise<void> {
     await this.#queue.idle();
-    using _ = await this.#turn.acquire();
+    using _ = await this.#lock.acquire();
     this.#snapshots.close();
     this.#examinations.close();
     this.#reader.close();

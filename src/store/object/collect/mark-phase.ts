@@ -53,7 +53,7 @@ import type { LiveSet } from './live-set.ts';
 import { cursorNameOf } from './slices.ts';
 
 /** The scan runs for this long. Then the change log is read, for at most as long. */
-const turnMs = 10_000;
+const followMs = 10_000;
 const recordsPerReport = 500;
 export const manifestsAtOnce = 64;
 const maxQueuedManifests = 1_000;
@@ -106,7 +106,7 @@ export class Marking {
     this.#liveSet = liveSet;
     this.#call = call;
     this.#beganMs = parts.clock.monotonicMs();
-    this.#followAtMs = this.#beganMs + turnMs;
+    this.#followAtMs = this.#beganMs + followMs;
   }
 
   /** Describes a manifest that keeps the run from ending; undefined if there is none. */
@@ -177,14 +177,14 @@ export class Marking {
     await confirmCatalog?.(this.#call);
     await this.#follow((await kv.status(this.#call)).revision);
     await this.#readManifests();
-    this.#followAtMs = clock.monotonicMs() + turnMs;
+    this.#followAtMs = clock.monotonicMs() + followMs;
   }
 
-  /** Reads the changes up to `end`, or as many as it can in one turn. Then it moves the cursor. */
+  /** Reads the changes up to `end`, or as many as it can in `followMs`. Then it moves the cursor. */
   async #follow(end: Revision): Promise<void> {
     const { kv, clock, onProgress } = this.#parts;
     onProgress?.(0);
-    for (const untilMs = clock.monotonicMs() + turnMs; this.#followed < end && clock.monotonicMs() < untilMs; ) {
+    for (const untilMs = clock.monotonicMs() + followMs; this.#followed < end && clock.monotonicMs() < untilMs; ) {
       const changes = await changesAfter(kv, this.#lastChange, end, this.#call);
       if (changes.length > 0) await this.#takeChanges(changes);
       else this.#followed = end;

@@ -8,7 +8,7 @@
 
 import { blockPageOffset } from '../../../base/aligned-memory.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { acquireMemory, type BodyPermit } from '../../../base/async/turns.ts';
+import { acquireMemory, type BodyPermit } from '../../../base/async/transfer-permits.ts';
 import type { ClassId } from '../../../base/block-address.ts';
 import { type BlockMemory, give } from '../../../base/block-memory.ts';
 import type { ObjectContext } from '../context.ts';

@@ -3,7 +3,7 @@
  * long as the block's name is known. Code that stores the bytes anew must therefore compare them with the name.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { acquireMemory } from '../../../base/async/turns.ts';
+import { acquireMemory } from '../../../base/async/transfer-permits.ts';
 import { give } from '../../../base/block-memory.ts';
 import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
 import { CopysetError } from '../../../base/errors.ts';

@@ -5,7 +5,7 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import type { Permit } from '../../../base/async/semaphore.ts';
-import { acquireMemory, type BodyPermit } from '../../../base/async/turns.ts';
+import { acquireMemory, type BodyPermit } from '../../../base/async/transfer-permits.ts';
 import { give, hold, moveOut } from '../../../base/block-memory.ts';
 import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
 import type { PooledBuffer } from '../../../base/byte-source.ts';
@@ -226,10 +226,10 @@ function reserveFor(
 ): Promise<BodyPermit> {
   throwIfAborted(signal);
   const bytes = range.to - range.from;
-  // Extra parts need a turn however small they are. Otherwise many windows together could overflow a disk's queue.
-  const needsTurn = isExtra || context.turns.isNeededFor(bytes);
-  const waitsFor = needsTurn ? context.blocks.waitReason(block.classId) : 'disks';
-  const volumes = needsTurn ? context.blocks.volumeCount(block.classId) : undefined;
+  // Extra parts need a permit however small they are. Otherwise many windows together could overflow a disk's queue.
+  const needsPermit = isExtra || context.permits.isNeededFor(bytes);
+  const waitsFor = needsPermit ? context.blocks.waitReason(block.classId) : 'disks';
+  const volumes = needsPermit ? context.blocks.volumeCount(block.classId) : undefined;
   return acquireMemory(context, bytes, { waitsFor, isFirst, volumes, signal });
 }
 

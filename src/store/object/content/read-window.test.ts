@@ -117,14 +117,14 @@ test('a window gives up its memory for a block that is only partly in the page c
   expect(received).toBe(large.byteLength);
 });
 
-test('the turns of reads grow with the number of volumes', async () => {
-  await start({ turnBytes: 2 * blockBytes });
+test('the permits of reads grow with the number of volumes', async () => {
+  await start({ permitBytes: 2 * blockBytes });
   await download();
   expect(reads.maxRunning).toBe(8);
 });
 
 test('many downloads finish with little memory', async () => {
-  await start({ memoryBytes: 12 * blockBytes, turnBytes: blockBytes });
+  await start({ memoryBytes: 12 * blockBytes, permitBytes: blockBytes });
   const sizes = await Promise.all(Array.from({ length: 8 }, () => download()));
   expect(new Set(sizes)).toEqual(new Set([content.byteLength]));
 });

@@ -5,7 +5,7 @@
 
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { WaitReason } from '../../../base/async/turns.ts';
+import type { WaitReason } from '../../../base/async/transfer-permits.ts';
 import type { ClassId } from '../../../base/block-address.ts';
 import { encryptedBytes } from '../../../base/encryption/chunks.ts';
 import { CopysetError } from '../../../base/errors.ts';

@@ -72,7 +72,7 @@ export function chargingKeys(store: ObjectStore, member: Membership): Wrapper<Ob
     payForBody: store.payForBody,
     payForBytes: store.payForBytes,
     chargeRequests: store.chargeRequests,
-    takeUploadTurn: store.takeUploadTurn,
+    takeUploadPermit: store.takeUploadPermit,
     forward: store.forward,
     askMirror: store.askMirror,
     openPlan: store.openPlan,

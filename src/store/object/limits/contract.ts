@@ -9,8 +9,8 @@ import type { Membership } from '../../../base/team.ts';
 
 export type ByteRate = 'readBytes' | 'writeBytes';
 
-/** `announce` is called when the turn begins, with the wait in milliseconds. The turn ends when its promise settles. */
-export type UploadTurnOptions = CallOptions & { readonly announce: (waitedMs: number) => Promise<void> };
+/** `announce` is called with the wait in milliseconds, and holds the permit until its promise settles. */
+export type UploadPermitOptions = CallOptions & { readonly announce: (waitedMs: number) => Promise<void> };
 
 export type LimitCalls = {
   /**
@@ -29,8 +29,8 @@ export type LimitCalls = {
   ) => Promise<Taken>;
   /** Charges work that is already done as further requests, without waiting. */
   readonly chargeRequests: (member: Membership, requests: number, options?: CallOptions) => Promise<void>;
-  /** Waits until the team may run another large upload. Resolves when that turn has ended. */
-  readonly takeUploadTurn: (member: Membership, options: UploadTurnOptions) => Promise<void>;
+  /** Waits until the team may run another large upload. Resolves when that permit is released. */
+  readonly takeUploadPermit: (member: Membership, options: UploadPermitOptions) => Promise<void>;
 };
 
 /** What a write needs if its team has a limit on writes. */

@@ -31,11 +31,11 @@ export class ListCosts {
   }
 }
 
-/** A turn can last as long as the team's limit demands, so teams have no common capacity. */
+/** A permit can last as long as the team's limit demands, so teams have no common capacity. */
 const ofEachTeam = (capacityOfTeam: number) => ({ capacity: Infinity, capacityOfTeam, maxWaitersOfTeam: 4096 });
 
 /** A request that needs both takes `parts` first. */
-export class ListTurns {
+export class ListPermits {
   /** Counts the parts that long completions hold in memory. */
   readonly parts = new TeamSemaphore('completions of many parts', ofEachTeam(20_000));
   /** Counts the requests that share or join the blocks of manifests. */

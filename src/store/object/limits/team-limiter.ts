@@ -4,9 +4,9 @@ import type { Clock } from '../../../base/clock.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
 import type { Membership, TeamLimits } from '../../../base/team.ts';
 import type { ByteRate, LimitCalls, WritePace } from './contract.ts';
-import { UploadTurns } from './upload-turns.ts';
+import { UploadPermits } from './upload-permits.ts';
 
-type Budget = Readonly<Record<keyof TeamLimits, TokenBucket>> & { readonly uploads: UploadTurns; usedAtMs: number };
+type Budget = Readonly<Record<keyof TeamLimits, TokenBucket>> & { readonly uploads: UploadPermits; usedAtMs: number };
 
 /** Only administrators can give a team limits, so it is enough to forget unused budgets after this time. */
 const keepMs = 24 * 60 * 60 * 1000;
@@ -33,7 +33,7 @@ export class TeamLimiter {
     },
     payForBytes: (member, rate, bytes, options = {}) => this.#budgetOf(member)[rate].takeSlice(bytes, options),
     chargeRequests: async (member, requests) => this.#budgetOf(member).requests.charge(requests),
-    takeUploadTurn: (member, { announce, signal }) => {
+    takeUploadPermit: (member, { announce, signal }) => {
       const { uploads } = this.#budgetOf(member);
       const { isFull } = uploads;
       const sinceMs = this.#clock.monotonicMs();
@@ -67,7 +67,7 @@ export class TeamLimiter {
       requests: new TokenBucket(this.#clock),
       readBytes: new TokenBucket(this.#clock),
       writeBytes: new TokenBucket(this.#clock),
-      uploads: new UploadTurns(),
+      uploads: new UploadPermits(),
       usedAtMs: nowMs,
     };
     setLimits(budget, limits);

@@ -8,7 +8,7 @@ import { assert } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import { acquireMemory } from '../../../base/async/turns.ts';
+import { acquireMemory } from '../../../base/async/transfer-permits.ts';
 import { giveAtEnd } from '../../../base/block-memory.ts';
 import { isCodedClass } from '../../../base/erasure-code.ts';
 import { memoize } from '../../../base/memoize.ts';

@@ -40,7 +40,7 @@ export class ClaimWriter {
   readonly started: Promise<void>;
   readonly #options: ClaimWriterOptions;
   readonly #job: BackgroundJob;
-  readonly #turn = new Semaphore('claims on a volume', 1, 2);
+  readonly #lock = new Semaphore('claims on a volume', 1, 2);
   /** The last claim, if the catalog certainly has it as the newest of its writer. */
   #last: HistoryMark | undefined;
   /** The mark in the volume's mark file, once that is known. */
@@ -80,7 +80,7 @@ export class ClaimWriter {
   /** Leaves a last claim and stops. Without that claim, the stop is like a crash. */
   async finish(): Promise<void> {
     using limit = deadline(this.#options.clock, this.#options.lastClaimMs, 'the last claim on a volume');
-    await this.#turn.use(1, () => this.#renew(limit), limit).catch(throwIfBug);
+    await this.#lock.use(1, () => this.#renew(limit), limit).catch(throwIfBug);
     await this.stop();
   }
 
@@ -93,7 +93,7 @@ export class ClaimWriter {
     if (clock.monotonicMs() < this.#dueMs) return;
     this.#dueMs = clock.monotonicMs() + idlePauseMs;
     try {
-      await withVolumeTimeout(clock, call, (limit) => this.#turn.use(1, () => this.#renew(limit), limit));
+      await withVolumeTimeout(clock, call, (limit) => this.#lock.use(1, () => this.#renew(limit), limit));
     } catch (error) {
       if (isCopysetError(error, 'volume.retired')) return;
       this.#dueMs = Number.NEGATIVE_INFINITY;

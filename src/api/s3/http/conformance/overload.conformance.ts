@@ -120,7 +120,7 @@ const fullMemory = (startTestS3Api: StartS3Api) =>
 
 const manyLargeBodies = (startTestS3Api: StartS3Api) =>
   test('many large bodies share the memory block by block, and all are stored completely', async () => {
-    await using s3Api = await startTestS3Api({ memory: { turnBytes: MiB } });
+    await using s3Api = await startTestS3Api({ memory: { permitBytes: MiB } });
     const bodies = Array.from({ length: 6 }, (_, at) => seededRandom(at).bytes(3.3 * MiB));
     const replies = await Promise.all(bodies.map((body, at) => s3Api.put(`/bucket/${at}`, body)));
     expect(replies.map(({ status }) => status)).toEqual(bodies.map(() => 200));

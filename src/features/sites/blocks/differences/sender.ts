@@ -72,7 +72,7 @@ export class DifferenceSender {
   /** Returns the encoder for one block. The base must be valid, and the peer must be allowed to read it. */
   encoderFor<Range extends BaseRange>(base: Base<Range>, options: CallOptions): UnitEncoder {
     const steps = new Steps(this.#clock);
-    const encodeInTurn = async (content: Uint8Array, similar: Uint8Array) => {
+    const encodeWithPermit = async (content: Uint8Array, similar: Uint8Array) => {
       using _ = await this.#encoders.acquire(1, options);
       if (steps.isPauseDue()) await steps.pause(options);
       return await encodeUnit(content, similar);
@@ -83,7 +83,7 @@ export class DifferenceSender {
       const similar = hasBase ? await this.#readInTime(base, unit, options) : undefined;
       using _ = giveAtEnd(similar === undefined ? [] : [similar]);
       hasBase = similar !== undefined;
-      const frame = similar && (await encodeInTurn(content, similar));
+      const frame = similar && (await encodeWithPermit(content, similar));
       if (steps.isPauseDue()) await steps.pause(options);
       return concatBytes(sizeField(frame?.byteLength ?? 0), frame ?? content);
     };

@@ -71,7 +71,7 @@ export function sendDataFirst(
     payForBody: store.payForBody,
     payForBytes: store.payForBytes,
     chargeRequests: store.chargeRequests,
-    takeUploadTurn: store.takeUploadTurn,
+    takeUploadPermit: store.takeUploadPermit,
     forward: store.forward,
     askMirror: store.askMirror,
     openPlan: store.openPlan,

@@ -6,10 +6,10 @@ import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { KiB } from '../../../base/units.ts';
 
 const minBytesPerSecond = 256 * KiB;
-/** boto3 and the AWS CLI send this many parts at once. With fewer turns, the upload of a single file would fail. */
-export const minTurns = 10;
+/** boto3 and the AWS CLI send this many parts at once. With fewer permits, the upload of a single file would fail. */
+export const minPermits = 10;
 
-export class UploadTurns {
+export class UploadPermits {
   /** The S3 API bounds the number of waiting requests. */
   readonly #waiting = new Set<() => void>();
   #running = 0;
@@ -20,7 +20,7 @@ export class UploadTurns {
   }
 
   setRate(bytesPerSecond: number | undefined): void {
-    this.#capacity = Math.max(minTurns, Math.floor((bytesPerSecond ?? Infinity) / minBytesPerSecond));
+    this.#capacity = Math.max(minPermits, Math.floor((bytesPerSecond ?? Infinity) / minBytesPerSecond));
     this.#startNext();
   }
 

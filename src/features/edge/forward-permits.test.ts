@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { SimTime } from '../../../test/support/sim-clock.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import type { Forward, ForwardedRequest, ForwardOptions } from '../../store/object/forwarded-request.ts';
-import { forwardInTurns } from './forward-in-turns.ts';
+import { forwardWithPermits } from './forward-permits.ts';
 
 type Sent = ForwardOptions & { readonly method?: string };
 
@@ -16,7 +16,7 @@ function burst(requests: readonly Sent[], replyMs: number) {
     await clock.sleep(replyMs);
     return { status: 200, headers: {}, body };
   };
-  const forward = forwardInTurns(reply, 64, clock);
+  const forward = forwardWithPermits(reply, 64, clock);
   const results = requests.map(({ method = 'GET', ...options }) =>
     forward({ method, clientAddress: '192.0.2.1' } as ForwardedRequest, body, options).then(
       () => time.nowMs - replyMs,
@@ -29,8 +29,8 @@ function burst(requests: readonly Sent[], replyMs: number) {
 const many = (count: number, sent: Sent = { team: 'user:a' }) => Array<Sent>(count).fill(sent);
 
 test('a burst of reads takes turns in order, and only what exceeds the queue is refused', async () => {
-  const turns = Array.from({ length: 64 + 2_048 }, (_, at) => 10 * Math.floor(at / 64));
-  expect(await burst(many(turns.length + 1), 10)).toEqual([...turns, 'busy']);
+  const timesMs = Array.from({ length: 64 + 2_048 }, (_, at) => 10 * Math.floor(at / 64));
+  expect(await burst(many(timesMs.length + 1), 10)).toEqual([...timesMs, 'busy']);
 });
 
 test('writes and other clients do not wait behind a burst of unverified reads', async () => {
@@ -38,7 +38,7 @@ test('writes and other clients do not wait behind a burst of unverified reads', 
   expect((await burst([...many(640, {}), ...others], 10)).slice(639)).toEqual([100, 0, 0, 10]);
 });
 
-test('slow replies pass their turns on, and no read waits for ever', async () => {
+test('slow replies pass their permits on, and no read waits for ever', async () => {
   const results = await burst(many(1_100), 600_000);
   expect([results[64], results.at(-1)]).toEqual([2_000, 'busy']);
 });

@@ -22,7 +22,7 @@ let maxFilling = 0;
 beforeEach(async () => {
   filling.clear();
   maxFilling = 0;
-  storage = await startMemoryStorage({ volumes: 4, turnBytes: 2 * block, memoryBytes: 1024 * block });
+  storage = await startMemoryStorage({ volumes: 4, permitBytes: 2 * block, memoryBytes: 1024 * block });
   await storage.store.createBucket('models');
 });
 
@@ -58,7 +58,7 @@ function put(number: number, end?: number) {
   return storage.store.put('models', `${number}`, { body: watched(number, end), headers: { metadata: {} } });
 }
 
-test('bodies are received in turns, and all are written', async () => {
+test('bodies wait for their permits, and all are written', async () => {
   await Promise.all(Array.from({ length: bodies }, (_, number) => put(number)));
   expect(maxFilling).toBe(2);
   for (let number = 0; number < bodies; number++)
@@ -97,7 +97,7 @@ describe('with a volume in another system', () => {
       return volume;
     };
     const bucketDefaults = { copies: 1, writeQuorum: 1 };
-    storage = await startMemoryStorage({ volumes: 1, openVolume, turnBytes: block, bucketDefaults });
+    storage = await startMemoryStorage({ volumes: 1, openVolume, permitBytes: block, bucketDefaults });
     await storage.store.createBucket('models');
     await storage.store.put('models', 'first', { body: bodyOf(bytesOf(0).subarray(0, 9)), headers: { metadata: {} } });
   });
@@ -114,7 +114,7 @@ describe('with a volume in another system', () => {
   });
 });
 
-test.each([0, block, 2 * block + slabBytes])('a body that fails after %d bytes releases its turn', async (end) => {
+test.each([0, block, 2 * block + slabBytes])('a body that fails after %d bytes releases its permit', async (end) => {
   const broken = Array.from({ length: bodies }, (_, number) => put(number, end));
   for (const outcome of await Promise.allSettled(broken)) expect(outcome.status).toBe('rejected');
   await put(bodies);

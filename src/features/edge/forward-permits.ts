@@ -1,11 +1,12 @@
 /**
  * The loaders of one machine begin hundreds of reads at once, and the site has to decide each. Forwarded together, they
- * would each need a new connection, and exceed the limits at both ends. So they take turns, although only the site can
- * tell to which team a request belongs.
+ * would each need a new connection, and exceed the limits at both ends. So they need permits, although only the site
+ * can tell to which team a request belongs.
  *
- * 1. A request of an unknown team needs a shared turn. That lasts only until the site has checked the signature, which
+ * 1. A request of an unknown team needs a shared permit. That lasts only until the site has checked the signature,
+ *    which
  *    no client can prolong.
- * 2. From then until the head of its reply, a read has one of the turns of its team.
+ * 2. From then until the head of its reply, a read has one of the permits of its team.
  * 3. If the team has none left, the site defers the read. It waits here, without a connection, and is sent again.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -17,46 +18,46 @@ import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { type Forward, isRepeatable } from '../../store/object/forwarded-request.ts';
 
 /** A node accepts 64 connections for each member, which needs 13 for other calls. */
-export const forwardTurns = { ofSingleEdge: 64, ofMember: 16 } as const;
+export const forwardPermits = { ofSingleEdge: 64, ofMember: 16 } as const;
 const maxWaitersOfTeam = 2_048;
 /** Most clients give up after a minute, and should get an answer before. */
 const maxWaitMs = 30_000;
-/** A reply can take long, for example at a mirror. Such a request passes its turn on. */
-const maxTurnMs = 2_000;
+/** A reply can take long, for example at a mirror. Such a request passes its permit on. */
+const maxPermitMs = 2_000;
 
-/** The result rejects with `busy` if the team's queue is full, or if a turn does not come in time. */
-export function forwardInTurns(forward: Forward, turns: number, clock: Clock): Forward {
+/** The result rejects with `busy` if the team's queue is full, or if a permit does not come in time. */
+export function forwardWithPermits(forward: Forward, permits: number, clock: Clock): Forward {
   // The limit on connections bounds these waiters. With a lower bound, forged requests could get real ones refused.
-  const shared = { capacity: turns, capacityOfTeam: turns, maxWaitersOfTeam: Infinity };
+  const shared = { capacity: permits, capacityOfTeam: permits, maxWaitersOfTeam: Infinity };
   const unverified = { reads: new TeamSemaphore('reads', shared), writes: new TeamSemaphore('writes', shared) };
-  const verified = new TeamSemaphore('reads', { capacity: Infinity, capacityOfTeam: turns, maxWaitersOfTeam });
+  const verified = new TeamSemaphore('reads', { capacity: Infinity, capacityOfTeam: permits, maxWaitersOfTeam });
 
   return async (request, body, options = {}) => {
     const isRead = isRepeatable(request, options);
     const address = request.clientAddress;
-    using turn = new Turn(clock, options);
+    using held = new HeldPermit(clock, options);
     let { team } = options;
     if (team === undefined) {
-      await turn.waitIn(unverified[isRead ? 'reads' : 'writes'], options.likelyClient ?? shareOf({ team, address }));
+      await held.waitIn(unverified[isRead ? 'reads' : 'writes'], options.likelyClient ?? shareOf({ team, address }));
       const onTeam = (found: string) => {
         team = found;
-        turn.replaceWith(isRead ? verified.takeAnyway(shareOf({ team, address })) : undefined);
+        held.replaceWith(isRead ? verified.takeAnyway(shareOf({ team, address })) : undefined);
         options.onTeam?.(team);
       };
       const fullTeams = isRead ? teamsAmong(verified.fullTeams, address) : [];
       const reply = await forward({ ...request, fullTeams }, body, { ...options, onTeam });
       if (!isRead || reply.isDeferred !== true) return reply;
-      turn.replaceWith(undefined);
+      held.replaceWith(undefined);
       // Reading the end of the body frees the connection for other requests.
       for await (const piece of reply.body) piece.release();
     }
-    if (isRead) await turn.waitIn(verified, shareOf({ team, address }));
+    if (isRead) await held.waitIn(verified, shareOf({ team, address }));
     return await forward(request, body, { ...options, team });
   };
 }
 
-/** The turn that a request holds at the moment. All its waits have one deadline. */
-class Turn implements Disposable {
+/** The permit that a request holds at the moment. All its waits have one deadline. */
+class HeldPermit implements Disposable {
   readonly #clock: Clock;
   readonly #limit: CallOptions & Disposable;
   #permit: Permit | undefined;
@@ -64,7 +65,7 @@ class Turn implements Disposable {
 
   constructor(clock: Clock, options: CallOptions) {
     this.#clock = clock;
-    this.#limit = deadline(clock, maxWaitMs, 'waiting for a turn', options);
+    this.#limit = deadline(clock, maxWaitMs, 'waiting for a permit', options);
   }
 
   async waitIn(queue: TeamSemaphore, team: string): Promise<void> {
@@ -75,7 +76,7 @@ class Turn implements Disposable {
     this.#cancelTimer?.();
     this.#permit?.release();
     this.#permit = permit;
-    this.#cancelTimer = permit && this.#clock.timer(maxTurnMs, permit.release);
+    this.#cancelTimer = permit && this.#clock.timer(maxPermitMs, permit.release);
   }
 
   [Symbol.dispose](): void {

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { systemClock } from '../clock.ts';
 import type { CallOptions } from './abort.ts';
 import { MemoryBudget } from './memory-budget.ts';
-import { acquireMemory, newTurns } from './turns.ts';
+import { acquireMemory, newTransferPermits } from './transfer-permits.ts';
 
 const limits = { capacityBytes: 100, minBytes: 10, timeoutMs: { client: 1000, disks: 9000, network: 10 } };
 
@@ -16,10 +16,10 @@ function setUp() {
       started.act = () => undefined;
     };
   };
-  const turns = newTurns(limits, { ...systemClock, timer });
+  const permits = newTransferPermits(limits, { ...systemClock, timer });
   const take = (bytes: number, options?: CallOptions) =>
-    turns.take(bytes, { signal: options?.signal, waitsFor: 'client' });
-  return { take, timers, turns };
+    permits.take(bytes, { signal: options?.signal, waitsFor: 'client' });
+  return { take, timers, permits };
 }
 
 async function isSettled(promise: Promise<unknown>): Promise<boolean> {
@@ -34,7 +34,7 @@ async function isSettled(promise: Promise<unknown>): Promise<boolean> {
   return settled;
 }
 
-test('a transfer that does not fit waits until a turn ends, in order', async () => {
+test('a transfer that does not fit waits until a permit is released, in order', async () => {
   const { take } = setUp();
   const first = await take(60);
   const second = take(60);
@@ -46,7 +46,7 @@ test('a transfer that does not fit waits until a turn ends, in order', async () 
   expect(await isSettled(take(10))).toBe(false);
 });
 
-test('a short transfer needs no turn; one above the capacity runs alone', async () => {
+test('a short transfer needs no permit; one above the capacity runs alone', async () => {
   const { take } = setUp();
   const all = await take(1_000_000);
   expect(await isSettled(take(9))).toBe(true);
@@ -56,7 +56,7 @@ test('a short transfer needs no turn; one above the capacity runs alone', async 
   expect(await isSettled(next)).toBe(true);
 });
 
-test('the turn of a slow transfer ends after the timeout, once', async () => {
+test('a slow transfer loses its permit after the timeout, once', async () => {
   const { take, timers } = setUp();
   const slow = await take(100);
   const next = take(100);
@@ -93,10 +93,10 @@ test('an aborted waiter is skipped', async () => {
 test('a team with few transfers does not wait behind the queue of another team', async () => {
   const clock = { ...systemClock, timer: () => () => undefined };
   const shares = { capacityBytes: 10_000, smallBytes: 0, reservedForSmallBytes: 0, reservedForLargeBytes: 0 };
-  const [budget, turns] = [new MemoryBudget({ ...shares, clock, maxWaitMs: 0 }), newTurns(limits, clock)];
+  const [budget, permits] = [new MemoryBudget({ ...shares, clock, maxWaitMs: 0 }), newTransferPermits(limits, clock)];
   const take = (team: string, key: string) => {
     const memory = budget.forRequester({ team, key, address: '::1' });
-    return acquireMemory({ memory, turns }, 50, { waitsFor: 'client', isFirst: true });
+    return acquireMemory({ memory, permits }, 50, { waitsFor: 'client', isFirst: true });
   };
   const first = await take('busy', 'a');
   await take('busy', 'b');
@@ -105,9 +105,9 @@ test('a team with few transfers does not wait behind the queue of another team',
   expect([await isSettled(third), await isSettled(other)]).toEqual([false, true]);
 });
 
-test('while teams compete, one late timer does not end a turn, and a lost turn counts again at the disks', async () => {
-  const { turns, timers } = setUp();
-  const take = (team: string, bytes = 100) => turns.take(bytes, { team, waitsFor: 'client' });
+test('while teams compete, a permit survives one late timer, and a lost one counts again at the disks', async () => {
+  const { permits, timers } = setUp();
+  const take = (team: string, bytes = 100) => permits.take(bytes, { team, waitsFor: 'client' });
   (await take('other')).release();
   const slow = await take('busy');
   const next = take('busy');
@@ -123,9 +123,9 @@ test('while teams compete, one late timer does not end a turn, and a lost turn c
   expect(await isSettled(last)).toBe(true);
 });
 
-test('a team gets half of the capacity after another one has had a turn, and all of it later', async () => {
-  const { turns } = setUp();
-  const take = (team: string) => turns.take(50, { team, waitsFor: 'disks' });
+test('a team gets half of the capacity after another one has had a permit, and all of it later', async () => {
+  const { permits } = setUp();
+  const take = (team: string) => permits.take(50, { team, waitsFor: 'disks' });
   const runsTwo = async () => {
     const first = await take('busy');
     const second = take('busy');
