@@ -36,7 +36,10 @@ export type Queues = {
   /** Each request passes here first. A connection has only one request at a time, which bounds the waiters. */
   readonly arrivals: Turnstile;
   readonly load: LoadLimiter;
-  /** Requests that need no I/O would otherwise start each other, and empty the load limiter's queue in one turn. */
+  /**
+   * Requests that need no I/O would otherwise start each other, and empty the load limiter's queue in one turn. They
+   * do not use `arrivals` again, because they would hold their permits behind a crowd of new requests.
+   */
   readonly afterLoad: Turnstile;
   readonly urgent: TeamQueue;
   readonly likelyClients: LikelyClients;
