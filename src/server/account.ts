@@ -9,7 +9,10 @@ import { replaceRootKey, saveNextRootKey } from '../store/startup/directory/root
 import type { OpenStore } from '../store/startup/prepare-store.ts';
 import type { ServerOptions } from './running-server.ts';
 
-export function openAccount({ key, store, directory }: OpenStore, options: ServerOptions, log: Log): ServerAccount {
+type Parts = Pick<OpenStore, 'key' | 'store' | 'directory'> & { readonly log: Log };
+type Settings = Pick<ServerOptions, 'directory' | 'catalog' | 'rootKey' | 'rootKeyDirectory'>;
+
+export function openAccount({ key, store, directory, log }: Parts, options: Settings): ServerAccount {
   const account = { key, accountId: accountIdOfStore(store) };
   const path = rootKeyDirectoryOf(options);
   if (path === undefined) return new ServerAccount(account, undefined);
@@ -21,12 +24,12 @@ export function openAccount({ key, store, directory }: OpenStore, options: Serve
 }
 
 /** Returns the function that stores the root key for the next start, if the server may replace that key. */
-export function rootKeySaver(options: ServerOptions) {
+export function rootKeySaver(options: Settings) {
   const path = rootKeyDirectoryOf(options);
   return path === undefined ? undefined : (next: AccessKey | undefined) => saveNextRootKey(openOsDisk(path), next);
 }
 
 /** Returns undefined if the root key is in the configuration, where only the operator can replace it. */
-function rootKeyDirectoryOf({ rootKey, rootKeyDirectory, directory }: ServerOptions): string | undefined {
+function rootKeyDirectoryOf({ rootKey, rootKeyDirectory, directory }: Settings): string | undefined {
   return rootKey === undefined ? directory : rootKeyDirectory;
 }

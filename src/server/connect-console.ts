@@ -12,28 +12,32 @@ import { CopysetError } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
 import type { ConsoleService } from '../clients/admin/console-service.ts';
 import type { RoleService } from '../clients/admin/role-service.ts';
-import type { Sites } from '../features/sites/admin/parts.ts';
-import type { Cluster } from '../store/cluster/cluster.ts';
-import type { Storage } from '../store/startup/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import { roleSessionCounter } from './monitoring/role-metrics.ts';
 import type { ServerOptions } from './running-server.ts';
-import { storeOf } from './serve-s3.ts';
+import { type StoreParts, storeOf } from './serve-s3.ts';
 import { version } from './version.ts';
 
-export type ConsoleHost = {
-  readonly options: ServerOptions;
-  readonly monitoring: Monitoring;
-  readonly storage: Storage;
-  readonly sites: Sites;
-  readonly account: ServerAccount;
-  readonly dataKey: Uint8Array | undefined;
-  readonly cluster?: Pick<Cluster, 'name'> | undefined;
-  /** The URL of the S3 API. */
-  readonly endpoint: string;
-  /** The URL of the admin listener. */
+type UrlSettings = Pick<ServerOptions, 'console' | 'consoleUrl'>;
+
+/** The console's sessions and links are sealed with these. */
+type Secrets = { readonly account: ServerAccount; readonly dataKey: Uint8Array | undefined };
+
+export type ConsoleParts = Secrets &
+  Pick<StoreParts, 'storage' | 'sites'> & {
+    readonly monitoring: Monitoring;
+    /** The URL of the S3 API. */
+    readonly endpoint: string;
+    readonly options: UrlSettings & Pick<ServerOptions, 's3Url' | 'region' | 'signOn'>;
+  };
+
+type ConsoleServiceParts = Secrets & {
+  readonly traffic: Monitoring['traffic'];
+  /** Undefined for a store on one machine. */
+  readonly node: string | undefined;
+  /** Returns the URL of the admin listener, which starts later. */
   readonly adminUrl: () => string;
-  readonly consoleAddress: ConsoleAddress;
+  readonly options: UrlSettings;
 };
 
 const defaultLinkMinutes = 10;
@@ -45,18 +49,17 @@ export function consoleAddressOf({
   adminListen,
   adminTls,
   tls,
-}: ServerOptions): ConsoleAddress {
+}: UrlSettings & Pick<ServerOptions, 'adminListen' | 'adminTls' | 'tls'>): ConsoleAddress {
   const scheme = (adminTls ?? tls) === undefined ? 'http' : 'https';
   return { isOn: console !== 'off', url, scheme, host: adminListen.host, port: new SharedArrayBuffer(4) };
 }
 
 /** Returns undefined if the console is turned off. */
 export function connectConsole(
-  host: ConsoleHost,
+  { account, dataKey, storage, sites, monitoring, endpoint, options }: ConsoleParts,
   access: KeyGateOptions,
   roles: RoleService,
 ): AdminOptions['browsers'] {
-  const { options, monitoring, storage, endpoint } = host;
   if (options.console === 'off') return undefined;
   const { s3Url, consoleUrl, region } = options;
   return async (admin) => {
@@ -65,7 +68,7 @@ export function connectConsole(
     return createConsole({
       ...access,
       ...admin,
-      ...sealing(host),
+      ...sealing({ account, dataKey }),
       endpoint,
       s3Url,
       consoleUrl,
@@ -86,7 +89,7 @@ export function connectConsole(
       files: fileURLToPath(new URL('../../console/dist', import.meta.url)),
       s3: {
         region,
-        store: storeOf(host),
+        store: storeOf({ storage, sites }),
         log: (record) => monitoring.record(record),
         audit: monitoring.s3Audit,
         waiting: () => storage.context.memory.waiting,
@@ -95,17 +98,19 @@ export function connectConsole(
   };
 }
 
-export function consoleService(host: ConsoleHost): ConsoleService {
+export function consoleService(parts: ConsoleServiceParts): ConsoleService {
+  const { account, dataKey, traffic, node, adminUrl, options } = parts;
   return {
-    traffic: async () => ({ ...host.monitoring.traffic.recent(), node: host.cluster?.name }),
+    traffic: async () => ({ ...traffic.recent(), node }),
     createConsoleLink: async ({ minutes = defaultLinkMinutes }) => {
-      const url = consoleUrlOf(host);
+      const url = consoleUrlOf(adminUrl(), options);
       if (url === undefined)
         throw new CopysetError('precondition_failed', 'The console is off. Start the server with `--console on`');
       const { linkToken } = await import('../api/console/links.ts');
-      const { accessKeyId } = host.account.current.key;
+      const { accessKeyId } = account.current.key;
       const expiresAtMs = systemClock.wallMs() + minutes * 60_000;
-      return { url: `${url}/#link=${linkToken(sealing(host), { accessKeyId, expiresAtMs })}`, expiresAtMs };
+      const token = linkToken(sealing({ account, dataKey }), { accessKeyId, expiresAtMs });
+      return { url: `${url}/#link=${token}`, expiresAtMs };
     },
   };
 }
@@ -114,14 +119,14 @@ export function consoleService(host: ConsoleHost): ConsoleService {
  * The address to tell people, or undefined if the console is off. A listener on all addresses needs the machine's name
  * for its certificate. Without TLS, it serves only this machine.
  */
-export function consoleUrlOf({ options, adminUrl }: Pick<ConsoleHost, 'options' | 'adminUrl'>): string | undefined {
+export function consoleUrlOf(adminUrl: string, options: UrlSettings): string | undefined {
   if (options.console === 'off') return undefined;
-  const name = adminUrl().startsWith('https:') ? hostname() : '127.0.0.1';
-  return options.consoleUrl ?? adminUrl().replace(/(?<=\/\/)(0\.0\.0\.0|\[::\])(?=:)/, name);
+  const name = adminUrl.startsWith('https:') ? hostname() : '127.0.0.1';
+  return options.consoleUrl ?? adminUrl.replace(/(?<=\/\/)(0\.0\.0\.0|\[::\])(?=:)/, name);
 }
 
 /** Replacing the root key ends all sessions. The data key keeps users from guessing a weak root secret offline. */
-function sealing({ account, dataKey }: ConsoleHost) {
+function sealing({ account, dataKey }: Secrets) {
   const secret = () => `${hex(dataKey ?? new Uint8Array())} ${account.current.key.secretAccessKey}`;
   return { secret, random: systemRandom };
 }

@@ -20,10 +20,11 @@ export type KeySettings = {
   readonly kmsTokenFile?: string | undefined;
 };
 
+type Opened = Pick<OpenStore, 'catalog' | 'directory'>;
 type Settings = KeySettings & { readonly directory: string };
 
 /** Does not call the key service, so that a store starts while that service is down. */
-export async function connectKeys(opened: OpenStore, settings: Settings): Promise<KeySources> {
+export async function connectKeys(opened: Opened, settings: Settings): Promise<KeySources> {
   return { ring: await openRing(opened, settings), service: openService(settings) };
 }
 
@@ -40,7 +41,7 @@ function openService({ kmsUrl: url, kmsTokenFile = '' }: KeySettings): Transit |
   return url ? new Transit({ url, readToken: () => readToken(kmsTokenFile), clock: systemClock }) : undefined;
 }
 
-async function openRing({ catalog, directory }: OpenStore, settings: Settings): Promise<KeyRing | undefined> {
+async function openRing({ catalog, directory }: Opened, settings: Settings): Promise<KeyRing | undefined> {
   const path = settings.masterKeyFile ?? defaultMasterKeyFile(settings.directory);
   if (settings.masterKeyFile === undefined && !existsSync(path)) {
     if (!settings.createsMasterKey || (await readUsedKeys(catalog.kv)).length > 0) return undefined;

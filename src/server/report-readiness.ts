@@ -8,10 +8,10 @@ import { writeProblem } from './monitoring/serve-observability.ts';
 import type { ServerOptions } from './running-server.ts';
 
 type Parts = {
-  readonly options: Pick<ServerOptions, 'managed'>;
-  readonly monitoring: Monitoring;
-  readonly cluster?: Cluster | undefined;
-  readonly sites: Sites;
+  readonly readiness: Monitoring['readiness'];
+  readonly cluster: Cluster | undefined;
+  readonly managed: ServerOptions['managed'];
+  readonly group: Pick<Sites['group'], 'removal'>;
   readonly catalog: { readOnlyReason(): string | undefined };
   readonly storage: Storage;
   readonly writeQuorum: number;
@@ -19,17 +19,17 @@ type Parts = {
 };
 
 export function reportReadiness(parts: Parts): void {
-  const { options, monitoring, cluster, sites, catalog, storage, writeQuorum, s3 } = parts;
+  const { readiness, cluster, managed, group, catalog, storage, writeQuorum, s3 } = parts;
   const ofWrites = () => writeProblem(storage, writeQuorum);
   const canWrite = () => ofWrites() === undefined;
-  monitoring.readiness.serve(
+  readiness.serve(
     () => [
       s3.problem(),
       cluster?.problem?.message,
       cluster?.clockProblem?.message,
       cluster?.isolation(canWrite),
-      options.managed?.isCatchingUp ? "this node's member of etcd has not caught up yet" : undefined,
-      sites.group.removal,
+      managed?.isCatchingUp ? "this node's member of etcd has not caught up yet" : undefined,
+      group.removal,
     ],
     () => [catalog.readOnlyReason(), ofWrites()],
   );

@@ -3,6 +3,7 @@
 import { startAdmin } from '../api/admin/http/server.ts';
 import { keyGate } from '../api/admin/key-gate.ts';
 import { bucketRules } from '../api/s3/bucket-rules.ts';
+import type { ConsoleAddress } from '../api/s3/http/browser-landing.ts';
 import { readCertificate, watchCertificate } from '../api/s3/http/certificate-files.ts';
 import { type Certificate, contextOptions, tlsOptions } from '../api/s3/http/http-server.ts';
 import { systemClock } from '../base/clock.ts';
@@ -11,16 +12,19 @@ import { isLoopback } from '../clients/admin/wire.ts';
 import { type Credentials, storeCredentials } from '../store/access/credentials.ts';
 import { findKeyChain } from '../store/catalog/access-keys.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
-import { type ConsoleHost, connectConsole } from './connect-console.ts';
+import { type ConsoleParts, connectConsole } from './connect-console.ts';
+import type { ServerOptions } from './running-server.ts';
+
+type AdminParts = ConsoleParts & {
+  readonly service: AdminService;
+  readonly consoleAddress: ConsoleAddress;
+  readonly options: Pick<ServerOptions, 'directory' | 'adminListen' | 'trustedProxies' | 'adminTls' | 'tls'>;
+};
 
 /** Returns the URL of the TCP port. */
-export async function serveAdmin(
-  stack: AsyncDisposableStack,
-  service: AdminService,
-  parts: ConsoleHost,
-): Promise<string> {
-  const { options, account } = parts;
-  const { log, audit, metrics, runner } = parts.monitoring;
+export async function serveAdmin(stack: AsyncDisposableStack, parts: AdminParts): Promise<string> {
+  const { service, account, dataKey, storage, sites, monitoring, endpoint, consoleAddress, options } = parts;
+  const { log, audit, metrics, runner } = monitoring;
   const { directory, adminListen: listen, trustedProxies = [], adminTls: files = options.tls } = options;
   const calls = metrics.counter('copyset_admin_calls_total', 'Calls of the admin API, by operation and result.');
   calls.add(0, { op: 'status', result: 'denied' });
@@ -32,8 +36,8 @@ export async function serveAdmin(
     admin: url,
     signOnIssuer: options.signOn?.issuer,
   });
-  const { accessOf } = bucketRules(createObjectStore(parts.storage.context));
-  const credentials = credentialsOf(parts);
+  const { accessOf } = bucketRules(createObjectStore(storage.context));
+  const credentials = credentialsOf({ account, dataKey, storage });
   const access = { credentials, accountId, keys: service, accessOf, trustedProxies, clock: systemClock };
   const admin = await startAdmin({
     service: { ...service, status },
@@ -42,12 +46,12 @@ export async function serveAdmin(
     log,
     audit,
     gate: keyGate(access),
-    browsers: connectConsole(parts, access, service),
+    browsers: connectConsole({ account, dataKey, storage, sites, monitoring, endpoint, options }, access, service),
     tls: current && tlsOptions(current),
     count: (op, result) => calls.add(1, { op, result }),
   });
   url = admin.url;
-  Atomics.store(new Int32Array(parts.consoleAddress.port), 0, Number(url.split(':').at(-1)));
+  Atomics.store(new Int32Array(consoleAddress.port), 0, Number(url.split(':').at(-1)));
   stack.defer(() => admin.close());
   if (files !== undefined && current !== undefined) {
     const onChange = (certificate: Certificate) => admin.setCertificate(contextOptions(certificate));
@@ -59,7 +63,11 @@ export async function serveAdmin(
 }
 
 /** The account is looked up for each call, because it changes when the site joins a group. */
-function credentialsOf({ account, dataKey, storage }: ConsoleHost): Credentials {
+function credentialsOf({
+  account,
+  dataKey,
+  storage,
+}: Pick<AdminParts, 'account' | 'dataKey' | 'storage'>): Credentials {
   return {
     find: (accessKeyId, options) => {
       const { key: root, accountId } = account.current;

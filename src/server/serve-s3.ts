@@ -12,7 +12,7 @@ import { GiB } from '../base/units.ts';
 import type { FrontStatus } from '../clients/admin/front-status.ts';
 import type { Edges } from '../features/edge/site/edges.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
-import { hubBucketsOf } from '../features/hub/settings.ts';
+import { type HubSettings, hubBucketsOf } from '../features/hub/settings.ts';
 import type { Sites } from '../features/sites/admin/parts.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import type { ObjectContext } from '../store/object/context.ts';
@@ -38,16 +38,22 @@ type RunningS3Server = {
 
 type ReloadableS3Server = RunningS3Server & Pick<HttpServer, 'setCertificate'>;
 
+type ListenSettings = Pick<ServerOptions, 'listen' | 'tls' | 'threads' | 'memoryBytes'>;
+type ApiSettings = HubSettings &
+  Pick<
+    ServerOptions,
+    's3Front' | 'hostDomains' | 'trustedProxies' | 'region' | 'signatureV2' | 'signOn' | 'kubernetes'
+  >;
+
 type ServeS3Options = {
-  readonly key: AccessKey;
-  readonly accountId: string;
+  readonly account: { readonly key: AccessKey; readonly accountId: string };
   readonly dataKey: Uint8Array | undefined;
   readonly monitoring: Monitoring;
   readonly storage: Storage;
   readonly blockThreads: BlockThreads;
   readonly sites: Pick<Sites, 'forward' | 'serveForwarded' | 'replication'>;
   readonly edges: Pick<Edges, 'credentials' | 's3'>;
-  readonly options: ServerOptions;
+  readonly options: ListenSettings & ApiSettings;
   readonly limits: Partial<S3Limits>;
   readonly console: S3Settings['console'];
   readonly mirror?: Mirror | undefined;
@@ -57,18 +63,21 @@ type ServeS3Options = {
 type ClientParts = Pick<ServeS3Options, 'monitoring' | 'limits' | 'blockThreads'> & {
   readonly store: ObjectStore;
   readonly context: ObjectContext;
-  readonly options: Pick<ServerOptions, 'listen' | 'tls' | 'threads' | 'memoryBytes'>;
+  readonly options: ListenSettings;
 };
 
 /** Serves the clients of a site, and the requests that its replicas and edges forward. */
 export async function serveS3(parts: ServeS3Options): Promise<RunningS3Server> {
-  const { s3Front: httpServer, hostDomains: domains, trustedProxies, region, signatureV2 } = parts.options;
-  const { key, accountId, dataKey, console } = parts;
-  const front = { httpServer, domains, trustedProxies, region, signatureV2, hubBuckets: hubBucketsOf(parts.options) };
-  const issuers = { signOn: parts.options.signOn, kubernetes: parts.options.kubernetes };
-  const settings = { ...front, issuers, key, accountId, dataKey, console, mirror: parts.mirror?.settings };
-  const server = await serveClients({ ...parts, store: storeOf(parts), context: parts.storage.context }, settings);
-  const forwarded = serveReplicas(parts, settings);
+  const { dataKey, storage, monitoring, blockThreads, sites, edges, mirror, limits, console, options } = parts;
+  const { key, accountId } = parts.account;
+  const { s3Front: httpServer, hostDomains: domains, trustedProxies, region, signatureV2 } = options;
+  const front = { httpServer, domains, trustedProxies, region, signatureV2, hubBuckets: hubBucketsOf(options) };
+  const issuers = { signOn: options.signOn, kubernetes: options.kubernetes };
+  const settings = { ...front, issuers, key, accountId, dataKey, console, mirror: mirror?.settings };
+  const store = storeOf({ storage, sites, mirror });
+  const { context } = storage;
+  const server = await serveClients({ store, context, monitoring, blockThreads, limits, options }, settings);
+  const forwarded = serveReplicas({ storage, sites, edges, mirror, monitoring }, settings);
   const setAccount = (account: ServedAccount) => {
     server.setAccount(account);
     forwarded.setAccount(account);
@@ -96,7 +105,11 @@ function serve(parts: ClientParts, settings: S3Settings): Promise<ReloadableS3Se
   return wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, { wanted, onFailure });
 }
 
-type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror'>;
+export type StoreParts = {
+  readonly storage: Pick<Storage, 'context' | 'clientKv'>;
+  readonly sites: Pick<Sites, 'forward' | 'replication'>;
+  readonly mirror?: Mirror | undefined;
+};
 
 /**
  * Assembles the object store that the S3 API, the admin API, the console and the hub use. `guard` adds the wrappers of
@@ -115,9 +128,12 @@ export function storeOf({ storage, sites, mirror }: StoreParts, { canForward = t
  * Serves the requests that replicas and edges forward. They run in the main thread, where their connections arrive.
  * Their responses and documents get the smallest possible memory budgets, in addition to those of the S3 API.
  */
-function serveReplicas(parts: ServeS3Options, settings: S3Settings) {
-  const { storage, sites, edges, monitoring } = parts;
-  const { api, setAccount } = apiOnStore(storeOf(parts, { canForward: false }), settings);
+function serveReplicas(
+  parts: Pick<ServeS3Options, 'storage' | 'sites' | 'edges' | 'mirror' | 'monitoring'>,
+  settings: S3Settings,
+) {
+  const { storage, sites, edges, mirror, monitoring } = parts;
+  const { api, setAccount } = apiOnStore(storeOf({ storage, sites, mirror }, { canForward: false }), settings);
   const { responses: heldResponseBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
   const options: ForwardedOptions = {
     ...api,
@@ -127,7 +143,7 @@ function serveReplicas(parts: ServeS3Options, settings: S3Settings) {
     limits: { heldResponseBytes, heldDocumentBytes },
   };
   sites.serveForwarded(forwardedS3(options));
-  edges.s3 = forwardedByEdges({ ...options, store: storeOf(parts) }, edges.credentials);
+  edges.s3 = forwardedByEdges({ ...options, store: storeOf({ storage, sites, mirror }) }, edges.credentials);
   return { setAccount };
 }
 

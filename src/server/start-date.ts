@@ -11,11 +11,11 @@ type Parts = Omit<StoreDateOptions, 'vote'> & {
 
 export async function startDate(
   stack: AsyncDisposableStack,
-  { cluster, runner, ...parts }: Parts,
+  { kv, clock, log, cluster, runner }: Parts,
   { signal }: CallOptions = {},
 ) {
   await cluster?.refresh({ signal });
-  const date = await StoreDate.open({ ...parts, vote: cluster && (() => cluster.clocks.vote) }, { signal });
+  const date = await StoreDate.open({ kv, clock, log, vote: cluster && (() => cluster.clocks.vote) }, { signal });
   if (cluster !== undefined) cluster.clocks.countedMs = () => date.countedMs();
   stack.use(date.start(runner));
   return date;

@@ -16,7 +16,7 @@ import { systemRandom } from '../base/random.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
 import { countDevNodes, countDevSites } from '../clients/admin/dev-site.ts';
 import { isEdgeDirectory } from '../clients/admin/edge-directory.ts';
-import { backendOf } from '../clients/balancer/backend.ts';
+import { type BackendSettings, backendOf } from '../clients/balancer/backend.ts';
 import { startCatalogCopies } from '../features/backup/catalog-copy/start.ts';
 import { startBackups } from '../features/backup/start.ts';
 import { checkpointCalls } from '../features/checkpoints/questions.ts';
@@ -61,7 +61,7 @@ import { assembleStorage, type Storage } from '../store/startup/storage.ts';
 import { VolumeClaims } from '../store/startup/volumes/volume-claims.ts';
 import { openAccount, rootKeySaver } from './account.ts';
 import { connectAdmission, reportSiteKey } from './connect-admission.ts';
-import { type ConsoleHost, consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
+import { consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
 import { LastingParts } from './lasting-parts.ts';
 import { availableMemory, type MemoryShares } from './memory-shares.ts';
@@ -140,110 +140,12 @@ async function startInto(
   refuseDevSite(options);
   const startedAtMs = systemClock.wallMs();
   const opened = await openStore(stack, options, call);
-  const { shares, store, monitoring, cluster, catalog } = opened;
-  const started = await startStorage(stack, opened, { ...options, ...call });
-  const host = hostOf(stack, opened, started, options);
-  const { account } = host;
-  const parts = { ...opened, ...started, account, options };
-  const isSpaceNeeded = () => started.background.collection.isSpaceNeeded;
-  const isCatalogReadOnly = () => catalog.readOnlyIssue()?.code === 'catalog.read_only';
-  const writeQuorum = defaultQuorum(store.copies);
-  const canWrite = () => writeProblem(started.storage, writeQuorum) === undefined;
-  const sitesHost = { ...host, isSpaceNeeded, isCatalogReadOnly, canWrite };
-  const edgesAt = (listener: SharedListener) => createEdges(host, listener);
-  const { sites, others: edges, ...replication } = await startSitesFeature(sitesHost, edgesAt, call);
-  stack.use(startLifecycle({ ...monitoring, ...started }));
-  startHubCleanup(host, storeOf({ ...started, sites }));
-  const backups = await startBackups(host, call);
-  const events = await startEvents(host);
-  const { mirror, ...hub } = await startHub(host, storeOf({ ...started, sites }));
-  const console = consoleAddressOf(options);
-  const s3 = await serveS3({ ...parts, ...account.current, sites, edges, mirror, limits: shares.s3Api, console });
-  account.onSwitch((next) => s3.setAccount(next));
-  stack.defer(() => s3.drain(options.drainTimeoutMs));
-  const { endpoint, backend } = await announce(opened, s3.address, options);
-  warnAboutConfiguration(opened, started.storage, options);
-  const consoleHost: ConsoleHost = { ...parts, sites, endpoint, consoleAddress: console, adminUrl: () => admin };
-  // `status` lists the issues of the features in this order. A feature that is started here stops before the S3 API.
-  const features = [
-    replication,
-    reportEdges(edges),
-    backups,
-    events,
-    hub,
-    startCatalogCopies(host, opened.history),
-    startTargets(host, sites.attachments),
-    reportSiteKey(host),
-    reportRivals(host),
-    startCheckpoints(host),
-  ] as const;
-  const serviceParts: ServiceParts = {
-    ...storageParts(opened, started),
-    voters: await startVoters(host),
-    console: consoleService(consoleHost),
-    signOn: options.signOn,
-    kubernetes: options.kubernetes,
-    settings: options.siteSettings && comparedSettings(options.siteSettings),
-    memory: () => ({
-      availableBytes: availableMemory(),
-      budgetBytes: options.memoryBytes,
-      threads: threadsFor(options),
-    }),
-    history: opened.history,
-    date: started.date,
-    directory: opened.directory,
-    account: () => account.current,
-    saveRootKey: rootKeySaver(options),
-    repairRate: options.repairRate,
-    teamUsage: () => monitoring.teams.lastMinute(),
-    admittedNodes: () => options.managed?.file.record.nodes ?? [],
-    refreshAdmittedNodes: async (each) => options.managed && refreshSiteFile(options.managed, each),
-    identity: { ...identityOf(store, writeQuorum), version, startedAtMs, metrics: monitoring.url, backend },
-    endpoint: () => endpoint,
-    front: () => s3.status(),
-    serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
-    store: storeOf({ ...started, sites }),
-    group: sites.group,
-    mirroredBucket: mirror?.settings.bucket,
-    features,
-  };
-  const service: AdminService = { ...createAdminService(serviceParts), ...joinServices(features) };
-  const admin = await serveAdmin(stack, explainInStatus(options.managed, service), consoleHost);
-  connectAdmission(host);
-  monitoring.show(service, serviceParts);
-  reportReadiness({ ...parts, sites, s3, writeQuorum });
-  return {
-    endpoint,
-    node: cluster?.name,
-    admin,
-    console: consoleUrlOf(consoleHost),
-    metrics: monitoring.url,
-    get accessKeyId() {
-      return account.current.key.accessKeyId;
-    },
-    get secretAccessKey() {
-      return account.current.key.secretAccessKey;
-    },
-    volumes: reachableVolumes(started.storage, cluster),
-    service,
-    failed: catalog.failed,
-    drain: async () => {
-      monitoring.readiness.drain();
-      await stack.disposeAsync();
-    },
-  };
-}
-
-function hostOf(
-  stack: AsyncDisposableStack,
-  opened: Opened,
-  { storage, duties, runner }: Started,
-  options: ServerOptions,
-): Host<ServerOptions> {
-  const { store, dataKey, jobs, cluster } = opened;
-  const { log, audit, metrics } = opened.monitoring;
-  const account = openAccount(opened, options, log);
-  return {
+  const { store, directory, catalog, dataKey, cluster, monitoring, history, jobs, shares, blockThreads } = opened;
+  const { log, audit, metrics } = monitoring;
+  const started = await startStorage(stack, opened, options, call);
+  const { storage, tiers, background, warnings, duties, runner, date } = started;
+  const account = openAccount({ key: opened.key, store, directory, log }, options);
+  const host: Host<ServerOptions> = {
     options,
     stack,
     storage,
@@ -257,6 +159,134 @@ function hostOf(
     log,
     audit,
     metrics,
+  };
+  const isSpaceNeeded = () => background.collection.isSpaceNeeded;
+  const isCatalogReadOnly = () => catalog.readOnlyIssue()?.code === 'catalog.read_only';
+  const writeQuorum = defaultQuorum(store.copies);
+  const canWrite = () => writeProblem(storage, writeQuorum) === undefined;
+  const sitesHost = { ...host, isSpaceNeeded, isCatalogReadOnly, canWrite };
+  const edgesAt = (listener: SharedListener) => createEdges(host, listener);
+  const { sites, others: edges, ...replication } = await startSitesFeature(sitesHost, edgesAt, call);
+  stack.use(startLifecycle({ storage, runner, date, log, metrics }));
+  startHubCleanup(host, storeOf({ storage, sites }));
+  const backups = await startBackups(host, call);
+  const events = await startEvents(host);
+  const { mirror, ...hub } = await startHub(host, storeOf({ storage, sites }));
+  const console = consoleAddressOf(options);
+  const s3 = await serveS3({
+    account: account.current,
+    dataKey,
+    storage,
+    monitoring,
+    blockThreads,
+    sites,
+    edges,
+    mirror,
+    limits: shares.s3Api,
+    console,
+    options,
+  });
+  account.onSwitch((next) => s3.setAccount(next));
+  stack.defer(() => s3.drain(options.drainTimeoutMs));
+  const { endpoint, backend } = await announce({ cluster, address: s3.address, metricsUrl: monitoring.url }, options);
+  warnAboutConfiguration({ dataKey, directory, storage, log }, options);
+  const adminUrl = () => admin;
+  // `status` lists the issues of the features in this order. A feature that is started here stops before the S3 API.
+  const features = [
+    replication,
+    reportEdges(edges),
+    backups,
+    events,
+    hub,
+    startCatalogCopies(host, history),
+    startTargets(host, sites.attachments),
+    reportSiteKey(host),
+    reportRivals(host),
+    startCheckpoints(host),
+  ] as const;
+  const serviceParts: ServiceParts = {
+    storage,
+    tiers,
+    dataKey,
+    jobs,
+    catalog,
+    cluster,
+    ...maintenanceParts(background),
+    observations: () => warnings.observations(),
+    failingJobs: monitoring.failingJobs,
+    systemDisk: monitoring.systemDisk,
+    auditTrouble: () => audit.trouble,
+    voters: await startVoters(host),
+    console: consoleService({ account, dataKey, traffic: monitoring.traffic, node: cluster?.name, adminUrl, options }),
+    signOn: options.signOn,
+    kubernetes: options.kubernetes,
+    settings: options.siteSettings && comparedSettings(options.siteSettings),
+    memory: () => ({
+      availableBytes: availableMemory(),
+      budgetBytes: options.memoryBytes,
+      threads: threadsFor(options),
+    }),
+    history,
+    date,
+    directory,
+    account: () => account.current,
+    saveRootKey: rootKeySaver(options),
+    repairRate: options.repairRate,
+    teamUsage: () => monitoring.teams.lastMinute(),
+    admittedNodes: () => options.managed?.file.record.nodes ?? [],
+    refreshAdmittedNodes: async (each) => options.managed && refreshSiteFile(options.managed, each),
+    identity: { ...identityOf(store, writeQuorum), version, startedAtMs, metrics: monitoring.url, backend },
+    endpoint: () => endpoint,
+    front: () => s3.status(),
+    serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
+    store: storeOf({ storage, sites }),
+    group: sites.group,
+    mirroredBucket: mirror?.settings.bucket,
+    features,
+  };
+  const service: AdminService = { ...createAdminService(serviceParts), ...joinServices(features) };
+  const admin = await serveAdmin(stack, {
+    service: explainInStatus(options.managed, service),
+    account,
+    dataKey,
+    storage,
+    sites,
+    monitoring,
+    endpoint,
+    consoleAddress: console,
+    options,
+  });
+  connectAdmission(host);
+  monitoring.show(service, serviceParts);
+  reportReadiness({
+    readiness: monitoring.readiness,
+    cluster,
+    managed: options.managed,
+    group: sites.group,
+    catalog,
+    storage,
+    writeQuorum,
+    s3,
+  });
+  return {
+    endpoint,
+    node: cluster?.name,
+    admin,
+    console: consoleUrlOf(admin, options),
+    metrics: monitoring.url,
+    get accessKeyId() {
+      return account.current.key.accessKeyId;
+    },
+    get secretAccessKey() {
+      return account.current.key.secretAccessKey;
+    },
+    volumes: reachableVolumes(storage, cluster),
+    service,
+    failed: catalog.failed,
+    drain: async () => {
+      monitoring.readiness.drain();
+      await stack.disposeAsync();
+    },
   };
 }
 
@@ -273,39 +303,35 @@ function reachableVolumes({ registry }: Storage, cluster: Cluster | undefined): 
     .flatMap(({ entry: { id, path }, node }) => (node === cluster?.name || isUrl(path) ? { id, path } : []));
 }
 
+type Announced = {
+  readonly cluster: Cluster | undefined;
+  readonly address: ListenAddress;
+  readonly metricsUrl: string;
+};
+
 /** Tells the other nodes, and through them the load balancers, where the S3 API listens. */
-async function announce({ cluster, monitoring }: Opened, address: ListenAddress, options: ServerOptions) {
+async function announce(
+  { cluster, address, metricsUrl }: Announced,
+  options: BackendSettings & Pick<ServerOptions, 'tls'>,
+) {
   const scheme = options.tls === undefined ? 'http' : 'https';
   const endpoint = urlOf(address, scheme);
-  const backend = backendOf(options, { endpoint, metrics: monitoring.url, nodeAddress: cluster?.address });
+  const backend = backendOf(options, { endpoint, metrics: metricsUrl, nodeAddress: cluster?.address });
   const named = isWildcard(address.host) ? urlOf({ ...address, host: hostname() }, scheme) : endpoint;
   await cluster?.beginServing(named, backend);
   return { endpoint, backend };
 }
 
-/** Returns the parts of the admin service that come from the store and its background jobs. */
-function storageParts(
-  { dataKey, jobs, catalog, cluster, monitoring }: Opened,
-  { storage, tiers, background, warnings }: Started,
-) {
+/** Returns the parts of the admin service that come from the store's background jobs. */
+function maintenanceParts(background: BackgroundJobs) {
   const { volumeMonitor, positions, adopt, remove, compareVolumes } = background;
   return {
-    storage,
-    tiers,
-    dataKey,
-    jobs,
-    catalog,
-    cluster,
     volumeMonitor,
     positions,
     adopt,
     remove,
     compareVolumes,
-    failingJobs: monitoring.failingJobs,
-    systemDisk: monitoring.systemDisk,
-    auditTrouble: () => monitoring.audit.trouble,
     garbageObstacle: () => background.collection.obstacle,
-    observations: () => warnings.observations(),
     wakeRepair: () => background.wakeRepair(),
     maintainJournals: background.maintainJournals,
     catalogScrubber: background.catalogScrubber,
@@ -325,8 +351,10 @@ function identityOf(store: StoreEntry, writeQuorum: number) {
 }
 
 /** Configured volumes are never added automatically after the first start, because adding a volume moves data. */
-function warnAboutConfiguration({ dataKey, directory, monitoring }: Opened, storage: Storage, options: ServerOptions) {
-  const { log } = monitoring;
+function warnAboutConfiguration(
+  { dataKey, directory, storage, log }: Pick<OpenStore, 'dataKey' | 'directory'> & Pick<Host, 'storage' | 'log'>,
+  options: Pick<ServerOptions, 'volumes'>,
+) {
   if (dataKey === undefined) {
     log.warn(
       'This root key is not the one that protects the other access keys, so they are refused. ' +
@@ -413,23 +441,28 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
 
 async function startStorage(
   stack: AsyncDisposableStack,
-  opened: Opened,
-  options: ServerOptions & CallOptions,
+  opened: Omit<Opened, 'dataKey' | 'blockThreads'>,
+  options: ServerOptions,
+  { signal }: CallOptions,
 ): Promise<Started> {
-  const { catalog, directory, jobs, notices, shares, store, monitoring, cluster } = opened;
+  const { catalog, directory, jobs, notices, shares, store, monitoring, cluster, history, claims, diskErrors } = opened;
   const { log, metrics } = monitoring;
-  const tiers = await startTiers(stack, opened, options);
-  await opened.history.start(catalog, options);
-  stack.defer(() => opened.history.stop());
-  opened.claims.start(catalog);
-  stack.defer(() => opened.claims.stop());
-  const date = await startDate(stack, { ...monitoring, kv: catalog.kv, clock: systemClock, cluster }, options);
+  const tiers = await startTiers(stack, { urls: options.cache, secret: opened.key.secretAccessKey, log, metrics });
+  await history.start(catalog, { signal });
+  stack.defer(() => history.stop());
+  claims.start(catalog);
+  stack.defer(() => claims.stop());
+  const date = await startDate(
+    stack,
+    { kv: catalog.kv, clock: systemClock, log, runner: monitoring.runner, cluster },
+    { signal },
+  );
   const storage = assembleStorage({
     kv: catalog.kv,
     lastRoom: catalog.lastRoom,
     meter: (kv) => meteredKv(kv, metrics, systemClock),
     cluster,
-    history: opened.history,
+    history,
     clock: opened.clock,
     stamps: await continueStamps(catalog.kv, date, { nodeNumber: cluster?.number, timer: systemClock }),
     raiseBarrier: cluster?.raiseBarrier,
@@ -444,7 +477,7 @@ async function startStorage(
     onCut: cutReporter(metrics, log),
     memoryBytes: shares.bodyBytes,
     blockMemory: opened.memory,
-    keys: await connectKeys(opened, options),
+    keys: await connectKeys({ catalog, directory }, options),
     webhooks: options.webhooks?.map(({ name }) => name),
     checkpointCalls,
     readAhead: options.readAhead === 'on' ? { metrics } : undefined,
@@ -455,11 +488,13 @@ async function startStorage(
     onFailure: (volume, error) => notices.failedCall({ volume, error }),
   });
   stack.defer(() => storage.context.readAhead?.stop());
-  const { scrubPeriodMs, collectPeriodMs, lostAfterMs, repairRate, signal } = options;
+  const { scrubPeriodMs, collectPeriodMs, lostAfterMs, repairRate, warnAfterMs, autoDrain } = options;
   const duties =
-    cluster === undefined ? allDuties : await explainWhileOpening(opened, cluster.start(storage, { signal }));
+    cluster === undefined
+      ? allDuties
+      : await explainWhileOpening({ directory, monitoring }, cluster.start(storage, { signal }));
   if (cluster === undefined) await loadRegistry(storage, directory);
-  const facts = { isCoordinator: () => duties.isCoordinator(), isCatalogOld: () => opened.history.isOld };
+  const facts = { isCoordinator: () => duties.isCoordinator(), isCatalogOld: () => history.isOld };
   const runner = monitoring.runner.group({ facts });
   const schedule = { scrubPeriodMs, collectPeriodMs, lostAfterMs, repairRate, places: placesOf(options.volumes) };
   const background = await startBackgroundJobs(
@@ -469,17 +504,20 @@ async function startStorage(
   cluster?.serveVolumes(background.checkVolumes);
   stack.defer(() => jobs.stop());
   stack.defer(() => background.stop());
-  const warnings = startEarlyWarnings({ ...options, storage, duties, runner, log, diskErrors: opened.diskErrors });
+  const warnings = startEarlyWarnings({ storage, duties, runner, log, diskErrors, warnAfterMs, autoDrain });
   stack.defer(() => warnings.stop());
   const { node } = duties;
   storeMetrics(metrics, storage, node);
-  stack.use(watchVolumes({ ...background, storage, node, metrics, runner, clock: systemClock }));
+  const { volumeMonitor } = background;
+  stack.use(watchVolumes({ volumeMonitor, storage, node, metrics, runner, clock: systemClock }));
   return { storage, tiers, background, warnings, duties, date, runner };
 }
 
-async function startTiers(stack: AsyncDisposableStack, { key, monitoring }: Opened, { cache }: ServerOptions) {
-  const tiers = await openCacheTiers(cache, { clock: systemClock, log: monitoring.log, secret: key.secretAccessKey });
-  observeTiers(tiers, monitoring.metrics);
+type TierParts = Pick<Monitoring, 'log' | 'metrics'> & { readonly urls: readonly string[]; readonly secret: string };
+
+async function startTiers(stack: AsyncDisposableStack, { urls, secret, log, metrics }: TierParts) {
+  const tiers = await openCacheTiers(urls, { clock: systemClock, log, secret });
+  observeTiers(tiers, metrics);
   for (const tier of tiers) {
     stack.defer(() => tier.close());
     // Check the tier right away, so that a wrong address or password appears in the log.
