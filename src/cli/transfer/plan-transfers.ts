@@ -2,7 +2,6 @@
 
 import { lstat, stat, utimes } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
 import { CopysetError } from '../../base/errors.ts';
 import type { S3ListedObject, S3ObjectInfo, S3Path, S3VersionOptions } from '../../clients/s3/client.ts';
 import { hasSameContent, isSameChecksum } from '../../clients/transfer/checksums.ts';
@@ -17,12 +16,9 @@ import {
   refuseOverlap,
   type S3Location,
 } from '../s3-location.ts';
-import { type Move, refuseMountedObject, refuseUnsafeMove } from './bucket-mounts.ts';
-import type { MovedCheckpoints, RemoveSource } from './checkpoints/moved-checkpoints.ts';
 import { copyWithinEndpoint } from './copy-remote.ts';
 import { downloadObject } from './download.ts';
 import { localFiles } from './local-files.ts';
-import { deleteMovedFile, deleteMovedObject, type MovedFiles, readsAs } from './move-sources.ts';
 import type { NameFilter } from './name-filter.ts';
 import { openSource } from './source-file.ts';
 import { pathBelow, type TargetDirectory } from './target-directory.ts';
@@ -32,18 +28,12 @@ export type TransferPlan = {
   readonly from: Location;
   readonly to: Location;
   readonly recursive: boolean;
-  /** Whether to delete each source when its copy is complete. */
-  readonly move: boolean;
   /** Whether to copy even if the target appears to be unchanged. */
   readonly mustWrite: boolean;
   /** The version to copy; by default the current one. */
   readonly version: S3VersionOptions;
   /** Selects the names below `from` that a recursive transfer copies. */
   readonly filter: NameFilter;
-  /** Deletes the files of a recursive move from a directory. */
-  readonly movedFiles: MovedFiles;
-  /** Postpones the deletion of the checkpoints of a recursive move. */
-  readonly moved?: MovedCheckpoints | undefined;
   /** Chooses the local path for each object of a recursive download. */
   readonly directory: TargetDirectory;
   /** Called for entries that have no content to copy, such as sockets and unfinished downloads. */
@@ -66,39 +56,22 @@ async function* uploads(
   { from, to }: UploadEnds,
   context: TransferContext,
 ): AsyncGenerator<Transfer> {
-  const { recursive, move, mustWrite, filter, movedFiles } = plan;
+  const { recursive, mustWrite, filter } = plan;
   const upload = (path: string, key: string, bytes: number): Transfer => {
     const target = { bucket: to.bucket, key };
-    const remove = (version: string) =>
-      deleteSource(plan, nameIn(to, key), ({ isOrdered }) =>
-        recursive ? movedFiles.delete({ path, version, isOrdered }) : deleteMovedFile(path, version),
-      );
-    const isMoved = async () => {
-      const stored = await infoAtHome(target, context);
-      if (stored?.bytes !== bytes) return false;
-      await checkMove(plan, { file: path, object: target, isUpload: true }, context);
-      await using source = await openSource(path);
-      if (!(await readsAs(context.client, { ...target, etag: stored.etag }, source.body(0, source.bytes).open())))
-        return false;
-      await remove(source.version);
-      return true;
-    };
     const run = async () => {
-      if (move) await checkMove(plan, { file: path, object: target, isUpload: true }, context);
       await using source = await openSource(path);
-      const outcome = await uploadFile(source, target, { ...context, mustWrite });
-      if (move) await remove(source.version);
-      return outcome;
+      return await uploadFile(source, target, { ...context, mustWrite });
     };
     const isUnchanged = recursive && !mustWrite ? () => isUploaded(path, target, context) : undefined;
-    return { from: path, to: printS3Location(target), bytes, isUnchanged, isMoved, run };
+    return { from: path, to: printS3Location(target), bytes, isUnchanged, run };
   };
   if (!recursive) {
     await using source = await openSource(from.path);
     yield upload(from.path, keyFor(to.key, basename(from.path)), source.bytes);
     return;
   }
-  for await (const entry of localFiles(from.path, { filter, deletes: move })) {
+  for await (const entry of localFiles(from.path, { filter, deletes: false })) {
     const { path, name } = entry;
     const transfer = { ...upload(path, prefixBelow(to.key) + name, entry.kind === 'file' ? entry.bytes : 0), name };
     if (entry.kind === 'skipped') plan.onSkipped(entry);
@@ -114,7 +87,7 @@ async function* downloads(
   { from, to }: DownloadEnds,
   context: TransferContext,
 ): AsyncGenerator<Transfer> {
-  const { recursive, move, mustWrite, filter, directory, version } = plan;
+  const { recursive, mustWrite, filter, directory, version } = plan;
   const client = readingVersion(context.client, version);
   const download = (object: S3ListedObject, path: string): Transfer => {
     const source = { bucket: from.bucket, key: object.key };
@@ -122,12 +95,8 @@ async function* downloads(
       if (etag === object.etag) await utimes(partial, object.modifiedAtMs / 1000, object.modifiedAtMs / 1000);
     };
     const run = async () => {
-      if (move) await checkMove(plan, { file: path, object: source, isUpload: false }, context);
       await directory.makeParents(path);
-      const outcome = await downloadObject(source, path, { ...context, client, check });
-      const remove = () => deleteMovedObject(context.client, source, outcome.etag);
-      if (move) await deleteSource(plan, nameIn(from, source.key), remove);
-      return outcome;
+      return await downloadObject(source, path, { ...context, client, check });
     };
     const isUnchanged =
       recursive && !mustWrite ? () => isDownloaded(path, { ...object, ...source }, context) : undefined;
@@ -148,14 +117,6 @@ async function* downloads(
   }
 }
 
-function deleteSource({ moved }: TransferPlan, name: string, remove: RemoveSource): Promise<void> {
-  return moved === undefined ? remove({ isOrdered: false }) : moved.delete(name, remove);
-}
-
-function nameIn(folder: S3Location, key: string): string {
-  return key.slice(prefixBelow(folder.key).length);
-}
-
 /** Returns a client that reads and copies this version instead of the current one. */
 function readingVersion(client: Connection, version: S3VersionOptions): Connection {
   return {
@@ -168,44 +129,20 @@ function readingVersion(client: Connection, version: S3VersionOptions): Connecti
   };
 }
 
-/** Throws if a mount makes the move unsafe. A recursive move was already checked for overlap before it began. */
-async function checkMove({ recursive }: TransferPlan, move: Move, { client }: TransferContext): Promise<void> {
-  if (!recursive) await refuseMountedObject(client, move);
-  await refuseUnsafeMove(client, move);
-}
-
 type CopyEnds = { readonly from: S3Location; readonly to: S3Location };
 
 async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: TransferContext): AsyncGenerator<Transfer> {
-  const { recursive, move, mustWrite, filter, version } = plan;
+  const { recursive, mustWrite, filter, version } = plan;
   const client = readingVersion(context.client, version);
   const copy = (fromKey: string, toKey: string, bytes: number): Transfer => {
     const source = { bucket: from.bucket, key: fromKey };
     const target = { bucket: to.bucket, key: toKey };
     if (source.bucket === target.bucket && fromKey === toKey && version.versionId === undefined)
       throw new CopysetError('request.invalid', `${printS3Location(source)} cannot be copied onto itself`);
-    const remove = (etag: string) =>
-      deleteSource(plan, nameIn(from, fromKey), () => deleteMovedObject(context.client, source, etag));
-    const isMoved = async () => {
-      const stored = await infoAtHome(target, context);
-      if (stored?.bytes !== bytes) return false;
-      const info = await client.head(source);
-      if (!isDeepStrictEqual(info.headers, stored.headers)) return false;
-      if (info.tagCount > 0 && !isDeepStrictEqual(await client.getTags(source), await client.getTags(target)))
-        return false;
-      const { chunks } = await client.get(source, { ifMatch: info.etag });
-      if (!(await readsAs(client, { ...target, etag: stored.etag }, chunks))) return false;
-      await remove(info.etag);
-      return true;
-    };
-    const run = async () => {
-      const info = await client.head(source);
-      const outcome = await copyWithinEndpoint({ path: source, info }, target, { ...context, client });
-      if (move) await remove(info.etag);
-      return outcome;
-    };
+    const run = async () =>
+      copyWithinEndpoint({ path: source, info: await client.head(source) }, target, { ...context, client });
     const isUnchanged = recursive && !mustWrite ? () => isCopied(source, target, context) : undefined;
-    return { from: printS3Location(source), to: printS3Location(target), bytes, isUnchanged, isMoved, run };
+    return { from: printS3Location(source), to: printS3Location(target), bytes, isUnchanged, run };
   };
   if (!recursive) {
     const { bytes } = await headObject(context.client, withKey(from), { advice: 'use -r', ...version });
@@ -296,11 +233,6 @@ async function isCopied(from: S3Path, to: S3Path, context: TransferContext): Pro
   if (target === undefined || source?.bytes !== target.bytes) return false;
   const isStrong = source.checksum?.kind.startsWith('crc') === false;
   return source.etag === target.etag || (isStrong && isSameChecksum(source.checksum, target.checksum));
-}
-
-/** A replica may still have an object that the home has replaced or deleted. */
-function infoAtHome(object: S3Path, { client }: TransferContext): Promise<S3ObjectInfo | undefined> {
-  return client.head(object, { atHome: true }).catch(unlessMissingOrDenied);
 }
 
 /** Returns the metadata for a comparison, or undefined if the object is missing or the access key may not read it. */

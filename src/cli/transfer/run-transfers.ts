@@ -3,13 +3,11 @@
  * command.
  */
 
-import { dirname } from 'node:path';
 import { mapBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import type { CopyTurn } from '../../base/checkpoints/copy-order.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { OptionName, Values } from '../../base/config/options.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError, type ErrorCode } from '../../base/errors.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
@@ -21,7 +19,6 @@ import { currentObjects } from '../import/s3-objects.ts';
 import { toCommandError } from '../report-error.ts';
 import { parseLocation, prefixBelow } from '../s3-location.ts';
 import { refuseMountedOverlap } from './bucket-mounts.ts';
-import { MovedCheckpoints } from './checkpoints/moved-checkpoints.ts';
 import { runInOrder, type TransferResult } from './checkpoints/run-in-order.ts';
 import { openCopySource } from './checkpoints/source-checks.ts';
 import {
@@ -33,7 +30,6 @@ import {
   SourceNames,
 } from './delete-extra.ts';
 import { localFiles } from './local-files.ts';
-import { MovedFiles } from './move-sources.ts';
 import { type NameFilter, nameFilter } from './name-filter.ts';
 import { filesInTheWay } from './obstacles.ts';
 import { planTransfers, type TransferPlan } from './plan-transfers.ts';
@@ -55,13 +51,10 @@ const fatalCodes: ReadonlySet<ErrorCode> = new Set(['bug', 'access.denied', 'dis
 /** The limit for pieces that wait to be transferred. It is far higher than the objects in progress ever need. */
 const maxWaiting = 2 ** 14;
 
-/** The options in which `cp`, `mv` and `sync` differ. */
+/** The options in which `cp` and `sync` differ. */
 export type TransferTask = Partial<
   Values<'recursive' | 'delete' | 'dryRun' | 'force' | 'versionId' | 'exclude' | 'include'>
-> & {
-  /** Whether to delete each source when its copy is complete. */
-  readonly move?: boolean;
-};
+>;
 
 export async function runTransfers(
   call: Call<TransferName>,
@@ -82,10 +75,9 @@ export async function runTransfers(
   await checkLocalEnd(plan, task, client);
   const transferContext = contextOf(options, client, progress);
   const source = plan.recursive ? await openCopySource(plan, client) : undefined;
-  const moved = source && plan.move && !dryRun ? new MovedCheckpoints(source) : undefined;
-  const transfers = planTransfers({ ...plan, moved }, transferContext);
+  const transfers = planTransfers(plan, transferContext);
   const counting = count({ ...plan, onSkipped: () => undefined }, transferContext, progress);
-  const runNow = (transfer: Transfer) => runOne(transfer, progress, { isOnly: !source, dryRun, move: plan.move });
+  const runNow = (transfer: Transfer) => runOne(transfer, progress, { isOnly: !source, dryRun });
   const postponed: PostponedDownload[] = [];
   const run = (transfer: Transfer, turn: CopyTurn) => {
     if (task.delete && transfer.name !== undefined) names.add(transfer.name);
@@ -94,31 +86,17 @@ export async function runTransfers(
   };
   try {
     if (source === undefined) for await (const transfer of transfers) await runNow(transfer);
-    else await runInOrder(transfers, { ...plan, source, client, parallel, force, progress, moved, run });
+    else await runInOrder(transfers, { ...plan, source, client, parallel, force, progress, run });
   } finally {
     await counting.stop();
     progress.clear();
   }
-  const staying = await moved?.finish(parallel, (from, thrown) => {
-    const error = toCommandError(thrown);
-    if (endsAll(error)) throw error;
-    progress.fail({ from, to: from, bytes: 0 }, error);
-  });
-  if (staying) progress.note(`The source keeps ${counted(staying, 'checkpoint')}, because there were errors.`);
-  const { movedFiles } = plan;
-  if (progress.failed === 0) {
-    await movedFiles.deletePostponed((from, error) =>
-      progress.fail({ from, to: from, bytes: 0 }, toCommandError(error)),
-    );
-    if (task.delete)
-      await deleteExtra(plan, { client, source, names, dryRun, progress, postponed, isConfirmed: context.isConfirmed });
+  if (task.delete && progress.failed === 0) {
+    await deleteExtra(plan, { client, source, names, dryRun, progress, postponed, isConfirmed: context.isConfirmed });
   } else if (task.delete) {
     // Each postponed download now fails with an error that names what is in its way.
     for (const download of postponed) await download.run();
     progress.note(nothingDeleted);
-  } else if (movedFiles.postponed > 0) {
-    const kept = counted(movedFiles.postponed, 'link or linked file was', 'links and linked files were');
-    progress.note(`${kept} kept, because there were errors.`);
   }
   progress.end(dryRun);
   return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
@@ -167,8 +145,7 @@ export async function* listExtra(call: Call<TransferName | 'exclude' | 'include'
 }
 
 /** Refuses a local path that belongs to a store, or that is a mount of the bucket at the other end of the transfer. */
-async function checkLocalEnd({ from, to, recursive, move }: TransferPlan, task: TransferTask, client: S3Client) {
-  if (move && from.kind === 'local') await refuseStoreFiles(recursive ? from.path : dirname(from.path));
+async function checkLocalEnd({ from, to, recursive }: TransferPlan, task: TransferTask, client: S3Client) {
   if (task.delete && to.kind === 'local') await refuseStoreFiles(to.path);
   const [local, remote] = from.kind === 'local' ? [from, to] : [to, from];
   if (recursive && !task.dryRun && local.kind === 'local' && remote.kind === 'remote')
@@ -177,7 +154,7 @@ async function checkLocalEnd({ from, to, recursive, move }: TransferPlan, task: 
 
 function planOf(
   [from = '', to = '']: readonly string[],
-  { recursive = false, move = false, force = false, versionId, exclude = [], include = [] }: TransferTask,
+  { recursive = false, force = false, versionId, exclude = [], include = [] }: TransferTask,
   onSkipped: TransferPlan['onSkipped'],
 ): TransferPlan {
   if (to === '-') throw new CopysetError('request.invalid', 'to write an object to standard output, use `copyset cat`');
@@ -188,18 +165,7 @@ function planOf(
   if (versionId !== undefined && (recursive || ends.from.kind === 'local'))
     throw new CopysetError('request.invalid', '--version-id copies one version of one object');
   const version = versionId === undefined ? {} : { versionId };
-  const local = { movedFiles: new MovedFiles(from), directory: new TargetDirectory(to) };
-  const mustWrite = move || force;
-  return {
-    ...ends,
-    ...local,
-    recursive,
-    move,
-    mustWrite,
-    version,
-    filter,
-    onSkipped,
-  };
+  return { ...ends, directory: new TargetDirectory(to), recursive, mustWrite: force, version, filter, onSkipped };
 }
 
 export function filterOf({ recursive, exclude, include }: Values<'recursive' | 'exclude' | 'include'>): NameFilter {
@@ -261,7 +227,7 @@ export function contextOf(
 export async function runOne(
   transfer: Transfer,
   progress: TransferProgress,
-  { isOnly = false, dryRun = false, move = false } = {},
+  { isOnly = false, dryRun = false } = {},
 ): Promise<TransferResult> {
   progress.begin(transfer);
   try {
@@ -270,7 +236,6 @@ export async function runOne(
     if (isUnchanged) progress.skip(transfer.bytes, true);
     else if (dryRun) progress.plan(transfer);
     else progress.finish(transfer, await transfer.run(), transfer.endState);
-    if (dryRun && move) progress.deleted(transfer.from, true);
     return isUnchanged ? 'unchanged' : 'written';
   } catch (thrown) {
     const error = toCommandError(thrown);

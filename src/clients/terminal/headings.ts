@@ -19,7 +19,6 @@ export const headings = {
     ls: single,
     cp: single,
     sync: single,
-    mv: single,
     cat: single,
     rm: single,
     du: single,

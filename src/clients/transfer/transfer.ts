@@ -37,8 +37,6 @@ export type Transfer = {
   readonly check?: () => Promise<unknown>;
   /** Checks whether the target already has the same content. Without this function, the object is always copied. */
   readonly isUnchanged?: (() => Promise<boolean>) | undefined;
-  /** Ends a move without a write if the target turns out to have the same bytes when it is read. */
-  readonly isMoved?: (() => Promise<boolean>) | undefined;
   readonly run: () => Promise<Outcome>;
   /** The state that JSON output reports for the finished transfer. The default is `copied`. */
   readonly endState?: string | undefined;

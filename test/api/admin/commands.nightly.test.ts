@@ -42,7 +42,6 @@ const lines: Readonly<Record<string, string>> = {
   'volume set': 'v1 --kind nvme',
   'hub rm': 'team/model --yes',
   cp: 's3://models/a s3://models/b',
-  mv: 's3://models/a s3://models/b',
   sync: 's3://models/a s3://models/b',
   import: 's3://models s3://models --from-endpoint http://127.0.0.1:1',
   export: 's3://models /dev/null/none',

@@ -124,7 +124,6 @@ test.each<[string, string, Record<string, string>?]>([
   ['rm README.md', 'does not delete local files'],
   ['rm -r s3://models', 'delete 1 object under'],
   ['rm -r --yes s3://models/typo', 'Nothing matched; `copyset ls s3://models/`'],
-  ['mv s3://models/README.md ./to --dry-run', 'would delete s3://models/README.md'],
   ['cp -r s3://models ./to --version-id 1', 'one version of one object'],
   ['help cp', 'Usage: copyset cp'],
   ['cp a b s3://models', '(see `copyset cp --help`)'],

@@ -215,7 +215,7 @@ test('cp copies a folder or one file of a hub to local paths', async () => {
   expect((await source.cp('-r', 'hf://team/model/onnx', target.path('a'))).last).toMatchObject({ unchanged: 1 });
   expect((await source.cp('hf://team/model', target.path())).err).toContain('use -r');
   expect((await source.cp('-r', 'hf://team/other', target.path())).err).toContain('HF_TOKEN');
-  expect((await target.run('mv', 'hf://team/model/empty', target.url())).err).toContain('only be the source');
+  expect((await target.run('sync', 'hf://team/model/empty', target.url())).err).toContain('only be the source');
 });
 
 test('cp stores nothing that does not match the hash of the hub', async () => {

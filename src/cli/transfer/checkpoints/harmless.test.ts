@@ -63,17 +63,6 @@ test('a last file stays public when it gets a new date', async () => {
   expect((await box.api.ask({ method: 'GET', target })).text).toContain('AllUsers');
 });
 
-test.each([{ tags: { 'copyset-keep': 'yes' } }, { headers: { metadata: { loss: '2' } } }])(
-  'a move onto the same bytes keeps %j',
-  async (details) => {
-    await box.putObjects(saved);
-    await box.client.put(box.object('from/step-1/shard'), Buffer.from('weights'), details);
-    await box.run('mv', '-r', box.url('from'), box.url('run'));
-    const moved = box.object('run/step-1/shard');
-    expect({ ...(await box.client.head(moved)), tags: await box.client.getTags(moved) }).toMatchObject(details);
-  },
-);
-
 test('a table in a numbered folder can be filtered', async () => {
   await box.writeFiles({ '2026/part': '', '2026/part.crc': '', '2026/_SUCCESS': '' });
   expect((await box.run('sync', box.path(), box.url(), '--exclude', '*.crc')).code).toBe(0);

@@ -67,8 +67,8 @@ test.each(['.metadata', 'meta.pt', 'model/.metadata'])('a run with %s can get it
   expect(await succeed('cp -r ./from s3:run')).toMatchObject({ err: '', last: { objects: 0 } });
 });
 
-test.each(['cp -r ./from s3:run', 'mv -r ./from s3:run', 'mv -r s3:from s3:run', 'mv -r s3:from ./to'])(
-  '%s never leaves the last file of a rule without its shards, at either end',
+test.each(['cp -r ./from s3:run', 'cp -r s3:from s3:run', 'cp -r s3:from ./to'])(
+  '%s never leaves the last file of a rule without its shards',
   async (line) => {
     await addRule('done');
     await (line.includes('./from') ? box.writeFiles(filesOf('from', 'done')) : box.putObjects(filesOf('from', 'done')));
@@ -76,7 +76,7 @@ test.each(['cp -r ./from s3:run', 'mv -r ./from s3:run', 'mv -r s3:from s3:run',
     await succeed(`${line} --parallel 1`);
     expect([...alone]).toEqual([]);
     if (line.endsWith('run')) await expectInOrder();
-    expect(Object.keys({ ...(await box.files()), ...(await box.objects()) })).toHaveLength(line[0] === 'm' ? 12 : 24);
+    expect(Object.keys({ ...(await box.files()), ...(await box.objects()) })).toHaveLength(24);
   },
 );
 
@@ -92,24 +92,13 @@ test('single objects are written by step, and a late one renews the higher ones 
   expect((await succeed(line)).last).toMatchObject({ objects: 0 });
 });
 
-test.each(['cp -r', 'mv -r'])('%s holds back the last file of a failed shard, until a second attempt', async (verb) => {
+test('a copy holds back the last file of a failed shard, until a second attempt', async () => {
   await addRule();
   await box.writeFiles(filesOf('from'));
   deny('PUT', 'step-900/z');
-  expect((await run(`${verb} ./from s3:run`)).last).toMatchObject({ failed: 2 });
+  expect((await run('cp -r ./from s3:run')).last).toMatchObject({ failed: 2 });
   expect(await states()).toEqual(['complete', 'incomplete', 'complete', 'complete']);
-  expect(await box.files()).toEqual(filesOf('from'));
-  await succeed(`${verb} ./from s3:run`);
-  await expectInOrder();
-});
-
-test('the shards that an interrupted move has left do not change the target', async () => {
-  await addRule();
-  await box.putObjects(filesOf('from'));
-  deny('DELETE', 'from/step-900/z');
-  expect((await run('mv -r s3:from s3:run')).last).toMatchObject({ failed: 1 });
-  await succeed('mv -r s3:from s3:run');
-  expect(await box.objects()).toEqual(filesOf('run'));
+  await succeed('cp -r ./from s3:run');
   await expectInOrder();
 });
 

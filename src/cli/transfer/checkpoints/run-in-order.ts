@@ -1,4 +1,4 @@
-/** Runs the transfers of `cp -r`, `sync` and `mv -r` in the order of base/checkpoints/copy-order.ts. */
+/** Runs the transfers of `cp -r` and `sync` in the order of base/checkpoints/copy-order.ts. */
 import { lstat, unlink } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { CheckpointLayout } from '../../../base/checkpoints/contract.ts';
@@ -13,7 +13,6 @@ import type { NameFilter } from '../name-filter.ts';
 import { syncDirectory } from '../target-directory.ts';
 import type { TransferProgress } from '../transfer-progress.ts';
 import { BucketTarget, directoryTarget } from './copy-target.ts';
-import type { MovedCheckpoints } from './moved-checkpoints.ts';
 import { type CopySource, SourceChecks, warningsAbout } from './source-checks.ts';
 
 export type TransferResult = 'written' | 'unchanged' | 'failed';
@@ -27,19 +26,18 @@ type OrderedTransfers = {
   readonly parallel: number;
   readonly force: boolean;
   readonly progress: TransferProgress;
-  readonly moved?: MovedCheckpoints | undefined;
   readonly run: (transfer: Transfer, turn: CopyTurn) => Promise<TransferResult>;
 };
 
 export async function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<Transfer>, how: OrderedTransfers) {
-  const { source, to, client, progress, moved } = how;
+  const { source, to, client, progress } = how;
   const { prefix, layouts } = await namingOf(how);
   const roleOf = fileRoles(layouts);
   const target = to.kind === 'remote' && client ? new BucketTarget(client, to, roleOf) : directoryTarget;
   const doubts = to.kind === 'remote' ? await source.doubts?.() : undefined;
   if (to.kind === 'local') for (const text of await warningsAbout(source)) progress.note(text);
   // A download may exclude shards, because no rule judges a directory, and the source stays whole.
-  const force = how.force || (to.kind === 'local' && moved === undefined);
+  const force = how.force || to.kind === 'local';
   // A bucket keeps its old last file, because dates show a change there. Without that file, a job may start anew.
   const replacesFile = async (transfer: Transfer) =>
     to.kind === 'local' && (await lstat(transfer.to).catch(() => undefined))?.isDirectory() === false;
@@ -50,9 +48,8 @@ export async function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<T
     const { name = '' } = transfer;
     let keptAtMs = 0;
     let isSame = false;
-    const isMoved = moved?.begin(name, turn) ? transfer.isMoved : undefined;
     const isUnchanged = async () => {
-      isSame = (await (isMoved ?? transfer.isUnchanged)?.()) ?? false;
+      isSame = (await transfer.isUnchanged?.()) ?? false;
       if (!isSame || turn.checkpoint === undefined) return isSame;
       const dateMs = await target.dateOf(transfer, turn);
       keptAtMs = dateMs ?? 0;
@@ -68,7 +65,6 @@ export async function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<T
       return outcome;
     };
     const result = await how.run({ ...transfer, check: () => check(transfer), isUnchanged, run }, turn);
-    if (result === 'failed') moved?.fail(turn);
     return result === 'unchanged' ? { keptAtMs } : result;
   };
   await copyInOrder(transfers, {

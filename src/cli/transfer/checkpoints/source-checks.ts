@@ -28,9 +28,9 @@ export type CopySource = {
   readonly doubts?: (options?: CallOptions) => Promise<ReadonlyMap<string, string>>;
 };
 
-type Ends = { readonly from: Location; readonly to: Location; readonly move: boolean };
+type Ends = { readonly from: Location; readonly to: Location };
 
-export async function openCopySource({ from, to, move }: Ends, client: S3Client): Promise<CopySource> {
+export async function openCopySource({ from, to }: Ends, client: S3Client): Promise<CopySource> {
   if (from.kind === 'local') {
     const walk = { filter: nameFilter({ exclude: [], include: [] }), deletes: false };
     return {
@@ -43,7 +43,7 @@ export async function openCopySource({ from, to, move }: Ends, client: S3Client)
   }
   const { bucket } = from;
   const prefix = prefixBelow(from.key);
-  const layouts = await (to.kind === 'local' && !move
+  const layouts = await (to.kind === 'local'
     ? tryLayouts(client, bucket, prefix)
     : client.checkpointLayouts(bucket, prefix));
   return {
