@@ -61,7 +61,7 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   'clients/webhdfs': {
     imports: [],
-    purpose: ['A client for HDFS over HTTP.', 'Volumes in HDFS, backups, `import` and `export` use it.'],
+    purpose: ['A client for HDFS over HTTP.', 'Volumes in HDFS, backups, targets and `import` use it.'],
   },
   'clients/transfer': {
     imports: ['clients/s3', 'clients/webhdfs'],

@@ -34,7 +34,6 @@ test.each([
   ['cp -r s3:tree ./to', 'ListBucket GetObject'],
   ['sync s3:tree ./from --delete', 'ListBucket GetObject'],
   ['cp -r s3:tree s3:other', 'ListBucket GetObject PutObject'],
-  ['export s3:tree ./to', 'ListBucket GetObject'],
   ['warmup s3:tree', 'ListBucket GetObject'],
   ['ls s3:tree/', 'ListBucket'],
   ['du s3:tree', 'ListBucket'],

@@ -49,7 +49,7 @@ export async function moveFromMinio(minioEndpoint: string): Promise<void> {
     await copyset.put(models('new'), Buffer.from('written after the switch'));
     await run('export --all-buckets');
     await expectEqual(minio, copyset);
-    await run('export s3://photos');
+    await run('sync s3://photos');
     expect(await readFile(join(folder, 'photos/cat'), 'utf8')).toBe('written after the switch');
     expect(commands).toEqual([]);
   } finally {

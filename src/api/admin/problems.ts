@@ -125,7 +125,8 @@ function lostData(lost: LostData, backupUrl = 'URL'): Issue[] {
         `copy, or run ${offer(`copyset backup restore ${shellWord(backupUrl)} s3://${bucket}`)}, or upload these ` +
         `objects again with ${offer(`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +
         'A restore also brings back objects that were deleted after the backup; a prefix limits that. ' +
-        'A cache may still have some: `copyset export` saves what can be read.',
+        `A cache may still have some: ${show(`copyset sync s3://${bucket} NEW_DIRECTORY`)} saves what can be read. ` +
+        `For a key that cannot be a file name, redirect ${show(`copyset cat s3://${bucket}/KEY`)} to a file.`,
     ),
   ];
 }

@@ -9,7 +9,7 @@ import type { JournalLoss } from '../../store/startup/catalog/accepted-loss.ts';
 /** The state of a catalog. `message` describes it in full sentences. */
 export type CatalogFinding = { readonly message: string } & (
   | { readonly state: 'healthy' | 'degraded' | 'old' | 'volumes_withheld' | 'database_damaged' }
-  | { readonly state: 'node_excluded' | 'journal_damaged' | keyof typeof manualSteps }
+  | { readonly state: 'node_excluded' | 'journal_damaged' | 'unsafe_to_stop' | keyof typeof manualSteps }
   | { readonly state: 'journals_lost'; readonly loss: JournalLoss }
   | { readonly state: 'majority_lost' | 'members_damaged'; readonly silent: readonly string[] }
   /** `command` is the command line that the hint quotes, if any. */
@@ -101,6 +101,17 @@ function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
           command: copyset('catalog accept-old'),
         },
       ];
+    case 'unsafe_to_stop':
+      return [
+        { text: 'Keep the server running: it may have the last usable catalog. If disks are missing, reconnect them.' },
+        {
+          text:
+            'Otherwise stop all writers, and save each bucket in a new directory. Do not scrub. For a key that ' +
+            `cannot be a file name, redirect \`${copyset('cat s3://BUCKET/KEY')}\` to a file. ` +
+            'Only then stop the server, and ask for this diagnosis again.',
+          command: copyset('sync s3://BUCKET NEW_DIRECTORY'),
+        },
+      ];
     case 'restore_unfinished':
       return [{ text: 'Repeat the restore with the same volume.', command: restore(found.engine) }];
     case 'lost':
@@ -115,7 +126,6 @@ function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
     case 'needs_server':
     case 'loss_accepted':
     case 'other_store':
-    case 'unsafe_to_stop':
     case 'database_mismatch':
       return manualSteps[found.state].map((text) => ({ text }));
   }
@@ -127,11 +137,6 @@ const manualSteps = {
   needs_server: ['Run this command on the server, with --dir or --config.'],
   loss_accepted: ['Start or restart the server. A server that is waiting for its journals continues by itself.'],
   other_store: ['Set the option catalog to the database of this store. Leave the other database as it is.'],
-  unsafe_to_stop: [
-    'Keep the server running: it may have the last usable catalog. If disks are missing, reconnect them.',
-    'Otherwise stop all writers, and copy the objects out with `copyset export` or any S3 client. Do not scrub. ' +
-      'Only then stop the server, and run this command again.',
-  ],
   database_mismatch: [
     'Check that the data directory and the disks belong to the same store.',
     'If the database is the wrong one, stop the server, move catalog/ out of the data directory, and keep it. ' +

@@ -19,7 +19,6 @@ const texts = {
   foreign: 'not at the source, and kept because this import did not write them; move or delete them',
   openUpload: 'with an unfinished upload, which counts against the quota; abort it if no client is writing',
   retagged: 'got the tags that they have at the source',
-  renamed: 'whose names files cannot have; they are in copyset-renamed/ with percent-encoded names',
   addedMeanwhile: 'added at the source while this was running; run it again to copy them',
   changedMeanwhile: 'changed at the source while this was running; run it again to copy the changes',
   deletedMeanwhile: 'deleted at the source while this was running',

@@ -12,7 +12,6 @@ import {
 } from '../../clients/transfer/source.ts';
 import { openHdfsLocation, parseHdfsLocation } from '../../clients/webhdfs/location.ts';
 import type { HdfsEntry, WebHdfs } from '../../clients/webhdfs/webhdfs.ts';
-import { isUnfinished } from '../export/unfinished-files.ts';
 
 export function openHdfsSource({ client, pathOf, urlOf }: HdfsDirectory): ImportSource {
   return {
@@ -58,16 +57,14 @@ async function* filesBelow(client: WebHdfs, root: string, below: string): AsyncG
     return yield { name: below, versions: [], problem: error.message };
   }
   if (entries[0]?.name === '') throw new CopysetError('request.invalid', `${path} is a file; give its directory`);
-  const files = entries.filter(({ name }) => !isUnfinished(name));
-  const named = files.map((entry) => ({ entry, key: utf8(entry.name + (entry.isDirectory ? '/' : '')) }));
+  const named = entries.map((entry) => ({ entry, key: utf8(entry.name + (entry.isDirectory ? '/' : '')) }));
   for (const { entry } of named.toSorted((left, right) => compareBytes(left.key, right.key))) {
     if (entry.isDirectory) yield* filesBelow(client, root, `${below}${entry.name}/`);
     else yield { name: below + entry.name, versions: [versionOf(entry)] };
   }
 }
 
-/** A directory in HDFS: the source of an import or the target of an export. */
-export type HdfsDirectory = Disposable & {
+type HdfsDirectory = Disposable & {
   readonly client: WebHdfs;
   readonly pathOf: (name: string) => string;
   readonly urlOf: (name: string) => string;

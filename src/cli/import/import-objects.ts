@@ -73,15 +73,12 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
   await deleteGone(job, job.deletions, lastFiles);
   if (job.options.dryRun) return;
   for await (const text of runs.conflicts()) progress.note(text);
-  await findChanges(job, listing, (name, error) => reportFailure(job, { name, versions: [] }, error));
+  await findChanges(job, listing);
 }
 
 /** Compares a new listing of the source with the one that was imported. A skipped object fails if it is the same. */
-export async function findChanges(
-  { source, findings, skipped }: Pick<ImportJob, 'source' | 'findings'> & { readonly skipped: Set<string> },
-  listing: ListingFile,
-  onFailure: (name: string, error: CopysetError) => void,
-): Promise<void> {
+async function findChanges(job: RunningImport, listing: ListingFile): Promise<void> {
+  const { source, findings, skipped } = job;
   for await (const { name, left, right } of joinByName(listing.read(), source.objects())) {
     if (JSON.stringify(left?.versions) === JSON.stringify(right?.versions)) continue;
     skipped.delete(name);
@@ -89,7 +86,7 @@ export async function findChanges(
     findings.add(kind, source.urlOf(name));
   }
   const message = 'the source still lists it, but did not send it or a file of its folder as listed; check the source';
-  for (const name of skipped) onFailure(name, new CopysetError('conflict', message));
+  for (const name of skipped) reportFailure(job, { name, versions: [] }, new CopysetError('conflict', message));
 }
 
 function currentOf<Version extends SourceVersion>(versions: readonly Version[]): Version | undefined {

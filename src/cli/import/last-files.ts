@@ -119,7 +119,7 @@ export class LastFiles {
 }
 
 /** If the source cannot replace a file, the target may have the only whole copy of its checkpoint. */
-export async function expectReadable(source: ImportSource, name: string, version: SourceVersion | undefined) {
+async function expectReadable(source: ImportSource, name: string, version: SourceVersion | undefined) {
   if (version === undefined || version.isDeleteMarker) return;
   if (version.bytes === 0) await source.describe(name, version);
   else await Array.fromAsync(source.read(name, version, { from: 0, to: 1 }));

@@ -15,7 +15,6 @@ afterEach(async () => {
 });
 
 const saved = (text: string) => ({ 'step-1/a.distcp': text, 'step-1/b.distcp': text, 'step-1/.metadata': text });
-const runExport = () => source.run('export', source.url(), source.path());
 
 async function runImport(...more: readonly string[]) {
   const from = ['--from-endpoint', source.proxy.endpoint, '--from-credentials', await source.credentialsFile()];
@@ -46,7 +45,7 @@ test.each(['.distcp', '.metadata'])('a copy stays whole if the source cannot sen
   for (const text of ['old', 'new']) {
     await source.putObjects(saved(text));
     await runImport();
-    await runExport();
+    await source.run('sync', source.url(), source.path());
     denyAtSource(ending);
   }
   expect([await target.objects(), await source.files()]).toEqual([saved('old'), saved('old')]);
@@ -67,15 +66,15 @@ test.each([
   }
 });
 
-test('an export fails if a listed object never arrives', async () => {
+test('an import fails if a listed object never arrives', async () => {
   await source.putObjects({ a: 'a' });
   source.proxy.before = async (asked) => {
     if (asked.target.includes('list-type')) source.proxy.changeHeaders = () => ({ etag: '"other"' });
   };
-  expect(await runExport()).toMatchObject({ code: 3, last: { failed: 1 } });
+  expect(await runImport()).toMatchObject({ code: 3, last: { failed: 1 } });
 });
 
-test.each(['import', 'export', 'sync'])('%s warns if the source calls a checkpoint changed', async (verb) => {
+test.each(['import', 'sync'])('%s warns if the source calls a checkpoint changed', async (verb) => {
   await source.client.changeCheckpointRules('bucket', { put: { pattern: '*/step-{step}/', lastFile: '.metadata' } });
   const copy = () => (verb === 'import' ? runImport() : source.run(verb, source.url('step-1/'), source.path()));
   await source.putObjects(saved('old'));

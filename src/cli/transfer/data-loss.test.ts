@@ -63,7 +63,7 @@ describe.each(keyKinds)('with %s', (key) => {
     expect(Object.keys(await box.objects())).toEqual(['tree/a', 'tree/z', 'tree/\uFFFD']);
   });
 
-  test.each(['cp -r', 'sync --delete', 'export'])('%s continues after objects that it cannot read', async (command) => {
+  test.each(['cp -r', 'sync --delete'])('%s continues after objects that it cannot read', async (command) => {
     await box.putObjects({ 'tree/a': 'a', 'tree/broken': 'broken', 'tree/secret': 'secret', 'tree/z': 'z' });
     await box.writeFiles({ 'to/extra': 'extra' });
     box.proxy.decide = ({ method, target }) =>
@@ -71,13 +71,6 @@ describe.each(keyKinds)('with %s', (key) => {
     const result = await box.run(...command.split(' '), box.url('tree'), box.path('to'), '--parallel', '1');
     expect(result).toMatchObject({ code: 3, last: { failed: 2 } });
     expect(await box.files()).toMatchObject({ 'to/a': 'a', 'to/extra': 'extra', 'to/z': 'z' });
-  });
-
-  test('export continues after a directory that it cannot create', async () => {
-    await box.putObjects({ 'tree/': '', 'tree/a/b/': '', 'tree/z': 'z' });
-    await box.writeFiles({ 'to/a': 'in the way' });
-    const result = await box.run('export', box.url('tree'), box.path('to'), '--parallel', '1');
-    expect(result).toMatchObject({ code: 3, last: { failed: 1, copied: 1 } });
   });
 
   test('a file that is changed during its upload does not replace the object', async () => {
@@ -177,7 +170,6 @@ describe.each(keyKinds)('with %s', (key) => {
       ['du', tree + hostile],
       ['cp', '-r', tree, to, '--dry-run'],
       ['sync', tree, to, '--delete', '--exclude', '*/b'],
-      ['export', tree, to],
       ['cat', `${tree}${hostile}.missing`],
       ['rm', tree + hostile],
     ];

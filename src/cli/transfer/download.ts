@@ -27,14 +27,9 @@ const maxNameBytes = 255;
 /** Matches the names of unfinished downloads. */
 export const partialFile = /\.[0-9a-f]{16}\.part$/;
 
-export type DownloadContext = TransferContext & {
-  /**
-   * Called with the path of the completed partial file before that file replaces the target. If the call rejects, the
-   * target is left unchanged. `isVerified` is false if the object has no checksum.
-   */
-  readonly check?: (partial: string, object: S3ObjectInfo & { readonly isVerified: boolean }) => Promise<void>;
-  /** Whether to delete the partial file after a failure. By default it remains, so that the next attempt can resume. */
-  readonly cleansUp?: boolean;
+type DownloadContext = TransferContext & {
+  /** Called with the path of the completed partial file, before that file replaces the target. */
+  readonly beforeRename: (partial: string, object: S3ObjectInfo) => Promise<void>;
 };
 
 /** What a download reads. */
@@ -47,7 +42,7 @@ export type RemoteFile = {
   readonly verifier: Verifier | undefined;
   /** Passes the content from the offset `from` to `write`, in order. */
   readonly read: (from: number, write: Write) => Promise<void>;
-  /** Works like `check` of a `DownloadContext`. */
+  /** Called with the path of the completed partial file. If the call rejects, the target is left unchanged. */
   readonly check?: (partial: string) => Promise<void> | undefined;
 };
 
@@ -66,7 +61,7 @@ export function downloadObject(source: S3Path, target: string, context: Download
       etag: info.etag,
       verifier: fingerprint && new Verifier(fingerprint),
       read: (from, write) => readPieces({ source, info, from }, write, context),
-      check: (partial) => context.check?.(partial, { ...info, isVerified: fingerprint !== undefined }),
+      check: (partial) => context.beforeRename(partial, info),
     };
   };
   return downloadFile(describe, target, context);
@@ -76,7 +71,7 @@ export function downloadObject(source: S3Path, target: string, context: Download
 export async function downloadFile(
   describe: () => Promise<RemoteFile>,
   target: string,
-  context: Pick<DownloadContext, 'onBytes' | 'cleansUp'>,
+  context: Pick<DownloadContext, 'onBytes'>,
 ): Promise<Outcome> {
   const found = await stat(target).catch(() => undefined);
   if (found?.isFile() === false) {
@@ -98,7 +93,7 @@ export async function downloadFile(
       await syncDirectory(dirname(target));
       return { bytes: remote.bytes, resumedBytes, etag: remote.etag };
     } catch (error) {
-      const isUseless = context.cleansUp || isCopysetError(error, 'request.digest_mismatch');
+      const isUseless = isCopysetError(error, 'request.digest_mismatch');
       if (isUseless && file.fd !== -1 && isAt(file, partial)) await rm(partial, { force: true });
       throw (error as NodeJS.ErrnoException).code === 'ENOENT' ? overtaken(target) : error;
     }

@@ -91,12 +91,12 @@ async function* downloads(
   const client = readingVersion(context.client, version);
   const download = (object: S3ListedObject, path: string): Transfer => {
     const source = { bucket: from.bucket, key: object.key };
-    const check = async (partial: string, { etag }: S3ObjectInfo) => {
+    const beforeRename = async (partial: string, { etag }: S3ObjectInfo) => {
       if (etag === object.etag) await utimes(partial, object.modifiedAtMs / 1000, object.modifiedAtMs / 1000);
     };
     const run = async () => {
       await directory.makeParents(path);
-      return await downloadObject(source, path, { ...context, client, check });
+      return await downloadObject(source, path, { ...context, client, beforeRename });
     };
     const isUnchanged =
       recursive && !mustWrite ? () => isDownloaded(path, { ...object, ...source }, context) : undefined;

@@ -263,7 +263,7 @@ function multipartEtag(md5s: readonly string[]): string {
 }
 
 /** Reads the ranges from the source a second time, and throws unless they have the given MD5s. */
-export async function expectSameContent(
+async function expectSameContent(
   { source, name, version, onSecondRead }: Content,
   ranges: readonly ByteRange[],
   md5s: readonly string[],

@@ -44,7 +44,7 @@ const lines: Readonly<Record<string, string>> = {
   cp: 's3://models/a s3://models/b',
   sync: 's3://models/a s3://models/b',
   import: 's3://models s3://models --from-endpoint http://127.0.0.1:1',
-  export: 's3://models /dev/null/none',
+  export: 's3://models s3://models --to-endpoint http://127.0.0.1:1',
   failover: 'models',
   undo: 's3://models --since 1h',
   'cache set': 'models/a /dev/null',

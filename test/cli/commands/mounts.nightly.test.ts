@@ -40,7 +40,6 @@ describeClient('s3fs', s3fs, ({ path }) => {
         expect([code, err], `${verb} ${args.join(' ')}`).toEqual([2, expect.stringContaining('source and target')]);
       }
     }
-    expect((await box.run('export', box.url('a/v1'), box.path('mount/home/a'), '--overwrite')).code).toBe(2);
     expect(await box.objects()).toMatchObject(objects);
     expect((await box.run('cp', '-r', box.path('mount/home/a/v1'), box.url('b'))).code).toBe(0);
     expect(await box.objects()).toMatchObject({ 'b/weights': 'one', 'b/v1/weights': 'two' });

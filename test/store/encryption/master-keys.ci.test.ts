@@ -144,7 +144,7 @@ test('a restored store says which master key it lacks, and reads everything once
   expect((await restored.admin.status()).problems).toEqual([]);
   expect(
     (
-      await runCommand(['export', 's3://bucket', path('files'), '--dir', path('new')], {
+      await runCommand(['sync', 's3://bucket', path('files'), '--dir', path('new')], {
         AWS_ACCESS_KEY_ID: '',
         AWS_SECRET_ACCESS_KEY: '',
       })

@@ -76,7 +76,7 @@ describe.skipIf(missing !== undefined)(`HDFS${missing === undefined ? '' : `, sk
     expect(locations.flatMap(({ copies }) => copies.map(({ kind }) => kind))).toEqual(['hdfs']);
   });
 
-  test('files are imported, and exported with the same names', async () => {
+  test('files are imported with the same names', async () => {
     const { endpoint, accessKeyId, secretAccessKey } = dev.ready;
     const run = (...args: readonly string[]) =>
       runCommand([...args, '--endpoint', endpoint], {
@@ -91,54 +91,6 @@ describe.skipIf(missing !== undefined)(`HDFS${missing === undefined ? '' : `, sk
     expect(imported).toMatchObject({ err: '', code: 0, last: { copied: names.length, failed: 0 } });
     const objects = await client.list('names');
     expect(objects.map(({ key }) => key)).toEqual(names.map((name) => `from hdfs/${name}`).toSorted());
-
-    const exported = await run('export', 's3://names/from hdfs', url('/out'));
-    expect(exported).toMatchObject({ code: 0, last: { copied: names.length, failed: 0 } });
-    expect(await run('export', 's3://names/from hdfs', url('/out'))).toMatchObject({ last: { copied: 0 } });
-    const [read] = await Array.fromAsync(files.read('/out/a/b'));
-    expect(Buffer.from(read ?? []).toString()).toBe('a/b');
-
-    await files.write('/out/a.c', utf8('of another program'), { replace: true });
-    const repeated = await run('export', 's3://names/from hdfs', url('/out'));
-    expect(repeated).toMatchObject({ code: 3, last: { copied: 0, conflict: 1 } });
-
-    await files.makeDirectory('/blocked/a.c');
-    const blocked = await run('export', 's3://names/from hdfs', url('/blocked'));
-    expect(blocked).toMatchObject({ code: 3, last: { conflict: 0, failed: 1 } });
-
-    for (const key of ['.snapshot', 'k/.snapshot/x']) await client.put('names', `reserved/${key}`, utf8(key));
-    expect(await run('export', 's3://names/reserved', url('/reserved'))).toMatchObject({
-      code: 0,
-      last: { copied: 2 },
-    });
-  });
-
-  test('what a killed export leaves is not imported, and the next export deletes it', async () => {
-    const store = ['--json', '--dir', join(folder, 'store')];
-    const target = `hdfs://${hdfs.nameNodes.join()}/killed?user=ann`;
-    const startExport = () =>
-      new CopysetProgram(['export', 's3://large', target, ...store, '--state-dir', join(folder, 'state')]);
-    const namesIn = async (directory: string) =>
-      (await Array.fromAsync(files.list(directory))).flat().map(({ name }) => name);
-    await client.createBucket('large');
-    await client.put('large', 'a/object', seededRandom(1).bytes(64 * 2 ** 20));
-    await files.write('/killed/a/.copyset-of-others.part', utf8('kept'));
-
-    const killed = startExport();
-    while ((await namesIn('/killed/a')).length === 1);
-    killed.signal('SIGKILL');
-    expect(await killed.ended).toBeNull();
-    expect(await namesIn('/killed/a')).toEqual([
-      expect.stringMatching(/^\.copyset-.*\.part\..*\.tmp$/),
-      '.copyset-of-others.part',
-    ]);
-    const imported = new CopysetProgram(['import', target, 's3://imported', ...store]);
-    expect(await imported.ended, imported.err).toBe(0);
-    expect((await client.list('imported')).map(({ key }) => key)).toEqual(['a/.copyset-of-others.part']);
-
-    const next = startExport();
-    expect(await next.ended, next.err).toBe(0);
-    expect(await namesIn('/killed/a')).toEqual(['.copyset-of-others.part', 'object']);
   });
 
   test('an import that was killed continues, and reports what changed meanwhile', async () => {

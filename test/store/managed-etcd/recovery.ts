@@ -1,6 +1,7 @@
 /** What the tests of `catalog replace-etcd` share. Each object has its key as its content. */
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import { expect } from 'vitest';
+import { contentOf } from '../../support/save-objects.ts';
 import type { Machine, ManagedSite } from './managed-site.ts';
 
 export const patience = { timeout: 90_000, interval: 200 };
@@ -29,11 +30,6 @@ export async function expectObject(machine: Machine, key: string): Promise<void>
     return (await answer.Body?.transformToString()) === contentOf(key);
   };
   await expect.poll(read, patience).toBe(true);
-}
-
-/** The content is too large to be kept in the catalog. */
-function contentOf(key: string): string {
-  return key.repeat(20_000);
 }
 
 /** Waits until `count` disks have a copy of the catalog with everything that was written before this call. */

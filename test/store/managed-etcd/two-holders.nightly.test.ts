@@ -1,11 +1,12 @@
 /** Follows docs/operating/second-site.md. Instead of a broken network, one side is off while the other one starts. */
-import { cp, rename, writeFile } from 'node:fs/promises';
+import { cp, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PutObjectCommand } from '@aws-sdk/client-s3';
 import { expect, test } from 'vitest';
 import { recoverSite, surveySite } from '../../../src/store/managed-etcd/recovery/recover-site.ts';
 import { readSiteKey } from '../../../src/store/startup/site/site-key.ts';
 import { followAdvice, remedyByHand, untilReported } from '../../support/advice.ts';
+import { contentOf, expectSaved, putObjectsToSave } from '../../support/save-objects.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
 import { untilVoters } from './members-support.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
@@ -86,6 +87,38 @@ test('two halves report each other, and become one site with the writes of both'
   await b.json('scrub');
   for (const key of ['before', 'right']) await expectObject(a, key);
   expect((await c.run('ls')).out).toContain('left');
+});
+
+test('objects that the kept side refuses are saved as files, and uploaded when its nodes are back', async () => {
+  await using site = await ManagedSite.create(siteOptions);
+  const [a, b, c] = [site.machine('a'), site.machine('b'), site.machine('c')];
+  await startNodes(site, 'a', 'b', 'c');
+  await untilCopied(c, 3);
+  await kill(a, b, c);
+  await recover([a], 'b,c');
+  await kill(a);
+  await recover([b], 'a,c');
+  await site.invite(b);
+  await site.join('c', '--force');
+  await putObjectsToSave((key) => put(b, key), [...b.volumes, ...c.volumes]);
+  await a.start();
+  const source = ['--force', '--from-endpoint', b.endpoint, '--from-credentials', await rootKeyFile(site)];
+  const imported = await a.run('import', '--all-buckets', ...source, '--state-dir', join(site.root, 'state'));
+  expect([imported.code, imported.out]).toEqual([3, expect.stringContaining('"failed":3')]);
+
+  const page = await readFile(new URL('../../../docs/operating/second-site.md', import.meta.url), 'utf8');
+  const directory = join(site.root, 'saved');
+  await expectSaved(page, { bucket: 'data', directory, flags: ['--dir', b.directory] });
+  await writeFile(join(directory, 'odd'), contentOf('odd//key'));
+  await kill(b, c);
+  await site.invite(a);
+  for (const name of ['b', 'c']) await site.join(name, '--force');
+  await a.json('catalog', 'accept-old', '--yes');
+  await a.json('scrub');
+  for (const [file, key] of Object.entries({ plain: 'plain', odd: 'odd//key' })) {
+    await a.json('cp', join(directory, file), `s3://data/${key}`);
+    await expectObject(c, key);
+  }
 });
 
 test('the writes of an old majority are rescued, and a conflict is named', async () => {

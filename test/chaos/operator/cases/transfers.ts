@@ -142,21 +142,6 @@ export const transfers: Topic = {
       }),
     },
     export: {
-      'to a folder': dangerous(async (desk) => {
-        const { bucket, files } = await newFixture(desk);
-        const folder = await newFolder(desk);
-        await desk.change(`export s3://${bucket} ${folder}`);
-        await checkFolder(folder, files);
-      }),
-      'over a foreign file': async (desk) => {
-        const { bucket, files } = await newFixture(desk);
-        const foreign = newFiles(['a/1']);
-        const folder = await newFolder(desk, foreign);
-        await desk.refused(`export s3://${bucket} ${folder}`, /"conflict":1/);
-        checkEqual(below(await readFolder(folder), 'a/1'), foreign, 'the foreign file');
-        await desk.run(`export s3://${bucket} ${folder} --overwrite`);
-        await checkFolder(folder, files);
-      },
       'to another store': async (desk) => {
         const [fixture, other] = [await newFixture(desk), await startGuest(desk)];
         await desk.change(`export s3://${fixture.bucket} s3://${fixture.bucket} ${await flagsFor(other, 'to')}`);
