@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { planCommands } from '../../planner/commands.ts';
+import { flagOf } from '../base/config/options.ts';
 import type { Environment, Given } from '../base/config/resolve.ts';
 import type { Command } from '../clients/terminal/command.ts';
 import { optionsOf } from './command-options.ts';
@@ -53,4 +54,20 @@ test('the file gives the root key and the catalog to move or to verify', async (
   expect(key).toEqual({ accessKeyId: 'ROOT', secretAccessKey: 'a-secret' });
   expect((await resolve('catalog migrate', { config })).values.catalog).toBe('etcd://db');
   expect((await resolve('catalog verify', { config })).values.catalog).toBe('etcd://db');
+});
+
+test('no forgotten variable changes what a command does', async () => {
+  const words = ['FORCE', 'DELETE', 'YES', 'OVERWRITE', 'RECURSIVE', 'VERSIONS', 'POLICY', 'OTHER_SITE_IS_GONE'];
+  const forgotten = Object.fromEntries(words.map((word) => [`COPYSET_${word}`, 'true']));
+  for (const { name } of withDirectory)
+    expect((await resolve(name, {}, forgotten)).values, name).toEqual((await resolve(name, {})).values);
+});
+
+test.each([
+  ['bucket set', '--block-bytes', { COPYSET_BLOCK_BYTES: '1MiB' }],
+  ['key replace-root', '--root-secret-key-file', { COPYSET_ROOT_SECRET_KEY_FILE: '/old-secret' }],
+  ['balancer', '--listen', { COPYSET_LISTEN: '0.0.0.0:9000' }],
+])("%s does not take its %s from the server's variable", async (name, flag, environment) => {
+  expect(withDirectory.find((each) => each.name === name)?.options.map(flagOf)).toContain(flag);
+  expect((await resolve(name, {}, environment)).values).toEqual((await resolve(name, {})).values);
 });

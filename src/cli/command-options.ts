@@ -34,7 +34,9 @@ export async function optionsOf(
   environment: Environment,
   { serviceFile = '/etc/copyset.yaml', localStore = 'copyset-data' } = {},
 ): Promise<CommandOptions> {
-  const { options: names, inFile, defaults } = command;
+  const { options: names, inFile } = command;
+  const { XDG_STATE_HOME: stateHome } = environment;
+  const defaults = { ...(stateHome ? { stateDir: join(stateHome, 'copyset') } : {}), ...command.defaults };
   const path = names.includes('config') ? resolveOptions(['config'], given, environment).config : undefined;
   if (inFile !== undefined) {
     rejectMisspelledVariables(inFile, environment);

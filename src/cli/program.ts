@@ -2,17 +2,9 @@
 
 import { CommanderError, Option, Command as Parser } from 'commander';
 import type { Option as OptionEntry } from '../base/config/option.ts';
-import {
-  byTopic,
-  defaultText,
-  flagOf,
-  hasFlag,
-  hasVariable,
-  type OptionName,
-  options,
-  variableOf,
-} from '../base/config/options.ts';
+import { byTopic, defaultText, flagOf, hasFlag, type OptionName, options } from '../base/config/options.ts';
 import type { Given } from '../base/config/resolve.ts';
+import { variableOf } from '../base/config/variables.ts';
 import { type Command, commandsOf, type ExitCode, exitCodes, hasTopics } from '../clients/terminal/command.ts';
 import { headings } from '../clients/terminal/headings.ts';
 import { createOutput, escapingTerminal } from '../clients/terminal/print.ts';
@@ -245,9 +237,7 @@ function formOf(name: OptionName): string {
 
 function helpOf(name: OptionName, { defaults }: Command): string {
   const fallback = defaultText(name, defaults?.[name]);
-  const notes = [
-    ...(fallback === '' ? [] : [`default ${fallback}`]),
-    hasVariable(name) ? `env ${variableOf(name)}` : 'flag only',
-  ];
-  return `${options[name].text} (${notes.join(', ')})`;
+  const variable = variableOf(name);
+  const notes = [...(fallback === '' ? [] : [`default ${fallback}`]), ...(variable ? [`env ${variable}`] : [])];
+  return notes.length === 0 ? options[name].text : `${options[name].text} (${notes.join(', ')})`;
 }

@@ -35,7 +35,7 @@ async function run(args: readonly string[], under: readonly string[] = []) {
     AWS_ENDPOINT_URL: proxy.endpoint,
     AWS_ACCESS_KEY_ID: dev.ready.accessKeyId,
     AWS_SECRET_ACCESS_KEY: dev.ready.secretAccessKey,
-    COPYSET_STATE_DIR: join(folder, 'state'),
+    XDG_STATE_HOME: join(folder, 'state'),
   };
   if (under.length === 0) return await runWithText(args, environment, false);
   const variables = Object.entries(environment).map((pair) => pair.join('='));
@@ -72,7 +72,7 @@ test('an upload whose last response was lost is complete and reported as such', 
   proxy.next(1, 'lose', ({ method, target }) => method === 'POST' && /uploadId=/.test(target));
   const { code, err } = await run(up());
   expect(code, err).toBe(0);
-  expect(await readdir(join(folder, 'state'))).toEqual([]);
+  expect(await readdir(join(folder, 'state/copyset'))).toEqual([]);
   await expectCameBack();
 });
 

@@ -49,7 +49,7 @@ type Line = Record<string, unknown>;
 type Ran = { readonly code: number | null; readonly err: string; readonly out: string; readonly lines: Line[] };
 
 function launch(args: readonly string[], environment: Record<string, string> = {}): CopysetProgram {
-  const variables = Object.entries({ AWS_ENDPOINT_URL: '', COPYSET_STATE_DIR: join(folder, 'state'), ...environment });
+  const variables = Object.entries({ AWS_ENDPOINT_URL: '', XDG_STATE_HOME: join(folder, 'state'), ...environment });
   return new CopysetProgram(args, { under: ['env', ...variables.map((pair) => pair.join('='))] });
 }
 
@@ -69,7 +69,7 @@ function withLines({ code, out, err }: Omit<Ran, 'lines'>): Ran {
 
 /** Runs the command in this process, because a start of the program takes longer than most commands. */
 async function run(...args: readonly string[]): Promise<Ran> {
-  const environment = { AWS_ACCESS_KEY_ID: '', AWS_SECRET_ACCESS_KEY: '', COPYSET_STATE_DIR: join(folder, 'state') };
+  const environment = { AWS_ACCESS_KEY_ID: '', AWS_SECRET_ACCESS_KEY: '', XDG_STATE_HOME: join(folder, 'state') };
   return withLines(await runWithText([...args, '--dir', join(store, 'store')], environment, false));
 }
 
@@ -199,7 +199,7 @@ describe('cp', () => {
     expect(again.lines.at(-1)?.resumedBytes).toBeGreaterThanOrEqual(20 * MiB);
     const back = await client.getBytes({ bucket: 'models', key: 'large' }, { maxBytes: largeBytes });
     expect(large.equals(back)).toBe(true);
-    expect([await openBytes(), await readdir(join(folder, 'state'))]).toEqual([0, []]);
+    expect([await openBytes(), await readdir(join(folder, 'state/copyset'))]).toEqual([0, []]);
   });
 
   test('if the file has changed, the upload starts again and the old parts are deleted', async () => {

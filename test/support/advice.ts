@@ -27,6 +27,8 @@ type Following = {
   /** What the message tells the operator to do before or after the command, such as putting in a new disk. */
   readonly before?: () => unknown;
   readonly after?: (printed: string) => unknown;
+  /** What to answer if the command asks a question. */
+  readonly answer?: string;
   readonly timeoutMs?: number;
 };
 
@@ -38,12 +40,13 @@ const defaultTimeoutMs = 60_000;
  * gone. Resolves with the issue and with what the command printed.
  */
 export async function followAdvice(code: IssueCode, shell: Shell, following: Following = {}) {
-  const { choose = '', places = {}, timeoutMs } = following;
+  const { choose = '', places = {}, answer, timeoutMs } = following;
   const found = await untilReported(code, shell, timeoutMs);
   const steps = await Promise.all([choose].flat().map((text) => readCommand(found, text, { shell, places })));
   await following.before?.();
   let printed = '';
-  for (const step of steps) printed += await paste(step, following.fill);
+  for (const step of steps)
+    printed += await paste({ ...step, ...(answer && { answer: async () => answer }) }, following.fill);
   await following.after?.(printed);
   await untilEnded(code, shell, timeoutMs);
   return { ...found, printed };

@@ -62,7 +62,7 @@ export class CommandSandbox {
       AWS_ENDPOINT_URL: this.proxy.endpoint,
       AWS_ACCESS_KEY_ID: this.#key.accessKeyId,
       AWS_SECRET_ACCESS_KEY: this.#key.secretAccessKey,
-      COPYSET_STATE_DIR: join(this.#folder, 'state'),
+      XDG_STATE_HOME: join(this.#folder, 'state'),
     };
   }
 

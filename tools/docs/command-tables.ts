@@ -1,18 +1,10 @@
 /** Prints the references of commands and options, under the same headings as in the help. */
 
 import { planCommands } from '../../planner/commands.ts';
-import {
-  byTopic,
-  defaultText,
-  flagOf,
-  hasFlag,
-  hasVariable,
-  type OptionName,
-  options,
-  variableOf,
-} from '../../src/base/config/options.ts';
+import { byTopic, defaultText, flagOf, hasFlag, type OptionName, options } from '../../src/base/config/options.ts';
 import { serverOptionNames } from '../../src/base/config/server-values.ts';
 import { scopes } from '../../src/base/config/site-settings.ts';
+import { variableOf } from '../../src/base/config/variables.ts';
 import { commands } from '../../src/cli/program.ts';
 import { type Command, commandsOf } from '../../src/clients/terminal/command.ts';
 import { headings } from '../../src/clients/terminal/headings.ts';
@@ -47,10 +39,10 @@ export function printOptions(): string {
 function optionRow(name: OptionName): readonly string[] {
   const { type, text } = options[name];
   const flag = hasFlag(name) ? `\`${`${flagOf(name)} ${type.form}`.trim()}\`` : '';
-  const variable = hasVariable(name) ? `\`${variableOf(name)}\`` : '';
+  const variable = variableOf(name);
   return [
     flag,
-    variable,
+    variable === undefined ? '' : `\`${variable}\``,
     defaultText(name),
     serverOptions.includes(name) ? scopes[name as keyof typeof scopes] : '',
     text,

@@ -1,6 +1,6 @@
 /** The part of the table of options (options.ts) for backups. */
 import { Cron } from 'croner';
-import { flagOnlySwitch, option, optional } from './option.ts';
+import { option, optional } from './option.ts';
 import { anyText, duration, integer, path, switchValue, type ValueType } from './value.ts';
 
 const day = 86_400_000;
@@ -38,7 +38,7 @@ export const backupOptions = {
     duration(0, day),
     "how often the catalog is copied to S3, HDFS or, from a site's own etcd, disks; by default 1min, never with 0s",
   ),
-  otherSiteIsGone: flagOnlySwitch('confirm that the site which last used the volumes will not run again'),
+  otherSiteIsGone: option(switchValue, false, 'confirm that the site which last used the volumes will not run again'),
   backupUrl: optional(location, 'where backups are stored: a directory, or a URL of S3 or HDFS'),
   backupKeyFile: optional(path, 'file with the key that encrypts the backups; `copyset backup create-key` makes one'),
   backupSchedule: option(schedule, '0 * * * *', 'when to back up, in cron syntax and UTC'),

@@ -1,6 +1,7 @@
 /** The part of the table of options (options.ts) for the settings of a bucket. */
+import { MiB } from '../units.ts';
 import { optional } from './option.ts';
-import { anyText, duration, integer, oneOf } from './value.ts';
+import { anyText, bytes, duration, integer, oneOf } from './value.ts';
 
 const day = 86_400_000;
 
@@ -11,6 +12,10 @@ export const bucketOptions = {
   ),
   erasure: optional(anyText('K+M'), 'erasure code instead of copies: K data and M parity fragments, such as `4+2`'),
   writeQuorum: optional(integer(1, 5), 'durable copies that a write waits for (W); by default a majority'),
+  bucketBlockBytes: {
+    ...optional(bytes(MiB, 128 * MiB), 'block size of new objects in the bucket; by default that of the server'),
+    flag: 'blockBytes',
+  },
   md5Etags: optional(
     oneOf('on', 'off'),
     'whether large objects get an MD5 ETag and a default checksum; `off` is faster, but some clients need `on`',

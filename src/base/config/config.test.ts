@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { KiB } from '../units.ts';
 import type { Option } from './option.ts';
-import { defaultText, flagOf, type OptionName, options, variableOf } from './options.ts';
+import { defaultText, flagOf, type OptionName, options } from './options.ts';
 import { resolveOptions } from './resolve.ts';
 import {
   address,
@@ -19,6 +19,7 @@ import {
   switchValue,
   type ValueType,
 } from './value.ts';
+import { variableOf } from './variables.ts';
 
 const names = Object.keys(options) as OptionName[];
 
@@ -87,7 +88,9 @@ describe('values', () => {
         /^--catalog is "postgres:\/\/…@db1\/copyset"; .* write \/ as %2F/,
       );
     }
-    expect(() => readValue(switchValue, 'x', 'COPYSET_JSON')).toThrow('COPYSET_JSON is "x"; expected true or false');
+    expect(() => readValue(switchValue, 'x', 'copyset.yaml:3')).toThrow(
+      'copyset.yaml:3 is "x"; expected true or false',
+    );
   });
 });
 
@@ -103,9 +106,9 @@ describe('options', () => {
     expect(flagOf('lostAfterMs')).toBe('--lost-after');
   });
 
-  test('no variable enables or disables a key', () => {
-    const environment = { COPYSET_ENABLE: 'true', COPYSET_DISABLE: 'true' };
-    expect(resolveOptions(['enable', 'disable'], {}, environment)).toEqual({ enable: false, disable: false });
+  test('no two options share a variable', () => {
+    const variables = (Object.keys(options) as OptionName[]).flatMap((name) => variableOf(name) ?? []);
+    expect(variables).toEqual([...new Set(variables)]);
   });
 
   test('a flag wins over the environment, the environment over the default', () => {

@@ -1,6 +1,6 @@
 /** The part of the table of options (options.ts) for the root key and other access keys. */
 import { lowestBandwidth } from '../team.ts';
-import { flagOnlySwitch, option, optional } from './option.ts';
+import { option, optional } from './option.ts';
 import { accessKeyId, bytes, integer, oneOf, path, secretKey, switchValue, type ValueType } from './value.ts';
 
 /** A rate, or `off`, which is read as 0. */
@@ -27,8 +27,9 @@ export const keyOptions = {
   maxRequests: optional(orOff(integer(1, 1_000_000)), 'most requests of the team per second, on each node'),
   maxRead: optional(bandwidth, 'most bytes that the team reads per second, on each node'),
   maxWrite: optional(bandwidth, 'most bytes that the team writes per second, on each node'),
-  disable: flagOnlySwitch('reject all requests of the access key or role, until it is enabled'),
-  enable: flagOnlySwitch('accept a disabled access key or role again'),
+  disable: option(switchValue, false, 'reject all requests of the access key or role, until it is enabled'),
+  enable: option(switchValue, false, 'accept a disabled access key or role again'),
+  newRootSecretFile: { ...optional(path, 'file with the new secret key of the root user'), flag: 'rootSecretKeyFile' },
   keepAdminKeys: option(switchValue, false, 'leave the full administrators enabled when the root key is replaced'),
   adminAccess: {
     ...optional(oneOf('read-only', 'full'), 'a ready-made policy for the admin API, instead of --policy'),

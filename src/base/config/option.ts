@@ -1,5 +1,5 @@
 /** One entry of the table of options (options.ts). */
-import { switchValue, type ValueType } from './value.ts';
+import type { ValueType } from './value.ts';
 
 export type Option<T = unknown> = {
   readonly type: ValueType<T>;
@@ -10,8 +10,6 @@ export type Option<T = unknown> = {
   readonly short?: string;
   /** The flag, if it is not the option's name. Options that no command uses together can share a flag. */
   readonly flag?: string;
-  /** True if no environment variable sets the option, because a forgotten one would do harm. */
-  readonly isFlagOnly?: boolean;
 };
 
 export function option<T>(type: ValueType<T>, fallback: T, text: string): Option<T> & { readonly default: T } {
@@ -20,10 +18,6 @@ export function option<T>(type: ValueType<T>, fallback: T, text: string): Option
 
 export function optional<T>(type: ValueType<T>, text: string): Option<T> {
   return { type, default: undefined, text };
-}
-
-export function flagOnlySwitch(text: string) {
-  return { ...option(switchValue, false, text), isFlagOnly: true };
 }
 
 /** The topic is the heading under which the help and the reference list an option. */

@@ -1,7 +1,7 @@
 /**
- * The table of all options; flags, environment variables, help texts and docs/reference/options.md are derived from it.
- * The option `blockBytes` is the flag `--block-bytes`, the variable COPYSET_BLOCK_BYTES and the key `block-bytes` in
- * the configuration file. A flag overrides the environment, which overrides the file, which overrides the default.
+ * The table of all options; flags, help texts and docs/reference/options.md are derived from it. The option
+ * `nodeName` is the flag `--node-name`, and the key `node-name` in the configuration file. variables.ts says which
+ * options also have an environment variable. A flag overrides the environment, which overrides the file.
  */
 
 import { backupOptions } from './backup-options.ts';
@@ -73,16 +73,6 @@ export type Values<Name extends OptionName> = { readonly [Each in Name]: ValueOf
 export function flagOf(name: OptionName): string {
   const { flag = name }: Option = options[name];
   return `--${flag.replace(/Ms$/, '').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
-}
-
-export function hasVariable(name: OptionName): boolean {
-  const { isFlagOnly }: Option = options[name];
-  return !isFlagOnly;
-}
-
-/** The environment variable of an option: `blockBytes` becomes `COPYSET_BLOCK_BYTES`. */
-export function variableOf(name: OptionName): string {
-  return `COPYSET_${flagOf(name).slice(2).replaceAll('-', '_').toUpperCase()}`;
 }
 
 /** The key of an option in the configuration file: `blockBytes` becomes `block-bytes`. */

@@ -2,11 +2,11 @@
 import { CopysetError } from '../errors.ts';
 import type { ConfigFile } from './file.ts';
 import type { Option } from './option.ts';
-import { flagOf, hasVariable, type OptionName, options, type Values, variableOf } from './options.ts';
+import { flagOf, keyOf, type OptionName, options, type Values } from './options.ts';
 import { nearestName } from './spelling.ts';
 import { readValue } from './value.ts';
+import { variablePrefix as prefix, variableOf } from './variables.ts';
 
-const prefix = 'COPYSET_';
 /** `copyset lock` sets these for its command. They are not options. */
 const lockVariables = ['COPYSET_LOCK', 'COPYSET_LOCKS', 'COPYSET_LOCK_TOKEN'];
 
@@ -34,9 +34,7 @@ export function resolveWithOrigins<Name extends OptionName>(
   environment: Environment,
   further: FurtherSources = {},
 ): Resolved<Name> {
-  const found = names.map(
-    (name) => [name, resolve(name, given[name], environment[variableOf(name)], further)] as const,
-  );
+  const found = names.map((name) => [name, resolve(name, given[name], environment, further)] as const);
   const values = Object.fromEntries(found.map(([name, { value }]) => [name, value]));
   const origins = Object.fromEntries(found.map(([name, { origin }]) => [name, origin]));
   return { values: Object.freeze(values) as Values<Name>, origins: origins as Origins<Name> };
@@ -56,8 +54,10 @@ export function resolveOptions<Name extends OptionName>(
  * with COPYSET_ are allowed, because Kubernetes creates such variables for a service named "copyset".
  */
 export function rejectMisspelledVariables(names: readonly OptionName[], environment: Environment): void {
-  const known = new Set([...(Object.keys(options) as OptionName[]).map(variableOf), ...lockVariables]);
-  const wanted = names.filter(hasVariable).map((name) => variableOf(name).slice(prefix.length));
+  // The name of another option is no misspelling, even if that option has no variable.
+  const others = (Object.keys(options) as OptionName[]).map((name) => prefix + keyOf(name).replaceAll('-', '_'));
+  const known = new Set([...others.map((name) => name.toUpperCase()), ...lockVariables]);
+  const wanted = names.flatMap((name) => variableOf(name)?.slice(prefix.length) ?? []);
   for (const variable of Object.keys(environment)) {
     if (!variable.startsWith(prefix) || known.has(variable)) continue;
     const near = nearestName(variable.slice(prefix.length), wanted);
@@ -74,7 +74,7 @@ type ResolvedValue = { readonly value: unknown; readonly origin: string };
 function resolve(
   name: OptionName,
   flag: string | boolean | undefined,
-  variable: string | undefined,
+  environment: Environment,
   { file: mainFile, nodeFile, defaults }: FurtherSources,
 ): ResolvedValue {
   const { type, default: tableDefault }: Option = options[name];
@@ -82,8 +82,9 @@ function resolve(
   const fromFile = file?.entries.get(name);
   if (typeof flag === 'boolean') return { value: flag, origin: flagOf(name) };
   if (flag !== undefined) return { value: readValue(type, flag, flagOf(name)), origin: flagOf(name) };
-  if (variable !== undefined && hasVariable(name))
-    return { value: readValue(type, variable, variableOf(name)), origin: variableOf(name) };
+  const variable = variableOf(name);
+  if (variable !== undefined && environment[variable] !== undefined)
+    return { value: readValue(type, environment[variable], variable), origin: variable };
   if (fromFile !== undefined) return { value: fromFile.value, origin: `${file?.path}:${fromFile.line}` };
   return { value: defaults?.[name] ?? tableDefault, origin: 'default' };
 }

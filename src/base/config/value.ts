@@ -208,10 +208,7 @@ export function anyText(form: string): ValueType<string> {
 
 export type OrderedPattern = { readonly position: number; readonly pattern: string };
 
-/**
- * Patterns that filter names. A pattern from an environment variable has no position on the command line, so patterns
- * from flags override it.
- */
+/** Patterns that filter names, each with its position on the command line. */
 export const patterns: ValueType<readonly OrderedPattern[]> = {
   form: 'PATTERN',
   read: (given) =>

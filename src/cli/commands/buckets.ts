@@ -1,8 +1,9 @@
+import type { Values } from '../../base/config/options.ts';
 import { bytes, readValue } from '../../base/config/value.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { BucketSettings, BucketStatus, PlacementProgress, UsableSpace } from '../../clients/admin/contract.ts';
-import { type Call, type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, type Output, printBytes, printCount } from '../../clients/terminal/print.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { readVersioning, setVersioning } from '../import/s3-objects.ts';
@@ -87,7 +88,7 @@ const bucketCreate = defineCommand({
   name: 'bucket create',
   text: 'create a bucket',
   arguments: [{ name: 'bucket', text: 'name of the bucket' }],
-  options: ['copies', 'erasure', 'writeQuorum', 'blockBytes', 'md5Etags', 'expireDays', 'dir', 'json'],
+  options: ['copies', 'erasure', 'writeQuorum', 'bucketBlockBytes', 'md5Etags', 'expireDays', 'dir', 'json'],
   run: async (call, { connect, output }) => {
     const { dir, expireDays, copies, erasure } = call.options;
     const input = {
@@ -95,7 +96,7 @@ const bucketCreate = defineCommand({
       ...(copies && { copies }),
       erasure,
       expireDays,
-      ...settingsOf(call),
+      ...settingsOf(call.options),
     };
     const created = await connect(dir).createBucket(input);
     printBuckets(output, [created]);
@@ -108,9 +109,9 @@ const bucketSet = defineCommand({
   name: 'bucket set',
   text: 'change the write quorum, the block size or the ETags of future writes; `bucket placement` changes the copies',
   arguments: [{ name: 'bucket', text: 'name of the bucket' }],
-  options: ['writeQuorum', 'blockBytes', 'md5Etags', 'force', 'dir', 'json'],
+  options: ['writeQuorum', 'bucketBlockBytes', 'md5Etags', 'force', 'dir', 'json'],
   run: async (call, { connect, output }) => {
-    const settings = settingsOf(call);
+    const settings = settingsOf(call.options);
     if (Object.keys(settings).length === 0)
       throw new CopysetError('request.invalid', 'nothing to change: use --write-quorum, --block-bytes or --md5-etags');
     const { dir, force } = call.options;
@@ -232,14 +233,11 @@ const bucketRm = defineCommand({
  * Returns the bucket settings that the user gave. The default of the block size option is ignored, because it is meant
  * only for `dev` and `serve`.
  */
-function settingsOf({
-  options,
-  origins,
-}: Pick<Call<'writeQuorum' | 'blockBytes' | 'md5Etags'>, 'options' | 'origins'>): BucketSettings {
-  const { writeQuorum, blockBytes, md5Etags } = options;
+function settingsOf(options: Values<'writeQuorum' | 'bucketBlockBytes' | 'md5Etags'>): BucketSettings {
+  const { writeQuorum, bucketBlockBytes: blockBytes, md5Etags } = options;
   return {
     ...(writeQuorum && { writeQuorum }),
-    ...(origins.blockBytes !== 'default' && { blockBytes }),
+    ...(blockBytes && { blockBytes }),
     ...(md5Etags && { md5Etags: md5Etags === 'on' }),
   };
 }

@@ -102,8 +102,8 @@ const replaceRoot = defineCommand({
   name: 'key replace-root',
   text: 'replace the root key and the secret between nodes at the next start',
   arguments: [],
-  options: ['rootSecretKeyFile', 'keepAdminKeys', 'dir', 'json'],
-  run: async ({ options: { rootSecretKeyFile: path, keepAdminKeys, dir } }, { connect, output }) => {
+  options: ['newRootSecretFile', 'keepAdminKeys', 'dir', 'json'],
+  run: async ({ options: { newRootSecretFile: path, keepAdminKeys, dir } }, { connect, output }) => {
     const secret = path === undefined ? {} : { secretAccessKey: await readSecret(path) };
     const replacement = await connect(dir).replaceRootKey({ ...secret, ...(keepAdminKeys && { keepAdminKeys }) });
     output.value(replacement, () => `${nextSteps(replacement, path).join('\n')}\n`);

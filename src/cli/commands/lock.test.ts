@@ -26,7 +26,7 @@ afterAll(async () => {
 
 function run(args: readonly string[], variables: Readonly<Record<string, string>> = {}) {
   const endpoint = `http://127.0.0.1:${api.server.address.port}`;
-  const environment = { AWS_ENDPOINT_URL: endpoint, COPYSET_STATE_DIR: join(folder, 'state'), ...variables };
+  const environment = { AWS_ENDPOINT_URL: endpoint, XDG_STATE_HOME: join(folder, 'state'), ...variables };
   return runCommand(args, { ...environment, PATH: process.env.PATH ?? '' });
 }
 

@@ -88,12 +88,6 @@ test('rm --version-id fails for the version of another object', async () => {
   expect([code, err]).toEqual([2, expect.stringContaining('does not exist')]);
 });
 
-test('a variable that was set for ls does not make rm delete versions', async () => {
-  const args = ['rm', '-r', '--yes', `s3://${bucket}`, '--endpoint', endpoint];
-  expect(await runCommand(args, { COPYSET_VERSIONS: 'true' })).toMatchObject({ code: 2 });
-  expect(await versionsLeft()).toHaveLength(5);
-});
-
 test.each([
   [['--versions', '--old-versions'], 'not both'],
   [['--version-id', 'x', '-r'], 'cannot be used with -r'],

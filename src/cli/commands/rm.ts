@@ -56,7 +56,7 @@ export const rm = defineCommand({
   },
 });
 
-function checkChoice(target: S3Location, { args, options, origins }: Call<ChoiceName>): void {
+function checkChoice(target: S3Location, { args, options }: Call<ChoiceName>): void {
   const { recursive, versions, oldVersions, versionId } = options;
   if (target.key === '' && !recursive) {
     const problem = args[0]?.startsWith('s3://')
@@ -64,13 +64,6 @@ function checkChoice(target: S3Location, { args, options, origins }: Call<Choice
       : `"${args[0]}" is not an object; expected s3://BUCKET/KEY. \`copyset rm\` does not delete local files`;
     throw new CopysetError('request.invalid', problem);
   }
-  // COPYSET_VERSIONS may have been set for `ls`, so it must not cause versions to be deleted.
-  const isFromVariable = versions && origins.versions !== '--versions';
-  if (isFromVariable)
-    throw new CopysetError(
-      'request.invalid',
-      '`rm` needs the flag --versions; unset COPYSET_VERSIONS to delete objects',
-    );
   if (versions && oldVersions)
     throw new CopysetError('request.invalid', 'use either --versions or --old-versions, not both');
   if (versionId !== undefined && (recursive || versions || oldVersions))

@@ -75,7 +75,7 @@ const run = (...args: readonly string[]) => runFrom(endpointOf(apis[0] as TestS3
 function runFrom(from: string, ...args: readonly string[]): Promise<CommandResult> {
   const to = endpointOf(apis[1] as TestS3Api);
   const ends = ['--from-endpoint', from, '--from-credentials', join(folder, 'keys'), '--endpoint', to];
-  return runCommand(['import', ...args, ...ends], { COPYSET_STATE_DIR: join(folder, 'state') });
+  return runCommand(['import', ...args, ...ends], { XDG_STATE_HOME: join(folder, 'state') });
 }
 
 const importBucket = (...more: readonly string[]) => run(`s3://${bucket}`, `s3://${bucket}`, ...more);
@@ -308,7 +308,7 @@ async function importHooked(onRead: (name: string, range: ByteRange) => unknown,
   const progress = new TransferProgress({ output }, systemClock);
   const findings = new Findings({ output });
   const connection = { ...target, endpoint: endpointOf(apis[1] as TestS3Api), [Symbol.dispose]: () => undefined };
-  const options = { parallel: 1, partBytes, stateDir: join(folder, 'state') };
+  const options = { parallel: 1, partBytes, stateDir: join(folder, 'state/copyset') };
   const transfer = contextOf(options, connection, progress);
   const sourceEnd = { ...from, endpoint: endpointOf(apis[0] as TestS3Api) };
   const opened = openS3Source(

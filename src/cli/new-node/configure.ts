@@ -6,10 +6,11 @@ import { verifyChecksumLine, withChecksumLine } from '../../base/config/checksum
 import { readConfigFile } from '../../base/config/file.ts';
 import { type KeptOptionName, keptOptionNames, nodeConfigName } from '../../base/config/node-file.ts';
 import type { Option } from '../../base/config/option.ts';
-import { flagOf, keyOf, type OptionName, options as table, variableOf } from '../../base/config/options.ts';
+import { flagOf, keyOf, type OptionName, options as table } from '../../base/config/options.ts';
 import { serverOptionNames } from '../../base/config/server-values.ts';
 import type { InheritedValues } from '../../base/config/site-settings.ts';
 import { managedCatalog } from '../../base/config/value.ts';
+import { variableOf } from '../../base/config/variables.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { isLoopback } from '../../clients/admin/wire.ts';
 import type { Call } from '../../clients/terminal/command.ts';

@@ -25,7 +25,7 @@ function run(key: AccessKey, line: string, url = store.url) {
   return runCommand(line.split(' '), {
     COPYSET_ADMIN_URL: url,
     COPYSET_DIR: inFolder('nowhere'),
-    COPYSET_STATE_DIR: inFolder('state'),
+    XDG_STATE_HOME: inFolder('state'),
     AWS_ACCESS_KEY_ID: key.accessKeyId,
     AWS_SECRET_ACCESS_KEY: key.secretAccessKey,
   });

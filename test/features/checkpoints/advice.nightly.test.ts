@@ -54,7 +54,7 @@ test.each(['.metadata', 'eval.json'])(
   async (file) => {
     await save(file);
     await write(`${file}/step-900/${file}`);
-    await followAdvice('data.checkpoints_conflict', { COPYSET_DIR: sites.a.directory, COPYSET_YES: 'true' });
+    await followAdvice('data.checkpoints_conflict', sites.a.directory, { answer: 'yes' });
     await expectInOrder(file);
   },
 );

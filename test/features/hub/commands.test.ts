@@ -43,9 +43,8 @@ test('hub ls and hub path describe what the bucket holds and the key may read', 
   const { id } = await storeRepository(store, model, { a: '1', b: '22' });
   await storeRepository(store, { type: 'datasets', id: 'texts', isPrivate: false }, { a: '1' });
   await sandbox.client.put({ bucket: 'bucket', key: 'models/x/y/.hub/repository.json' }, Buffer.from('damaged'));
-  const environment = () => ({ ...sandbox.environment, COPYSET_BUCKET: 'bucket' });
-  const hub = (...args: string[]) => runCommand(['hub', ...args], environment());
-  const path = (name: string) => runWithText(['hub', 'path', name], environment(), false);
+  const hub = (...args: string[]) => sandbox.run('hub', ...args, '--bucket', 'bucket');
+  const path = (name: string) => runWithText(['hub', 'path', name, '--bucket', 'bucket'], sandbox.environment, false);
 
   expect(await hub('ls')).toMatchObject({
     err: expect.stringContaining('models/x/y/.hub/repository.json is not a document'),
@@ -188,7 +187,7 @@ test('cp copies from a hub to a bucket, continues after a failure, and skips wha
   expect(again.last).toMatchObject({ objects: 1, unchanged: 2, failed: 0 });
   expect(source.downloads()).toBe(2);
   expect(await target.objects()).toEqual({ 'm/config.json': '{}', 'm/empty': '', 'm/onnx/weights': twoParts });
-  expect(await readdir(`${target.environment.COPYSET_STATE_DIR}/from-hub`)).toEqual([]);
+  expect(await readdir(`${target.environment.XDG_STATE_HOME}/copyset/from-hub`)).toEqual([]);
 
   await target.putObjects({ 'm/config.json': '[]' });
   expect((await source.cp('-r', 'hf://team/model', target.url('m'))).last).toMatchObject({ objects: 1, unchanged: 2 });
@@ -199,7 +198,7 @@ test('cp does not fill the state directory with files that the bucket refuses', 
   await using source = await startSource(target);
   target.proxy.decide = (asked) => (asked.method === 'HEAD' ? undefined : 'deny');
   expect((await source.cp('-r', 'hf://team/model', target.url('m'), '--parallel', '1')).code).not.toBe(0);
-  expect(await readdir(`${target.environment.COPYSET_STATE_DIR}/from-hub`)).toHaveLength(1);
+  expect(await readdir(`${target.environment.XDG_STATE_HOME}/copyset/from-hub`)).toHaveLength(1);
 });
 
 test('cp copies a folder or one file of a hub to local paths', async () => {

@@ -82,7 +82,7 @@ describe.skipIf(missing !== undefined)(`HDFS${missing === undefined ? '' : `, sk
       runCommand([...args, '--endpoint', endpoint], {
         AWS_ACCESS_KEY_ID: accessKeyId,
         AWS_SECRET_ACCESS_KEY: secretAccessKey,
-        COPYSET_STATE_DIR: folder,
+        XDG_STATE_HOME: folder,
       });
     const url = (path: string) => `hdfs://${hdfs.nameNodes.join()}${path}?user=ann`;
     const names = ['a/b', 'a-b', 'a.c', 'a/b-c/d', 'a/b-c.txt', 'empty', 'ü b%', 'Mu\u0308ller/a'];

@@ -16,7 +16,6 @@ import {
   newFixture,
   newFolder,
   putFiles,
-  readFolder,
   someFiles,
   without,
 } from '../fixtures.ts';
