@@ -45,9 +45,10 @@ test.each(['.distcp', '.metadata'])('a copy stays whole if the source cannot sen
   for (const text of ['old', 'new']) {
     await source.putObjects(saved(text));
     await runImport();
+    await source.run('sync', source.url(), source.path());
     denyAtSource(ending);
   }
-  expect(await target.objects()).toEqual(saved('old'));
+  expect([await target.objects(), await source.files()]).toEqual([saved('old'), saved('old')]);
 });
 
 test.each([

@@ -57,7 +57,10 @@ export async function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<T
     };
     const run = async () => {
       await checks.beforeWrite(name, turn);
-      if (turn.isLastFile || (turn.hasLastFile && (await replacesFile(transfer)))) await turn.beforeWrite();
+      const replacesShard = !turn.isLastFile && turn.hasLastFile && (await replacesFile(transfer));
+      // The directory keeps its old checkpoint whole if the source cannot even begin to send the shard.
+      if (replacesShard && transfer.bytes > 0) await source.read?.(name, { range: { from: 0, to: 1 } });
+      if (replacesShard || turn.isLastFile) await turn.beforeWrite();
       const renewed = isSame ? await target.renew(transfer) : undefined;
       if (renewed !== undefined) progress.advance(renewed.bytes);
       const outcome = renewed ?? (await transfer.run());

@@ -22,8 +22,11 @@ export type CopySource = {
   readonly layouts: readonly CheckpointLayout[];
   /** Lists all that a folder contains now, without any filter. */
   readonly list: (folder: string) => AsyncIterable<ListedFile> | Iterable<ListedFile>;
-  /** Rejects if the file is unreadable. */
-  readonly read?: (name: string) => Promise<unknown>;
+  /** Rejects if the file, or this range of it, is unreadable. */
+  readonly read?: (
+    name: string,
+    part?: { readonly range: { readonly from: number; readonly to: number } },
+  ) => Promise<unknown>;
   /** Returns, by name, why the store would not resume from some checkpoints. */
   readonly doubts?: (options?: CallOptions) => Promise<ReadonlyMap<string, string>>;
 };
@@ -53,7 +56,7 @@ export async function openCopySource({ from, to }: Ends, client: S3Client): Prom
       for await (const { objects } of client.list(bucket, { prefix: prefix + folder }))
         yield* objects.map((object) => ({ ...object, name: object.key.slice(prefix.length) }));
     },
-    read: async (name) => checksumOf('sha256', (await client.get({ bucket, key: prefix + name })).chunks),
+    read: async (name, part) => checksumOf('sha256', (await client.get({ bucket, key: prefix + name }, part)).chunks),
     ...(layouts.length > 0 && { doubts: (options?: CallOptions) => findDoubts(client, bucket, prefix, options) }),
   };
 }
