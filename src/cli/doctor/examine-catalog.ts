@@ -53,8 +53,6 @@ async function examineRunning(admin: AdminService, status: StoreStatus, director
   const bad = journals.filter(
     ({ path }) => path === '' || findings.some(({ where }) => `${where}/`.startsWith(`${path}/`)),
   );
-  const paths = bad.map(({ path, volume }) => path || volume).join(', ');
-  const message = `Of the ${journals.length} journals, these are damaged or missing: ${paths}.`;
   const isReadOnly = status.issues.some(({ code }) => code === 'catalog.read_only');
   let damage: CatalogFinding | undefined;
   if (directory !== undefined) {
@@ -69,7 +67,11 @@ async function examineRunning(admin: AdminService, status: StoreStatus, director
     const loss = isReadOnly && damage === undefined ? await examineJournals(directory) : undefined;
     if (loss !== undefined && loss.state !== 'lost') return loss;
   }
-  if (2 * bad.length >= journals.length)
+  // The verification accepts an empty journal that the server has given up, but such a journal rebuilds nothing.
+  const unusable = journals.filter((each) => bad.includes(each) || (damage !== undefined && each.state !== 'ok'));
+  const paths = unusable.map(({ path, volume }) => path || volume).join(', ');
+  const message = `Of the ${journals.length} journals, these are damaged or missing: ${paths}.`;
+  if (2 * unusable.length >= journals.length)
     return { state: 'unsafe_to_stop', message: damage ? `${damage.message} ${message}` : message };
   if (damage !== undefined) return damage;
   if (directory === undefined && isReadOnly) return { state: 'needs_server', message: found.message };

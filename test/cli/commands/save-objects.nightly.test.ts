@@ -1,7 +1,7 @@
 /** Follows the advice to save objects as files, in a store that cannot read one of them. */
 import { glob, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { test } from 'vitest';
+import { expect, test } from 'vitest';
 import { testFolder } from '../../store/encryption/support.ts';
 import { expectDiagnosis, untilReported } from '../../support/advice.ts';
 import { TestSite } from '../../support/joined-sites.ts';
@@ -36,6 +36,9 @@ test('the advice for a server that must not stop saves its objects', { timeout: 
   await using site = await startDamaged();
   for await (const path of glob(join(site.directory, '{catalog,volumes/*/journal/*}')))
     await rm(path, { recursive: true });
+  // The diagnosis must stay the same after the server has noticed the loss.
+  const states = async () => (await site.admin.status()).catalog.journals.map(({ state }) => state);
+  await expect.poll(states, { timeout: 60_000 }).not.toContain('ok');
   await expectDiagnosis('unsafe_to_stop', site.directory);
   const advice = await printedBy(site, 'catalog', 'recover');
   await expectSaved(advice, { bucket, directory: (await testFolder())('saved') });
