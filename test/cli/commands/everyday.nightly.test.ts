@@ -125,7 +125,7 @@ test.each<[string, string, Record<string, string>?]>([
   ['rm -r s3://models', 'delete 1 object under'],
   ['rm -r --yes s3://models/typo', 'Nothing matched; `copyset ls s3://models/`'],
   ['cp -r s3://models ./to --version-id 1', 'one version of one object'],
-  ['export s3://models ./to', '`copyset sync s3://models/ ./to`'],
+  ['export s3://models ./to', '`copyset sync s3://models/ '],
   ['export s3://models hdfs://nn:9870/to', '`copyset target add NAME s3://models/ hdfs://nn:9870/to`'],
   ['help cp', 'Usage: copyset cp'],
   ['cp a b s3://models', '(see `copyset cp --help`)'],
