@@ -10,9 +10,9 @@ async function copy(keys: readonly string[], { keepsDate = false } = {}) {
     atOnce: 4,
     describe: (key) => ({ key, keepsDate }),
     remove: async (key) => void events.push(`remove ${key}`),
-    copy: async (key, turn) => {
+    copy: async (key, position) => {
       mostAtOnce = Math.max(mostAtOnce, ++running);
-      await turn.beforeWrite();
+      await position.beforeWrite();
       await new Promise(setImmediate);
       events.push(key);
       running--;

@@ -25,7 +25,8 @@ export type CopiedFile = {
   readonly keepsDate?: boolean;
 };
 
-export type CopyTurn = {
+/** A file's place in the order of the copy. */
+export type CopyPosition = {
   /** The path of the checkpoint to which the file belongs, if any. */
   readonly checkpoint: string | undefined;
   readonly isLastFile: boolean;
@@ -51,7 +52,7 @@ export type OrderedCopy<T> = CallOptions & {
   readonly atOnce: number;
   readonly describe: (item: T) => CopiedFile;
   /** Called once for each item. It reports its own failure. A rejection ends the whole copy. */
-  readonly copy: (item: T, turn: CopyTurn) => Promise<CopyResult>;
+  readonly copy: (item: T, position: CopyPosition) => Promise<CopyResult>;
   /** Removes this last file from the target, if it is there and `copy` would be allowed to replace it. */
   readonly remove?: ((lastFile: T) => Promise<void>) | undefined;
   /** Called, a few times at most, if the source's dates suggest an overwrite or a rollback which the copy hides. */
@@ -77,7 +78,7 @@ type Job = () => Promise<void>;
 
 type File<T> = CopiedFile & { readonly item: T; readonly role: FileRole; readonly folders: readonly Folder<T>[] };
 
-type LastTurn<T> = Pick<CopyTurn, 'notBeforeMs' | 'mustRewrite'> & { readonly folder: Folder<T> };
+type LastPosition<T> = Pick<CopyPosition, 'notBeforeMs' | 'mustRewrite'> & { readonly folder: Folder<T> };
 
 /** What is known about everything below a folder. A checkpoint that is one object counts as a folder, too. */
 class Folder<T> {
@@ -212,7 +213,7 @@ class Schedule<T> {
     }
   }
 
-  async #copy(file: File<T>, last?: LastTurn<T>): Promise<void> {
+  async #copy(file: File<T>, last?: LastPosition<T>): Promise<void> {
     if (this.#hasEnded) return;
     throwIfAborted(this.#how.signal);
     // A folder marker is not part of a checkpoint.

@@ -2,7 +2,7 @@
  * Copies the objects that the target does not have yet or that have changed since the last import. An interrupted
  * import is therefore resumed simply by running it again.
  */
-import { type CopyResult, type CopyTurn, copyInOrder } from '../../base/checkpoints/copy-order.ts';
+import { type CopyPosition, type CopyResult, copyInOrder } from '../../base/checkpoints/copy-order.ts';
 import { fileRoles } from '../../base/checkpoints/file-roles.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { S3Condition, S3Tags } from '../../clients/s3/client.ts';
@@ -62,9 +62,9 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
       key: prefix + name + (problem === undefined ? '' : '*'),
       modifiedAtMs: currentOf(versions)?.modifiedAtMs,
     }),
-    copy: async (object, turn) => {
-      const result = await importObject(job, object, turn);
-      if (result === 'written') runs.noteWrite(turn);
+    copy: async (object, position) => {
+      const result = await importObject(job, object, position);
+      if (result === 'written') runs.noteWrite(position);
       return result;
     },
     remove: (object) => lastFiles.remove(object),
@@ -93,7 +93,7 @@ function currentOf<Version extends SourceVersion>(versions: readonly Version[]):
   return versions.at(-1)?.isDeleteMarker ? undefined : versions.at(-1);
 }
 
-async function importObject(job: RunningImport, listed: Listed, turn: CopyTurn): Promise<CopyResult> {
+async function importObject(job: RunningImport, listed: Listed, position: CopyPosition): Promise<CopyResult> {
   const { source, target, progress, lastFiles } = job;
   const { name, versions, problem } = listed;
   if (problem !== undefined) {
@@ -103,13 +103,17 @@ async function importObject(job: RunningImport, listed: Listed, turn: CopyTurn):
   }
   try {
     if (versions.length === 0 && (job.cache || (await lastFiles.wasRemoved(name)))) return { keptAtMs: 0 };
-    const object = await compare(job, (await lastFiles.wasRemoved(name)) ? await listAgain(job, listed) : listed, turn);
+    const object = await compare(
+      job,
+      (await lastFiles.wasRemoved(name)) ? await listAgain(job, listed) : listed,
+      position,
+    );
     // The failure of a tag must not keep the content from being copied.
     if (!job.cache)
       await updateTags(job, object).catch((error: unknown) => {
         if (!isSourceChanged(error)) reportFailure(job, listed, error);
       });
-    const result = versions.length === 0 ? { keptAtMs: 0 } : await updateContent(job, object, turn);
+    const result = versions.length === 0 ? { keptAtMs: 0 } : await updateContent(job, object, position);
     const deletion = await findGone(job, object);
     if (deletion !== undefined) job.deletions.push(deletion);
     return result;
@@ -121,7 +125,7 @@ async function importObject(job: RunningImport, listed: Listed, turn: CopyTurn):
   }
 }
 
-async function updateContent(job: RunningImport, object: Comparison, turn: CopyTurn): Promise<CopyResult> {
+async function updateContent(job: RunningImport, object: Comparison, position: CopyPosition): Promise<CopyResult> {
   const { progress, findings, options, lastFiles } = job;
   const { name, path, versions, held, plan } = object;
   const marker = await lastFiles.ownMarker(object);
@@ -129,20 +133,20 @@ async function updateContent(job: RunningImport, object: Comparison, turn: CopyT
   if (obstacle !== undefined && marker === undefined) {
     if (!mayOverwrite(job, object)) {
       findings.add(options.overwrite ? 'newer' : obstacle, printS3Location(path));
-      return keep(job, object, turn);
+      return keep(job, object, position);
     }
     findings.add('overwritten', printS3Location(path));
   }
   const copy = currentCopyOf(object);
-  const isTooOld = copy !== undefined && copy.origin !== '' && turn.mustRewrite(copy.modifiedAtMs);
+  const isTooOld = copy !== undefined && copy.origin !== '' && position.mustRewrite(copy.modifiedAtMs);
   const isRewritten = plan.missing.length === 0 && copy !== undefined && (marker !== undefined || isTooOld);
-  if (plan.missing.length === 0 && plan.hiding.length === 0 && !isRewritten) return keep(job, object, turn);
+  if (plan.missing.length === 0 && plan.hiding.length === 0 && !isRewritten) return keep(job, object, position);
 
   const isDeleted = currentOf(versions) === undefined;
   // A last file may be held back, and a shard may be unreadable. Each is checked before anything is removed for it.
-  if (!isDeleted && turn.isLastFile) await turn.beforeWrite();
+  if (!isDeleted && position.isLastFile) await position.beforeWrite();
   if (job.cache || currentOf(held) !== undefined) await lastFiles.removeAround(name, versions);
-  if (!isDeleted && !turn.isLastFile) await turn.beforeWrite();
+  if (!isDeleted && !position.isLastFile) await position.beforeWrite();
   const missing = isRewritten ? versions.slice(-1) : plan.missing;
   progress.skip(bytesOf(versions) - bytesOf(missing), missing.length === 0);
   if (missing.length === 0) await deleteVersions(job, object, plan.hiding);
@@ -172,7 +176,7 @@ function currentCopyOf({ versions, held, plan }: Comparison) {
 }
 
 /** Leaves an object as it is. A checkpoint must not be completed if a client has changed one of its files. */
-function keep({ progress, lastFiles }: RunningImport, object: Comparison, { checkpoint }: CopyTurn): CopyResult {
+function keep({ progress, lastFiles }: RunningImport, object: Comparison, { checkpoint }: CopyPosition): CopyResult {
   const { name, versions, held, plan } = object;
   progress.skip(bytesOf(versions), true);
   const copy = currentOf(held) && currentCopyOf(object);

@@ -5,7 +5,7 @@
 
 import { mapBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import type { CopyTurn } from '../../base/checkpoints/copy-order.ts';
+import type { CopyPosition } from '../../base/checkpoints/copy-order.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { OptionName, Values } from '../../base/config/options.ts';
 import { CopysetError, type ErrorCode } from '../../base/errors.ts';
@@ -79,10 +79,10 @@ export async function runTransfers(
   const counting = count({ ...plan, onSkipped: () => undefined }, transferContext, progress);
   const runNow = (transfer: Transfer) => runOne(transfer, progress, { isOnly: !source, dryRun });
   const postponed: PostponedDownload[] = [];
-  const run = (transfer: Transfer, turn: CopyTurn) => {
+  const run = (transfer: Transfer, position: CopyPosition) => {
     if (task.delete && transfer.name !== undefined) names.add(transfer.name);
     const mayPostpone = task.delete && plan.to.kind === 'local';
-    return mayPostpone ? runOrPostpone(transfer, turn, { postponed, progress, runNow }) : runNow(transfer);
+    return mayPostpone ? runOrPostpone(transfer, position, { postponed, progress, runNow }) : runNow(transfer);
   };
   try {
     if (source === undefined) for await (const transfer of transfers) await runNow(transfer);
@@ -109,7 +109,11 @@ type Postponing = {
 };
 
 /** Postpones a download if extra files are in its way. Last files then wait too, because it may be their shard. */
-async function runOrPostpone(transfer: Transfer, { isLastFile }: CopyTurn, how: Postponing): Promise<TransferResult> {
+async function runOrPostpone(
+  transfer: Transfer,
+  { isLastFile }: CopyPosition,
+  how: Postponing,
+): Promise<TransferResult> {
   const { postponed, progress, runNow } = how;
   const obstacles = (await filesInTheWay(transfer.to)) ?? (isLastFile && postponed.length > 0 ? [] : undefined);
   if (obstacles === undefined) return await runNow(transfer);

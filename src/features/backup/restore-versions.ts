@@ -7,7 +7,7 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { give } from '../../base/block-memory.ts';
 import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { hex } from '../../base/bytes.ts';
-import { type CopyResult, type CopyTurn, copyInOrder } from '../../base/checkpoints/copy-order.ts';
+import { type CopyPosition, type CopyResult, copyInOrder } from '../../base/checkpoints/copy-order.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { KiB, MiB } from '../../base/units.ts';
@@ -51,7 +51,7 @@ export type Saved = Put & { readonly version: VersionRecord; readonly isCurrent:
 
 /** `hasIds` says that `addAll` has already dealt with the versions that have ids. */
 type Existing = { readonly hasIds: boolean; readonly findSaved: FindSaved };
-type Turn = Existing & CopyTurn;
+type Position = Existing & CopyPosition;
 
 export type WriteOptions = WorkOptions & {
   readonly overwrites?: boolean | undefined;
@@ -171,7 +171,7 @@ export class Restore {
         if (!isCurrent || isDeleteMarker) return { key: key.slice(0, key.lastIndexOf('/') + 1) };
         return keepsDate(bucket.record, key, this.#options) ? { key, keepsDate: true } : { key, modifiedAtMs };
       },
-      copy: (saved, turn) => this.#writeVersion(bucket, saved, { ...existing, ...turn }),
+      copy: (saved, position) => this.#writeVersion(bucket, saved, { ...existing, ...position }),
       remove: (saved) => this.#removeLastFile(bucket, saved),
       onDoubt: (text) => this.doubts.push(text),
     });
@@ -190,20 +190,21 @@ export class Restore {
     await removeVersion(kv, bucket, version.key, { ...this.#call, stamps });
   }
 
-  async #writeVersion(bucket: Stored<BucketRecord>, saved: Saved, turn: Turn): Promise<CopyResult> {
+  async #writeVersion(bucket: Stored<BucketRecord>, saved: Saved, position: Position): Promise<CopyResult> {
     const { version, isCurrent } = saved;
     if (version.isDeleteMarker) return { keptAtMs: 0 };
     const own = await readRecord(this.#context.kv, versionCodec, versionKey(bucket.record.id, version), this.#call);
-    const wasAdded = turn.hasIds && !version.isNull;
+    const wasAdded = position.hasIds && !version.isNull;
     // `addAll` has reported why it left this version out.
     if (wasAdded && own === undefined) return 'failed';
     const isLost = own !== undefined && !(await this.#isReadable(own.record));
     if (isLost && !(await this.#heal(bucket, own, saved))) {
-      if (isCurrent) return await this.#writeObject(bucket, saved, { ...turn, checked: undefined, isCounted: false });
+      if (isCurrent)
+        return await this.#writeObject(bucket, saved, { ...position, checked: undefined, isCounted: false });
       this.damage.add(saved, this.#names, hasOtherBlocks);
     }
     const isCounted = wasAdded || isLost;
-    if (isCurrent) return await this.#writeObject(bucket, saved, { ...turn, checked: own?.record, isCounted });
+    if (isCurrent) return await this.#writeObject(bucket, saved, { ...position, checked: own?.record, isCounted });
     if (!isCounted) this.#advance(version.bytes);
     return { keptAtMs: 0 };
   }
@@ -212,9 +213,9 @@ export class Restore {
   async #writeObject(
     bucket: Stored<BucketRecord>,
     saved: Saved,
-    turn: Turn & { readonly checked: VersionRecord | undefined; readonly isCounted: boolean },
+    position: Position & { readonly checked: VersionRecord | undefined; readonly isCounted: boolean },
   ): Promise<CopyResult> {
-    const { checked, isCounted } = turn;
+    const { checked, isCounted } = position;
     const { overwrites = false, force = false } = this.#options;
     const { kv } = this.#context;
     const found = await findReplaceable(kv, bucket.record, saved.version.key, this.#call);
@@ -229,7 +230,7 @@ export class Restore {
       // The order among files that are as they were saved is left alone.
       return { keptAtMs: modifiedAtMs === saved.version.modifiedAtMs ? 0 : modifiedAtMs };
     };
-    const isInPlace = isIntact && !this.#needsOtherDate(bucket.record, current, saved, turn);
+    const isInPlace = isIntact && !this.#needsOtherDate(bucket.record, current, saved, position);
     // After a rewrap, the store's version and the saved one need different keys, and either key can be the lost one.
     if (isInPlace && (await this.#keysInStore.findMissing(current)) === undefined) return skipUnchanged(current);
     const missingKey = await (overwrites
@@ -256,19 +257,24 @@ export class Restore {
     }
     if (missingKey !== undefined) this.counts.undecryptable += 1;
     const expect = overwrites && (force || missingKey === undefined) ? [] : stillCurrent(bucket.record, found);
-    return await this.#inSession(bucket, (session) => this.#commitObject({ session, bucket, expect }, saved, turn));
+    return await this.#inSession(bucket, (session) => this.#commitObject({ session, bucket, expect }, saved, position));
   }
 
   /** Whether an equal object must be written again, so that its checkpoint counts as complete and in order. */
-  #needsOtherDate(bucket: BucketRecord, { key, modifiedAtMs }: VersionRecord, { version }: Saved, turn: Turn): boolean {
-    if (!keepsDate(bucket, key, this.#options)) return turn.mustRewrite(modifiedAtMs);
+  #needsOtherDate(
+    bucket: BucketRecord,
+    { key, modifiedAtMs }: VersionRecord,
+    { version }: Saved,
+    position: Position,
+  ): boolean {
+    if (!keepsDate(bucket, key, this.#options)) return position.mustRewrite(modifiedAtMs);
     return this.#options.overwrites === true && modifiedAtMs !== version.modifiedAtMs;
   }
 
   async #commitObject(
     write: { session: WriteSession; bucket: Stored<BucketRecord>; expect: readonly Expectation[] },
     saved: Saved,
-    turn: Turn,
+    position: Position,
   ): Promise<CopyResult> {
     const { kv, stamps } = this.#context;
     const { session } = write;
@@ -279,9 +285,9 @@ export class Restore {
       : (await this.#copyBlocks(session, saved)) && saved.version;
     if (!stored) return 'failed';
     try {
-      await turn.beforeWrite();
+      await position.beforeWrite();
     } catch (error) {
-      if (!turn.isLastFile || !isCopysetError(error, 'conflict')) throw error;
+      if (!position.isLastFile || !isCopysetError(error, 'conflict')) throw error;
       this.heldBack.add(saved, this.#names, heldBackReason);
       return 'failed';
     }
@@ -289,7 +295,7 @@ export class Restore {
     const lock = remainingLock(bucket, saved.version, stamps.passedMs());
     const version = { ...stored, ...unrelated, lock, classId: session.classId };
     const isDated =
-      keepsDate(bucket, key, this.#options) && !(await joinsOtherSave(kv, bucket, key, { ...turn, ...this.#call }));
+      keepsDate(bucket, key, this.#options) && !(await joinsOtherSave(kv, bucket, key, { ...position, ...this.#call }));
     const commit = { ...write, cause: 'writeBack', version, place: isDated ? { modifiedAtMs } : undefined } as const;
     if ((await tryCommitVersion(this.#context, commit, this.#call)) === 'lost-race') {
       this.kept.add(saved, this.#names, differsInStore);

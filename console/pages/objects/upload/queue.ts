@@ -4,7 +4,7 @@
  */
 import { useSyncExternalStore } from 'react';
 import { replacingMarker } from '../../../../src/base/checkpoints/contract.ts';
-import { type CopyResult, type CopyTurn, copyInOrder } from '../../../../src/base/checkpoints/copy-order.ts';
+import { type CopyPosition, type CopyResult, copyInOrder } from '../../../../src/base/checkpoints/copy-order.ts';
 import { parentFolder } from '../../../../src/base/checkpoints/file-roles.ts';
 import { readLayouts } from '../../../api/checkpoints.ts';
 import { headObject } from '../../../api/objects.ts';
@@ -27,8 +27,8 @@ export type Upload = Destination & {
   marker?: string;
   error?: unknown;
   stop?: AbortController;
-  /** The next two fields are set when it is the upload's turn among the files that were chosen with it. */
-  turn?: CopyTurn;
+  /** The next two fields are set when the copy of the files that were chosen together reaches this upload. */
+  position?: CopyPosition;
   onEnd?: (result: CopyResult) => void;
 };
 
@@ -97,9 +97,9 @@ export async function addUploads(folder: Destination, files: readonly ChosenFile
     layouts: await readLayouts(folder.bucket, folder.key).catch(() => []),
     atOnce: Math.max(1, added.length),
     describe: ({ key }) => ({ key }),
-    copy: (upload, turn) =>
+    copy: (upload, position) =>
       new Promise((onEnd) => {
-        if (isListed(upload)) startUpload(Object.assign(upload, { turn, onEnd }));
+        if (isListed(upload)) startUpload(Object.assign(upload, { position, onEnd }));
         else onEnd('failed');
       }),
     remove: async (last) => {
@@ -171,7 +171,7 @@ async function send(upload: Upload): Promise<void> {
     if (!upload.mayReplace && (await exists(upload, stop.signal))) throw new ObjectExists();
   };
   await refuseToReplace();
-  if (upload.mayReplace || upload.turn?.isLastFile) await upload.turn?.beforeWrite();
+  if (upload.mayReplace || upload.position?.isLastFile) await upload.position?.beforeWrite();
   await uploadFile({
     bucket,
     key,

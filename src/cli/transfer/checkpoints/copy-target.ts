@@ -1,6 +1,6 @@
 /** What the order of checkpoints needs from the target of a copy, apart from the transfers themselves. */
 import { BoundedMap } from '../../../base/bounded-map.ts';
-import type { CopyTurn } from '../../../base/checkpoints/copy-order.ts';
+import type { CopyPosition } from '../../../base/checkpoints/copy-order.ts';
 import { type FileRole, parentFolder } from '../../../base/checkpoints/file-roles.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
@@ -12,10 +12,10 @@ import { prefixBelow } from '../../s3-location.ts';
 
 type CopyTarget = {
   /** The date of an unchanged file. It is undefined if the target's dates do not show the order of writes. */
-  dateOf(transfer: Transfer, turn: CopyTurn): Promise<number | undefined>;
+  dateOf(transfer: Transfer, position: CopyPosition): Promise<number | undefined>;
   /** Gives an unchanged file a new date. Resolves with undefined if it must be sent again for that. */
   renew(lastFile: Transfer): Promise<Outcome | undefined>;
-  noteWrite(turn: CopyTurn): void;
+  noteWrite(position: CopyPosition): void;
   /** Describes the runs in which the copy has written a step after a higher one. */
   conflicts(): AsyncIterable<string> | Iterable<string>;
 };
@@ -47,7 +47,7 @@ export class BucketTarget implements CopyTarget {
   }
 
   /** Dates come from listings, because those of HEAD are rounded to seconds. */
-  async dateOf(transfer: Transfer, { checkpoint = '', isLastFile }: CopyTurn): Promise<number> {
+  async dateOf(transfer: Transfer, { checkpoint = '', isLastFile }: CopyPosition): Promise<number> {
     const { key } = this.#pathOf(transfer);
     const prefix = checkpoint.length > this.#prefix.length ? checkpoint : this.#prefix;
     const dates = isLastFile
@@ -71,7 +71,7 @@ export class BucketTarget implements CopyTarget {
     }
   }
 
-  noteWrite({ checkpoint, isLastFile, hasLastFile }: CopyTurn): void {
+  noteWrite({ checkpoint, isLastFile, hasLastFile }: CopyPosition): void {
     if (isLastFile && hasLastFile && checkpoint !== undefined) this.#written.set(parentFolder(checkpoint), checkpoint);
   }
 

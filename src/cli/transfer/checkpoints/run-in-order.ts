@@ -2,7 +2,7 @@
 import { lstat, unlink } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { CheckpointLayout } from '../../../base/checkpoints/contract.ts';
-import { type CopyResult, type CopyTurn, copyInOrder } from '../../../base/checkpoints/copy-order.ts';
+import { type CopyPosition, type CopyResult, copyInOrder } from '../../../base/checkpoints/copy-order.ts';
 import { fileRoles } from '../../../base/checkpoints/file-roles.ts';
 import { parsePattern } from '../../../base/checkpoints/pattern.ts';
 import { memoize } from '../../../base/memoize.ts';
@@ -26,7 +26,7 @@ type OrderedTransfers = {
   readonly parallel: number;
   readonly force: boolean;
   readonly progress: TransferProgress;
-  readonly run: (transfer: Transfer, turn: CopyTurn) => Promise<TransferResult>;
+  readonly run: (transfer: Transfer, position: CopyPosition) => Promise<TransferResult>;
 };
 
 export async function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<Transfer>, how: OrderedTransfers) {
@@ -44,30 +44,30 @@ export async function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<T
   const checks = new SourceChecks({ ...how, force, prefix, roleOf, doubts });
   // The check of a download reserves its file, so it must run only once.
   const check = memoize(async (transfer: Transfer) => await transfer.check?.());
-  const copy = async (transfer: Transfer, turn: CopyTurn): Promise<CopyResult> => {
+  const copy = async (transfer: Transfer, position: CopyPosition): Promise<CopyResult> => {
     const { name = '' } = transfer;
     let keptAtMs = 0;
     let isSame = false;
     const isUnchanged = async () => {
       isSame = (await transfer.isUnchanged?.()) ?? false;
-      if (!isSame || turn.checkpoint === undefined) return isSame;
-      const dateMs = await target.dateOf(transfer, turn);
+      if (!isSame || position.checkpoint === undefined) return isSame;
+      const dateMs = await target.dateOf(transfer, position);
       keptAtMs = dateMs ?? 0;
-      return dateMs === undefined || !turn.mustRewrite(dateMs);
+      return dateMs === undefined || !position.mustRewrite(dateMs);
     };
     const run = async () => {
-      await checks.beforeWrite(name, turn);
-      const replacesShard = !turn.isLastFile && turn.hasLastFile && (await replacesFile(transfer));
+      await checks.beforeWrite(name, position);
+      const replacesShard = !position.isLastFile && position.hasLastFile && (await replacesFile(transfer));
       // The directory keeps its old checkpoint whole if the source cannot even begin to send the shard.
       if (replacesShard && transfer.bytes > 0) await source.read?.(name, { range: { from: 0, to: 1 } });
-      if (replacesShard || turn.isLastFile) await turn.beforeWrite();
+      if (replacesShard || position.isLastFile) await position.beforeWrite();
       const renewed = isSame ? await target.renew(transfer) : undefined;
       if (renewed !== undefined) progress.advance(renewed.bytes);
       const outcome = renewed ?? (await transfer.run());
-      target.noteWrite(turn);
+      target.noteWrite(position);
       return outcome;
     };
-    const result = await how.run({ ...transfer, check: () => check(transfer), isUnchanged, run }, turn);
+    const result = await how.run({ ...transfer, check: () => check(transfer), isUnchanged, run }, position);
     return result === 'unchanged' ? { keptAtMs } : result;
   };
   await copyInOrder(transfers, {

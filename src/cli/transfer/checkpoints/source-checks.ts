@@ -3,7 +3,7 @@
 import { basename, join, resolve } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { CheckpointLayout } from '../../../base/checkpoints/contract.ts';
-import type { CopyTurn } from '../../../base/checkpoints/copy-order.ts';
+import type { CopyPosition } from '../../../base/checkpoints/copy-order.ts';
 import type { FileRole } from '../../../base/checkpoints/file-roles.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
@@ -145,7 +145,7 @@ export class SourceChecks {
       if (path.endsWith('/')) this.#listed.set(path, (this.#listed.get(path) ?? 0n) + summandOf(file));
   }
 
-  async beforeWrite(name: string, { checkpoint, isLastFile, hasLastFile }: CopyTurn): Promise<void> {
+  async beforeWrite(name: string, { checkpoint, isLastFile, hasLastFile }: CopyPosition): Promise<void> {
     if (checkpoint === undefined || !hasLastFile) return;
     const { source, filter, force, prefix, roleOf, doubts } = this.#how;
     const folder = checkpoint.slice(prefix.length);
