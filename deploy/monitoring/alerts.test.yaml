@@ -9,81 +9,17 @@ tests:
       - { series: 'up{job="copyset", instance="b"}', values: "1x120" }
       - { series: 'copyset_ready{job="copyset", instance="a"}', values: "1x120" }
       - { series: 'copyset_ready{job="copyset", instance="b"}', values: "1x120" }
-      - { series: 'copyset_node_up{job="copyset", instance="a", node="b"}', values: "1x120" }
       - { series: 'copyset_survivable_node_failures{job="copyset", operation="write"}', values: "0x120" }
-      - { series: 'copyset_problems{job="copyset", instance="a"}', values: "0x120" }
       - { series: 'copyset_under_replicated_blocks{job="copyset", instance="a"}', values: "0x120" }
       - { series: 'copyset_volume_free_bytes{job="copyset", volume="v1"}', values: "10x120" }
       - { series: 'copyset_volume_capacity_bytes{job="copyset", volume="v1"}', values: "100x120" }
-      - { series: 'copyset_journal_ok{job="copyset", volume="v1"}', values: "1x120" }
-      - { series: 'copyset_space_left_seconds{job="copyset", instance="a"}', values: "1300000x120" }
-      - { series: 'copyset_volume_failing{job="copyset", volume="v1"}', values: "0x120" }
-      - { series: 'copyset_volume_slow{job="copyset", volume="v1"}', values: "0x120" }
       - { series: 'copyset_s3_requests_total{job="copyset", code="200"}', values: "0+1000x120" }
       - { series: 'copyset_s3_requests_total{job="copyset", code="503"}', values: "0+1x120" }
       - { series: 'copyset_volume_scrubbed_timestamp_seconds{job="copyset", volume="v1"}', values: "0x120" }
-      - { series: 'copyset_cache_tier_offline_servers{job="copyset", tier="redis://a"}', values: "0x120" }
-      - { series: 'copyset_cache_tier_read_only_servers{job="copyset", tier="redis://a"}', values: "0x120" }
       - { series: 'process_open_fds{job="copyset", instance="a"}', values: "700x120" }
       - { series: 'process_max_fds{job="copyset", instance="a"}', values: "1000x120" }
     promql_expr_test:
       - { expr: "count(ALERTS)", eval_time: 100m, exp_samples: [] }
-
-  - name: one member of etcd is down, and a copy answers in place of another
-    interval: 1m
-    input_series:
-      - { series: 'copyset_catalog_member_up{job="copyset", member="db1"}', values: "1x30" }
-      - { series: 'copyset_catalog_member_up{job="copyset", member="db2"}', values: "0x30" }
-      - { series: 'copyset_catalog_member_up{job="copyset", member="db3"}', values: "0x30" }
-      - { series: 'copyset_catalog_member_foreign{job="copyset", member="db1"}', values: "0x30" }
-      - { series: 'copyset_catalog_member_foreign{job="copyset", member="db2"}', values: "0x30" }
-      - { series: 'copyset_catalog_member_foreign{job="copyset", member="db3"}', values: "1x30" }
-    promql_expr_test:
-      - expr: count by (alertname, member) (ALERTS{alertstate="firing"})
-        eval_time: 10m
-        exp_samples:
-          - { labels: '{alertname="CopysetCatalogMemberDown", member="db2"}', value: 1 }
-          - { labels: '{alertname="CopysetForeignCatalogMember", member="db3"}', value: 1 }
-
-  - name: a disk of etcd stays slow in one site, and is slow for a moment in another
-    interval: 1m
-    input_series:
-      - { series: 'copyset_catalog_slow_disks{job="a"}', values: "1x10" }
-      - { series: 'copyset_catalog_slow_disks{job="b"}', values: "0x8 1 1" }
-    promql_expr_test:
-      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
-        eval_time: 10m
-        exp_samples:
-          - { labels: '{alertname="CopysetCatalogDiskSlow", job="a"}', value: 1 }
-
-  - name: one site cannot add a member of etcd, and the catalog of another is half full
-    interval: 1m
-    input_series:
-      - { series: 'copyset_catalog_voters{job="a"}', values: "2x60" }
-      - { series: 'copyset_catalog_wanted_voters{job="a"}', values: "3x60" }
-      - { series: 'copyset_catalog_used_bytes{job="a"}', values: "1x60" }
-      - { series: 'copyset_catalog_quota_bytes{job="a"}', values: "8x60" }
-      - { series: 'copyset_catalog_voters{job="b"}', values: "3x60" }
-      - { series: 'copyset_catalog_wanted_voters{job="b"}', values: "3x60" }
-      - { series: 'copyset_catalog_used_bytes{job="b"}', values: "5x60" }
-      - { series: 'copyset_catalog_quota_bytes{job="b"}', values: "8x60" }
-    promql_expr_test:
-      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
-        eval_time: 40m
-        exp_samples:
-          - { labels: '{alertname="CopysetTooFewCatalogMembers", job="a"}', value: 1 }
-          - { labels: '{alertname="CopysetCatalogLarge", job="b"}', value: 1 }
-
-  - name: the catalog of one site is full
-    interval: 1m
-    input_series:
-      - { series: 'copyset_catalog_full{job="a"}', values: "1x10" }
-      - { series: 'copyset_catalog_full{job="b"}', values: "0x10" }
-    promql_expr_test:
-      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
-        eval_time: 5m
-        exp_samples:
-          - { labels: '{alertname="CopysetCatalogFull", job="a"}', value: 1 }
 
   - name: all servers are down
     interval: 1m
@@ -101,12 +37,10 @@ tests:
     input_series:
       - { series: 'up{job="copyset", instance="c"}', values: "1x5 0x120" }
       - { series: 'copyset_ready{job="copyset", instance="a"}', values: "1x120" }
-      - { series: 'copyset_node_up{job="copyset", instance="a", node="c"}', values: "1x5 0x120" }
-      - { series: 'copyset_node_up{job="copyset", instance="b", node="c"}', values: "1x5 0x120" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="node.down", node="c"}', values: "_x5 1x120" }
+      - { series: 'copyset_issue{job="copyset", instance="b", code="node.down", node="c"}', values: "_x5 1x120" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="catalog.member_down", node="c"}', values: "_x5 0x120" }
       - { series: 'copyset_survivable_node_failures{job="copyset", operation="write"}', values: "1x5 0x120" }
-      - { series: 'copyset_volume_state{job="copyset", node="c", state="gone"}', values: "_x5 1x120" }
-      - { series: 'copyset_problems{job="copyset", instance="a"}', values: "0x5 1x120" }
-      - { series: 'copyset_problems{job="copyset", instance="b"}', values: "0x5 1x120" }
       - { series: 'copyset_under_replicated_blocks{job="copyset", instance="a"}', values: "0x5 9+1x120" }
       - { series: 'copyset_under_replicated_blocks{job="copyset", instance="b"}', values: "0x5 9+1x120" }
     promql_expr_test:
@@ -116,79 +50,84 @@ tests:
           - { labels: '{alertname="CopysetNodeDown"}', value: 1 }
           - { labels: '{alertname="CopysetNoSpareNode"}', value: 1 }
 
-  - name: a node in maintenance causes no alert, and a lost node causes one
+  - name: an issue causes one alert for each subject, however many nodes report it, and whichever they are
     interval: 1m
     input_series:
-      - { series: 'copyset_node_up{job="copyset", instance="a", node="b"}', values: "0x120" }
-      - { series: 'copyset_node_in_maintenance{job="copyset", instance="a", node="b"}', values: "1x120" }
-      - { series: 'copyset_node_up{job="copyset", instance="a", node="c"}', values: "0x120" }
-      - { series: 'copyset_node_lost{job="copyset", instance="a", node="c"}', values: "1x120" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="volume.slow", volume="v1"}', values: "1x9 stale" }
+      - { series: 'copyset_issue{job="copyset", instance="b", code="volume.slow", volume="v1"}', values: "_x10 1x10" }
+      - { series: 'copyset_issue{job="copyset", instance="c", code="volume.slow", volume="v1"}', values: "_x10 1x10" }
+      - { series: 'copyset_issue{job="copyset", instance="b", code="volume.slow", volume="v2"}', values: "1x20" }
     promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 100m
+      - expr: count by (alertname, volume) (ALERTS{alertstate="firing"})
+        eval_time: 18m
         exp_samples:
-          - { labels: '{alertname="CopysetNodeLost"}', value: 1 }
+          - { labels: '{alertname="CopysetVolumeSlow", volume="v1"}', value: 1 }
+          - { labels: '{alertname="CopysetVolumeSlow", volume="v2"}', value: 1 }
 
-  - name: a node that is cut off does not make the others count as down
+  - name: one cause with many or changing subjects causes one alert
     interval: 1m
     input_series:
-      - { series: 'copyset_node_up{job="copyset", instance="a", node="c"}', values: "0x120" }
-      - { series: 'copyset_node_up{job="copyset", instance="b", node="c"}', values: "0x120" }
-      - { series: 'copyset_node_up{job="copyset", instance="c", node="c"}', values: "1x120" }
-      - { series: 'copyset_node_up{job="copyset", instance="a", node="a"}', values: "1x120" }
-      - { series: 'copyset_node_up{job="copyset", instance="b", node="a"}', values: "1x120" }
-      - { series: 'copyset_node_up{job="copyset", instance="c", node="a"}', values: "0x120" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="node.unreachable", node="a"}', values: "1x40" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="node.unreachable", node="b"}', values: "1x40" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="job.failing", node="a", background_job="repair"}', values: "1x40" }
+      - { series: 'copyset_issue{job="copyset", instance="b", code="job.failing", node="b", background_job="repair"}', values: "1x40" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="replication.behind", site="b", bucket="m"}', values: "1x40" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="replication.behind", site="b", bucket="n"}', values: "1x40" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="volume.no_room", volume="v1"}', values: "1x19 stale" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="volume.no_room", volume="v2"}', values: "_x20 1x20" }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 100m
+        eval_time: 35m
         exp_samples:
-          - { labels: '{alertname="CopysetNodeDown"}', value: 1 }
+          - { labels: '{alertname="CopysetNodeUnreachable"}', value: 1 }
+          - { labels: '{alertname="CopysetJobFailing"}', value: 1 }
+          - { labels: '{alertname="CopysetReplicationBehind"}', value: 1 }
+          - { labels: '{alertname="CopysetVolumeNoRoom"}', value: 1 }
 
-  - name: nodes keep different settings
+  - name: a mass deletion causes an alert at once, and a short failure of a backup causes none
     interval: 1m
     input_series:
-      - { series: 'copyset_settings_differ{job="copyset"}', values: "1x120" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="data.mass_deletion", bucket="m"}', values: "_x10 1" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="backup.failed"}', values: "1x10" }
     promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 100m
+      - expr: count by (alertname, bucket, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
         exp_samples:
-          - { labels: '{alertname="CopysetSettingsDiffer"}', value: 1 }
+          - { labels: '{alertname="CopysetDataMassDeletion", bucket="m", severity="critical"}', value: 1 }
 
-  - name: a node that is down hides no other problem
+  - name: a node in maintenance causes no alert, and hides no other silent server
     interval: 1m
     input_series:
-      - { series: 'copyset_node_up{job="copyset", node="c"}', values: "0x120" }
-      - { series: 'copyset_volume_state{job="copyset", node="c", state="gone"}', values: "1x120" }
-      - { series: 'copyset_problems{job="copyset"}', values: "2x120" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="node.down", node="b"}', values: "0x30" }
+      - { series: 'up{job="copyset", instance="b"}', values: "0x30" }
+      - { series: 'copyset_ready{job="copyset", instance="a"}', values: "1x30" }
+      - { series: 'copyset_issue{job="copyset-2", instance="a", code="node.down", node="b"}', values: "0x30" }
+      - { series: 'up{job="copyset-2", instance="b"}', values: "0x30" }
+      - { series: 'up{job="copyset-2", instance="c"}', values: "0x30" }
+      - { series: 'copyset_ready{job="copyset-2", instance="a"}', values: "1x30" }
     promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 100m
+      - expr: count by (alertname, job, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
         exp_samples:
-          - { labels: '{alertname="CopysetNodeDown"}', value: 1 }
-          - { labels: '{alertname="CopysetProblem"}', value: 1 }
+          - { labels: '{alertname="CopysetServerDown", job="copyset-2", instance="b"}', value: 1 }
+          - { labels: '{alertname="CopysetServerDown", job="copyset-2", instance="c"}', value: 1 }
 
-  - name: a node without volumes does not explain a failed disk
+  - name: a silent site causes one alert, although only some nodes know its roles
     interval: 1m
     input_series:
-      - { series: 'copyset_node_up{job="copyset", node="c"}', values: "0x120" }
-      - { series: 'copyset_volume_state{job="copyset", node="a", state="gone"}', values: "1x120" }
-      - { series: 'copyset_problems{job="copyset"}', values: "1x120" }
-      - { series: 'copyset_under_replicated_blocks{job="copyset"}', values: "7x120" }
+      - { series: 'copyset_issue{job="copyset", instance="a", code="replication.home_unreachable", site="b", bucket="m"}', values: "1x10" }
+      - { series: 'copyset_issue{job="copyset", instance="d", code="site.unreachable", site="b"}', values: "1x10" }
+      - { series: 'copyset_issue{job="copyset", instance="d", code="site.unreachable", site="c"}', values: "1x10" }
     promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 100m
+      - expr: count by (alertname, site) (ALERTS{alertstate="firing"})
+        eval_time: 10m
         exp_samples:
-          - { labels: '{alertname="CopysetNodeDown"}', value: 1 }
-          - { labels: '{alertname="CopysetProblem"}', value: 1 }
-          - { labels: '{alertname="CopysetRepairStuck"}', value: 1 }
+          - { labels: '{alertname="CopysetReplicationHomeUnreachable", site="b"}', value: 1 }
+          - { labels: '{alertname="CopysetSiteUnreachable", site="c"}', value: 1 }
 
   - name: what all nodes report causes one alert
     interval: 1m
     input_series:
-      - { series: 'copyset_problems{job="copyset", instance="a"}', values: "1x120" }
-      - { series: 'copyset_problems{job="copyset", instance="b"}', values: "1x120" }
-      - { series: 'copyset_lost_objects{job="copyset", instance="a"}', values: "2x120" }
-      - { series: 'copyset_lost_objects{job="copyset", instance="b"}', values: "2x120" }
       - { series: 'copyset_under_replicated_blocks{job="copyset", instance="a"}', values: "7x120" }
       - { series: 'copyset_under_replicated_blocks{job="copyset", instance="b"}', values: "7x120" }
       - { series: 'copyset_volume_free_bytes{job="copyset", instance="a", volume="v1"}', values: "4x120" }
@@ -197,132 +136,25 @@ tests:
       - { series: 'copyset_volume_capacity_bytes{job="copyset", instance="b", volume="v1"}', values: "100x120" }
       - { series: 'copyset_volume_scrubbed_timestamp_seconds{job="copyset", instance="a"}', values: "-2592001x120" }
       - { series: 'copyset_volume_scrubbed_timestamp_seconds{job="copyset", instance="b"}', values: "-2592001x120" }
-      - { series: 'copyset_cache_tier_offline_servers{job="copyset", instance="a"}', values: "1x120" }
-      - { series: 'copyset_cache_tier_offline_servers{job="copyset", instance="b"}', values: "1x120" }
-      - { series: 'copyset_cache_tier_read_only_servers{job="copyset", instance="a"}', values: "0x120" }
-      - { series: 'copyset_cache_tier_read_only_servers{job="copyset", instance="b"}', values: "0x120" }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 100m
         exp_samples:
-          - { labels: '{alertname="CopysetProblem"}', value: 1 }
-          - { labels: '{alertname="CopysetDataLost"}', value: 1 }
           - { labels: '{alertname="CopysetRepairStuck"}', value: 1 }
           - { labels: '{alertname="CopysetVolumeNearlyFull"}', value: 1 }
           - { labels: '{alertname="CopysetScrubOverdue"}', value: 1 }
-          - { labels: '{alertname="CopysetCacheServer"}', value: 1 }
 
-  - name: each early warning causes one alert, however many nodes report it
+  - name: a main thread that is often held, and a data thread that has ended
     interval: 1m
     input_series:
-      - { series: 'copyset_space_left_seconds{job="copyset", instance="a"}', values: "1200000x120" }
-      - { series: 'copyset_space_left_seconds{job="copyset", instance="b"}', values: "1200000x120" }
-      - { series: 'copyset_memory_low{job="copyset", instance="a", node="c"}', values: "1x120" }
-      - { series: 'copyset_memory_low{job="copyset", instance="b", node="c"}', values: "1x120" }
       - { series: 'copyset_long_steps_total{job="copyset", instance="a"}', values: "0+1x120" }
       - { series: 'copyset_data_thread_failures_total{job="copyset", instance="a"}', values: "0x90 1x30" }
-      - { series: 'copyset_system_disk_low{job="copyset", instance="a"}', values: "1x120" }
-      - { series: 'copyset_volume_failing{job="copyset", instance="a", volume="v1"}', values: "1x120" }
-      - { series: 'copyset_volume_failing{job="copyset", instance="b", volume="v1"}', values: "1x120" }
-      - { series: 'copyset_volume_slow{job="copyset", instance="a", volume="v2"}', values: "1x120" }
-      - { series: 'copyset_volume_slow{job="copyset", instance="b", volume="v2"}', values: "1x120" }
-      - { series: 'copyset_node_slow{job="copyset", instance="a", node="c"}', values: "1x120" }
-      - { series: 'copyset_node_slow{job="copyset", instance="b", node="c"}', values: "1x120" }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 100m
         exp_samples:
-          - { labels: '{alertname="CopysetSpaceRunsOut"}', value: 1 }
-          - { labels: '{alertname="CopysetDiskFailing"}', value: 1 }
-          - { labels: '{alertname="CopysetMemoryLow"}', value: 1 }
           - { labels: '{alertname="CopysetLongSteps"}', value: 1 }
           - { labels: '{alertname="CopysetThreadFailed"}', value: 1 }
-          - { labels: '{alertname="CopysetSystemDisk"}', value: 1 }
-          - { labels: '{alertname="CopysetSlow"}', value: 2 }
-
-  - name: a stopped link causes one alert, although both ends report it and its lag grows
-    interval: 1m
-    input_series:
-      - { series: 'copyset_link_state{job="copyset-a", bucket="m", from="a", to="b", state="stopped"}', values: "1x60" }
-      - { series: 'copyset_link_state{job="copyset-b", bucket="m", from="a", to="b", state="stopped"}', values: "1x60" }
-      - { series: 'copyset_link_lag_seconds{job="copyset-a", bucket="m", from="a", to="b"}', values: "0+60x60" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 50m
-        exp_samples:
-          - { labels: '{alertname="CopysetLinkStopped"}', value: 1 }
-
-  - name: a site that is down causes one alert for all buckets, and another when changes pile up
-    interval: 1m
-    input_series:
-      - { series: 'copyset_link_state{job="copyset-a", bucket="m", from="a", to="b", state="unreachable"}', values: "1x60" }
-      - { series: 'copyset_link_state{job="copyset-a", bucket="n", from="a", to="b", state="unreachable"}', values: "1x60" }
-      - { series: 'copyset_link_lag_seconds{job="copyset-a", bucket="m", from="a", to="b"}', values: "0+60x60" }
-      - { series: 'copyset_link_pending_changes{job="copyset-a", bucket="m", from="a", to="b"}', values: "300000x60" }
-      - { series: 'copyset_link_pending_changes{job="copyset-a", bucket="n", from="a", to="b"}', values: "300000x60" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 50m
-        exp_samples:
-          - { labels: '{alertname="CopysetSiteUnreachable"}', value: 1 }
-          - { labels: '{alertname="CopysetManyPendingChanges"}', value: 1 }
-
-  - name: one copy of the catalog is no longer updated
-    interval: 1m
-    input_series:
-      - { series: 'copyset_catalog_copy_age_seconds{job="copyset", volume="a"}', values: "0+60x30" }
-      - { series: 'copyset_catalog_copy_age_seconds{job="copyset", volume="b"}', values: "30x30" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples:
-          - { labels: '{alertname="CopysetCatalogCopyOverdue"}', value: 1 }
-
-  - name: one of two nodes lacks a master key
-    interval: 1m
-    input_series:
-      - { series: 'copyset_encryption_key_problems{job="copyset", instance="a"}', values: "0 1x5" }
-      - { series: 'copyset_encryption_key_problems{job="copyset", instance="b"}', values: "0x6" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 5m
-        exp_samples:
-          - { labels: '{alertname="CopysetEncryptionKeyUnavailable"}', value: 1 }
-
-  - name: a site runs twice
-    interval: 1m
-    input_series:
-      - { series: 'copyset_site_duplicate{job="copyset", instance="a"}', values: "0 1x5" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 3m
-        exp_samples:
-          - { labels: '{alertname="CopysetDuplicateSite"}', value: 1 }
-
-  - name: two nodes report the same old catalog
-    interval: 1m
-    input_series:
-      - { series: 'copyset_catalog_old{job="copyset", instance="a"}', values: "0 1x5" }
-      - { series: 'copyset_catalog_old{job="copyset", instance="b"}', values: "0 1x5" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 3m
-        exp_samples:
-          - { labels: '{alertname="CopysetOldCatalog"}', value: 1 }
-
-  - name: the catalog and one of its members are damaged
-    interval: 1m
-    input_series:
-      - { series: 'copyset_catalog_damaged{job="copyset", instance="a"}', values: "0 1x5" }
-      - { series: 'copyset_catalog_damaged{job="copyset", instance="b"}', values: "0x6" }
-      - { series: 'copyset_catalog_member_damaged{job="copyset", member="db1"}', values: "0 1x5" }
-      - { series: 'copyset_catalog_member_damaged{job="copyset", member="db2"}', values: "0x6" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 4m
-        exp_samples:
-          - { labels: '{alertname="CopysetCatalogDamaged"}', value: 1 }
-          - { labels: '{alertname="CopysetCatalogMemberDamaged"}', value: 1 }
 
   - name: the lease of one node keeps lapsing, and that of another lapses once
     interval: 1m
@@ -334,49 +166,6 @@ tests:
         eval_time: 20m
         exp_samples:
           - { labels: '{alertname="CopysetLeaseLapses"}', value: 1 }
-
-  - name: a background job fails for changing reasons
-    interval: 1m
-    input_series:
-      - { series: 'copyset_jobs_failing{job="copyset", instance="a", name="repair", reason="timeout"}', values: "1x9 stale" }
-      - { series: 'copyset_jobs_failing{job="copyset", instance="a", name="repair", reason="busy"}', values: "_x10 1x15" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples:
-          - { labels: '{alertname="CopysetJobFailing"}', value: 1 }
-
-  - name: nobody reads the audit log
-    interval: 1m
-    input_series:
-      - { series: 'copyset_audit_log_unread{job="copyset", instance="a"}', values: "0 1x5" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 4m
-        exp_samples:
-          - { labels: '{alertname="CopysetAuditLogUnread"}', value: 1 }
-
-  - name: the lifecycle passes of one bucket fail
-    interval: 1m
-    input_series:
-      - { series: 'copyset_lifecycle_behind{job="copyset", bucket="m"}', values: "1x60" }
-      - { series: 'copyset_lifecycle_behind{job="copyset", bucket="n"}', values: "0x60" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 50m
-        exp_samples:
-          - { labels: '{alertname="CopysetLifecycleBehind"}', value: 1 }
-
-  - name: the checkpoints of one bucket pile up
-    interval: 1m
-    input_series:
-      - { series: 'copyset_checkpoint_troubled_runs{job="copyset", bucket="m"}', values: "2x60" }
-      - { series: 'copyset_checkpoint_troubled_runs{job="copyset", bucket="n"}', values: "0x60" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 50m
-        exp_samples:
-          - { labels: '{alertname="CopysetCheckpointsKept"}', value: 1 }
 
   - name: object lock refuses a delete
     interval: 1m
@@ -398,29 +187,6 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetWrongFragments"}', value: 1 }
 
-  - name: a mass deletion is reported at once
-    interval: 1m
-    input_series:
-      - { series: 'copyset_mass_deletion_objects{job="copyset-b", bucket="m"}', values: "0 0 500" }
-      - { series: 'copyset_mass_deletion_objects{job="copyset-b", bucket="n"}', values: "0 0 0" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 2m
-        exp_samples:
-          - { labels: '{alertname="CopysetMassDeletion"}', value: 1 }
-
-  - name: two sites report the same conflicts
-    interval: 1m
-    input_series:
-      - { series: 'copyset_conflicts{job="copyset-a", bucket="m"}', values: "2x60" }
-      - { series: 'copyset_conflicts{job="copyset-b", bucket="m"}', values: "2x60" }
-      - { series: 'copyset_conflicts{job="copyset-a", bucket="n"}', values: "0x60" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 50m
-        exp_samples:
-          - { labels: '{alertname="CopysetConflicts"}', value: 1 }
-
   - name: scrapes that keep failing cause an alert, and a single one does not
     interval: 1m
     input_series:
@@ -432,108 +198,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetStatusUnreadable"}', value: 1 }
 
-  - name: what a failover can leave behind
-    interval: 1m
-    input_series:
-      - { series: 'copyset_standby_ready{job="copyset-b", bucket="m", standby="a"}', values: "1x20 0x40" }
-      - { series: 'copyset_standby_ready{job="copyset-b", bucket="n", standby="a"}', values: "1x20 0x40" }
-      - { series: 'copyset_bucket_held{job="copyset-a", bucket="m", reason="moving"}', values: "1x20" }
-      - { series: 'copyset_bucket_held{job="copyset-a", bucket="o", reason="restored"}', values: "_x21 1x40" }
-      - { series: 'copyset_bucket_dropped{job="copyset-a", bucket="p"}', values: "_x21 1x40" }
-      - { series: 'copyset_arbiter_up{job="copyset-a", instance="x"}', values: "1x60" }
-      - { series: 'copyset_arbiter_up{job="copyset-a", instance="y"}', values: "1x20 0x40" }
-      - { series: 'copyset_unreplicated_versions{job="copyset-a", bucket="m.unreplicated"}', values: "_x21 3x40" }
-    promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: [] }
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 50m
-        exp_samples:
-          - { labels: '{alertname="CopysetStandbyNotReady"}', value: 1 }
-          - { labels: '{alertname="CopysetCopyDropped"}', value: 1 }
-          - { labels: '{alertname="CopysetHomeRestored"}', value: 1 }
-          - { labels: '{alertname="CopysetArbiterUnreachable"}', value: 1 }
-          - { labels: '{alertname="CopysetUnreplicatedWrites"}', value: 1 }
-
-  - name: the backlogs of all buckets for one site cause one alert
-    interval: 1m
-    input_series:
-      - { series: 'copyset_link_backlog{job="copyset-a", bucket="m", from="a", to="b", state="large"}', values: "1x10" }
-      - { series: 'copyset_link_backlog{job="copyset-a", bucket="n", from="a", to="b", state="large"}', values: "1x10" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 4m
-        exp_samples:
-          - { labels: '{alertname="CopysetReplicationBacklog"}', value: 1 }
-
-  - name: sites that differ or are not verified
-    interval: 1m
-    input_series:
-      - { series: 'copyset_verification_differences{job="copyset-a", bucket="m", replica="b"}', values: "0x20 3x40" }
-      - { series: 'copyset_verification_differences{job="copyset-b", bucket="m", replica="b"}', values: "0x20 3x40" }
-      - { series: 'copyset_verification_overdue{job="copyset-a", bucket="m", replica="c"}', values: "0x20 1x40" }
-    promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: [] }
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 55m
-        exp_samples:
-          - { labels: '{alertname="CopysetSitesDiffer"}', value: 1 }
-          - { labels: '{alertname="CopysetVerificationOverdue"}', value: 1 }
-
-  - name: a slow link and a wrong clock
-    interval: 1m
-    input_series:
-      - { series: 'copyset_link_state{job="copyset-a", bucket="m", from="a", to="b", state="catching-up"}', values: "1x60" }
-      - { series: 'copyset_link_lag_seconds{job="copyset-a", bucket="m", from="a", to="b"}', values: "0+30x60" }
-      - { series: 'copyset_site_clock_skew_seconds{job="copyset-a", peer="b"}', values: "-6x60" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 50m
-        exp_samples:
-          - { labels: '{alertname="CopysetReplicationLag"}', value: 1 }
-          - { labels: '{alertname="CopysetClockSkew"}', value: 1 }
-
-  - name: a node with a wrong clock, and a date that is not confirmed
-    interval: 1m
-    input_series:
-      - { series: 'copyset_node_clock_skew_seconds{job="copyset", instance="a", node="a"}', values: "2x30" }
-      - { series: 'copyset_node_clock_skew_seconds{job="copyset", instance="a", node="b"}', values: "-3600x30" }
-      - { series: 'copyset_date_unconfirmed{job="copyset", instance="a"}', values: "1x30" }
-    promql_expr_test:
-      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples:
-          - { labels: '{alertname="CopysetNodeClockWrong", node="b"}', value: 1 }
-          - { labels: '{alertname="CopysetDateUnconfirmed"}', value: 1 }
-
-  - name: a busy link that keeps up causes no alert
-    interval: 1m
-    input_series:
-      - { series: 'copyset_link_state{job="copyset-a", bucket="m", from="a", to="b", state="catching-up"}', values: "1x60" }
-      - { series: 'copyset_link_lag_seconds{job="copyset-a", bucket="m", from="a", to="b"}', values: "600x60" }
-      - { series: 'copyset_link_pending_changes{job="copyset-a", bucket="m", from="a", to="b"}', values: "300000x60" }
-      - { series: 'copyset_link_pending_changes{job="copyset-b", bucket="m", from="a", to="b"}', values: "300000x60" }
-      - { series: 'copyset_site_clock_skew_seconds{job="copyset-a", peer="b"}', values: "1x60" }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 50m
-        exp_samples: []
-
   - name: everything else that can go wrong
     interval: 1m
     input_series:
       - { series: 'up{job="copyset", instance="a"}', values: "1x120" }
       - { series: 'copyset_ready{job="copyset", instance="a"}', values: "0x120" }
-      - { series: 'copyset_problems{job="copyset", instance="a"}', values: "1x120" }
       - { series: 'copyset_under_replicated_blocks{job="copyset", instance="a"}', values: "7x120" }
-      - { series: 'copyset_lost_objects{job="copyset", instance="a"}', values: "2x120" }
       - { series: 'copyset_volume_free_bytes{job="copyset", volume="v1"}', values: "4x120" }
       - { series: 'copyset_volume_capacity_bytes{job="copyset", volume="v1"}', values: "100x120" }
-      - { series: 'copyset_journal_ok{job="copyset", volume="v1"}', values: "0x120" }
       - { series: 'copyset_s3_requests_total{job="copyset", code="200"}', values: "0+90x120" }
       - { series: 'copyset_s3_requests_total{job="copyset", code="500"}', values: "0+10x120" }
       - { series: 'copyset_volume_scrubbed_timestamp_seconds{job="copyset", volume="v1"}', values: "-2592001x120" }
-      - { series: 'copyset_cache_tier_offline_servers{job="copyset", tier="redis://a"}', values: "0x120" }
-      - { series: 'copyset_cache_tier_read_only_servers{job="copyset", tier="redis://a"}', values: "1x120" }
       - { series: 'process_open_fds{job="copyset", instance="a"}', values: "900x120" }
       - { series: 'process_max_fds{job="copyset", instance="a"}', values: "1000x120" }
     promql_expr_test:
@@ -541,65 +216,11 @@ tests:
         eval_time: 100m
         exp_samples:
           - { labels: '{alertname="CopysetNotServing"}', value: 1 }
-          - { labels: '{alertname="CopysetProblem"}', value: 1 }
-          - { labels: '{alertname="CopysetDataLost"}', value: 1 }
           - { labels: '{alertname="CopysetRepairStuck"}', value: 1 }
           - { labels: '{alertname="CopysetVolumeNearlyFull"}', value: 1 }
-          - { labels: '{alertname="CopysetJournalBehind"}', value: 1 }
           - { labels: '{alertname="CopysetScrubOverdue"}', value: 1 }
-          - { labels: '{alertname="CopysetCacheServer"}', value: 1 }
           - { labels: '{alertname="CopysetOpenFiles"}', value: 1 }
           - { labels: '{alertname="CopysetServerErrors"}', value: 1 }
-
-  - name: backups and drills alert once for all nodes, and not for a failure that the next attempt has overcome
-    interval: 1m
-    input_series:
-      - { series: 'copyset_backup_failed{job="copyset", instance="a", kind="backup"}', values: "1x10 0x50" }
-      - { series: 'copyset_backup_failed{job="copyset", instance="a", kind="drill"}', values: "1x60" }
-      - { series: 'copyset_backup_failed{job="copyset", instance="b", kind="drill"}', values: "1x60" }
-      - { series: 'copyset_backup_overdue{job="copyset", instance="a", kind="backup"}', values: "1x60" }
-      - { series: 'copyset_backup_overdue{job="copyset", instance="a", kind="drill"}', values: "0x60" }
-      - { series: 'copyset_backup_unreadable_objects{job="copyset", instance="a", kind="drill"}', values: "2x60" }
-      - { series: 'copyset_backup_missing_keys{job="copyset", instance="a"}', values: "1x60" }
-    promql_expr_test:
-      - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
-        eval_time: 16m
-        exp_samples:
-          - { labels: '{alertname="CopysetBackupFailed", kind="drill"}', value: 1 }
-          - { labels: '{alertname="CopysetBackupOverdue", kind="backup"}', value: 1 }
-          - { labels: '{alertname="CopysetBackupIncomplete", kind="drill"}', value: 1 }
-          - { labels: '{alertname="CopysetBackupKeyMissing"}', value: 1 }
-
-  - name: targets that are down, behind or incomplete
-    interval: 1m
-    input_series:
-      - { series: 'copyset_target_state{job="copyset", instance="a", target="nas", state="full"}', values: "1x30" }
-      - { series: 'copyset_target_lag_seconds{job="copyset", instance="a", target="nas"}', values: "0+60x30" }
-      - { series: 'copyset_target_uncopied_objects{job="copyset", instance="a", target="nas"}', values: "0x30" }
-      - { series: 'copyset_target_state{job="copyset", instance="a", target="s3", state="catching-up"}', values: "1x30" }
-      - { series: 'copyset_target_lag_seconds{job="copyset", instance="a", target="s3"}', values: "0+60x30" }
-      - { series: 'copyset_target_uncopied_objects{job="copyset", instance="a", target="s3"}', values: "2x30" }
-    promql_expr_test:
-      - expr: count by (alertname, target) (ALERTS{alertstate="firing"})
-        eval_time: 25m
-        exp_samples:
-          - { labels: '{alertname="CopysetTargetDown", target="nas"}', value: 1 }
-          - { labels: '{alertname="CopysetTargetLag", target="s3"}', value: 1 }
-          - { labels: '{alertname="CopysetTargetIncomplete", target="s3"}', value: 1 }
-
-  - name: webhooks that are behind or have missed events
-    interval: 1m
-    input_series:
-      - { series: 'copyset_webhook_delay_seconds{job="copyset", instance="a", webhook="dead"}', values: "0+60x20" }
-      - { series: 'copyset_webhook_delay_seconds{job="copyset", instance="a", webhook="busy"}', values: "5x20" }
-      - { series: 'copyset_webhook_missed{job="copyset", instance="a", webhook="dead"}', values: "0x5 1x15" }
-      - { series: 'copyset_webhook_missed{job="copyset", instance="a", webhook="busy"}', values: "0x20" }
-    promql_expr_test:
-      - expr: count by (alertname, webhook) (ALERTS{alertstate="firing"})
-        eval_time: 10m
-        exp_samples:
-          - { labels: '{alertname="CopysetWebhookBehind", webhook="dead"}', value: 1 }
-          - { labels: '{alertname="CopysetWebhookMissedEvents", webhook="dead"}', value: 1 }
 
   - name: an upstream hub that fails, one that fails rarely, and one that sends a wrong file
     interval: 1m
@@ -640,37 +261,6 @@ tests:
         eval_time: 10m
         exp_samples:
           - { labels: '{alertname="CopysetOpenIdProvider", way="web_identity"}', value: 1 }
-
-  - name: an edge that is cut off, and one whose pins do not fit
-    interval: 1m
-    input_series:
-      - { series: 'copyset_edge_connected{job="copyset", instance="a", edge="cut"}', values: "0x70" }
-      - { series: 'copyset_edge_connected{job="copyset", instance="a", edge="full"}', values: "1x70" }
-      - { series: 'copyset_edge_pinned_missing_bytes{job="copyset", instance="a", edge="cut"}', values: "0x70" }
-      - { series: 'copyset_edge_pinned_missing_bytes{job="copyset", instance="a", edge="full"}', values: "9x70" }
-    promql_expr_test:
-      - expr: count by (alertname, edge) (ALERTS{alertstate="firing"})
-        eval_time: 65m
-        exp_samples:
-          - { labels: '{alertname="CopysetEdgeDisconnected", edge="cut"}', value: 1 }
-          - { labels: '{alertname="CopysetEdgePinsIncomplete", edge="full"}', value: 1 }
-
-  - name: a fleet whose members cannot reach each other, one with a failed disk, and one that only shrinks
-    interval: 1m
-    input_series:
-      - { series: 'copyset_edge_members{edge="split", state="skipped"}', values: "2x30" }
-      - { series: 'copyset_edge_members{edge="shrinking", state="skipped"}', values: "0x30" }
-      - { series: 'copyset_edge_members{edge="shrinking", state="silent"}', values: "5x30" }
-      - { series: 'copyset_edge_members{edge="worn", state="disk-failed"}', values: "1x30" }
-      - { series: 'copyset_edge_unmet_pins{edge="split"}', values: "1x30" }
-      - { series: 'copyset_edge_unmet_pins{edge="shrinking"}', values: "1x10 0x20" }
-    promql_expr_test:
-      - expr: count by (alertname, edge) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples:
-          - { labels: '{alertname="CopysetFleetDegraded", edge="split"}', value: 1 }
-          - { labels: '{alertname="CopysetFleetDegraded", edge="worn"}', value: 1 }
-          - { labels: '{alertname="CopysetEdgePinsUnmet", edge="split"}', value: 1 }
 
   - name: only lasting refusals of a verified team cause an alert
     interval: 1m

@@ -112,6 +112,7 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   };
   const admin = await startLocalAdmin({ service: serviceOf(status, edge.warmEdge), directory, log, audit });
   stack.defer(() => admin.close());
+  monitoring.showEdge(status);
   defineAtEdge(metrics, status, edge.evictedBytes);
   readiness.serve(() => [status().state === 'removed' ? 'the edge was removed' : undefined, s3.problem()]);
   stack.defer(() => readiness.drain());

@@ -25,13 +25,13 @@ test('a job that keeps failing is in the status and the metrics until it recover
   await writeFile(path('key'), testCertificate.key);
   await using site = await TestSite.start('a', { tlsCert: path('cert'), tlsKey: path('key') });
   const url = new URL('/metrics', (await site.admin.status()).metrics);
-  const samples = async () => (await (await fetch(url)).text()).match(/^copyset_jobs_failing.*/gm);
+  const samples = async () => (await (await fetch(url)).text()).match(/^copyset_issue.*"job.failing".*/gm);
   await rm(path('key'));
   await expect.poll(() => site.log.join(), patiently).toContain('certificate of the S3 API');
   expect(await samples()).toBeNull();
 
   leap(60_000);
-  const sample = 'copyset_jobs_failing{name="certificate of the S3 API",reason="request.invalid"} 1';
+  const sample = 'copyset_issue{background_job="certificate of the S3 API",code="job.failing",severity="warning"} 1';
   await expect.poll(samples, patiently).toContain(sample);
   const { message } = await remedyByHand('job.failing', site.directory, () =>
     writeFile(path('key'), testCertificate.key),

@@ -12,6 +12,7 @@ import type { AuditEntry } from '../../src/base/observe/audit.ts';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
 import { remedyByHand } from '../support/advice.ts';
 import { copyset, launchDev, whenReady } from '../support/dev-process.ts';
+import { issueCodesIn } from '../support/exported-issues.ts';
 
 const root = await mkdtemp(join(tmpdir(), 'copyset-audit-'));
 afterAll(() => rm(root, { recursive: true, force: true }));
@@ -77,8 +78,8 @@ test("while the log is not read, only the flooding team's changes wait", async (
     async () => {
       await ann.headObject(last);
       await (await clientOf('bob')).deleteObject({ Bucket, Key: 'bob/key' });
-      expect(await (await fetch(new URL('/metrics', dev.ready.metrics))).text()).toContain(
-        '\ncopyset_audit_log_unread 1',
+      expect(issueCodesIn(await (await fetch(new URL('/metrics', dev.ready.metrics))).text())).toContain(
+        'audit.unread',
       );
       read();
     },

@@ -13,6 +13,7 @@ import { startRedis, whyNoRedis } from '../../tools/engines/redis.ts';
 import { remedyByHand } from '../support/advice.ts';
 import { S3Client } from '../support/client.ts';
 import { type DevProcess, launchDev, whenReady } from '../support/dev-process.ts';
+import { issueCodesIn } from '../support/exported-issues.ts';
 import { runHere } from '../support/run-command.ts';
 
 const missing = whyNoRedis();
@@ -183,10 +184,11 @@ describe.skipIf(missing !== undefined)('a store with a Redis tier', () => {
       for (; !isDone; await sleep(500)) await readAll();
     })();
     await redis.kill();
-    await expect.poll(() => metric('offline_servers'), patience).toBe(1);
+    const issues = async () => issueCodesIn(await (await fetch(`${dev.ready.metrics}/metrics`)).text());
+    await expect.poll(issues, patience).toContain('cache.failed');
     await readAll();
     await remedyByHand('cache.failed', folder, () => redis.restart());
-    await expect.poll(() => metric('offline_servers'), patience).toBe(0);
+    await expect.poll(issues, patience).not.toContain('cache.failed');
     isDone = true;
     await reading;
     await expect.poll(bytesFromRedis, patience).toBe(objectBytes);

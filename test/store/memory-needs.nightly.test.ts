@@ -6,6 +6,7 @@ import { MiB } from '../../src/base/units.ts';
 import { availableMemory } from '../../src/server/memory-shares.ts';
 import { remedyByHand } from '../support/advice.ts';
 import { copyset, startDev } from '../support/dev-process.ts';
+import { issueCodesIn } from '../support/exported-issues.ts';
 import { addSparseBlocks } from '../support/sparse-volume.ts';
 
 test('status warns while the indexes still fit into memory, and doctor counts them without a server', async () => {
@@ -28,7 +29,7 @@ test('status warns while the indexes still fit into memory, and doctor counts th
   await using large = await startDev(folder.path, ...flags);
   const warning = (await large.status()).issues.find(({ code }) => code === 'node.memory_low');
   expect(warning?.message).toMatch(/0\.1 GiB for the indexes.*lower memory-bytes/);
-  expect(await (await fetch(`${large.ready.metrics}/metrics`)).text()).toContain('\ncopyset_memory_low 1\n');
+  expect(issueCodesIn(await (await fetch(`${large.ready.metrics}/metrics`)).text())).toContain('node.memory_low');
 
   await using stack = new AsyncDisposableStack();
   await remedyByHand(

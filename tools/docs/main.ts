@@ -1,16 +1,16 @@
 /**
  * Generates the parts of documents that are derived from code (`npm run docs`); a test checks that they are current. A
- * part is between the markers `<!-- printed: name -->` and `<!-- end -->`. The schemas of the admin API's results are
- * generated here, too.
+ * part is between the markers `<!-- printed: name -->` and `<!-- end -->`, which are comments in YAML. The schemas of
+ * the admin API's results are generated here, too.
  */
 
 import { readFile, writeFile } from 'node:fs/promises';
 import { errorCodes } from '../../src/base/errors.ts';
-import { issueCodes } from '../../src/clients/admin/issue-codes.ts';
 import { operationNames, operationOf } from '../../src/clients/admin/operations.ts';
 import { routes } from '../../src/features/hub/routes.ts';
 import { folders, modules } from '../layers.ts';
 import { root } from '../process.ts';
+import { printAlertRules, printRunbooks } from './alerts.ts';
 import { printCommands, printOptions } from './command-tables.ts';
 import { printFolders, printModules } from './module-tables.ts';
 import { printResultSchemas, resultSchemasPath } from './result-schemas.ts';
@@ -29,7 +29,8 @@ export const generatedParts: readonly GeneratedPart[] = [
   { path: 'ARCHITECTURE.md', name: 'folders', print: printFolders },
   { path: 'docs/reference/admin-api.md', name: 'operations', print: printAdminOperations },
   { path: 'docs/reference/errors.md', name: 'errors', print: printErrors },
-  { path: 'docs/reference/status-codes.md', name: 'codes', print: printIssueCodes },
+  { path: 'docs/reference/status-codes.md', name: 'codes', print: printRunbooks },
+  { path: 'deploy/monitoring/alerts.yaml', name: 'rules', print: printAlertRules },
   { path: 'docs/reference/hub.md', name: 'routes', print: printHubRoutes },
   { path: 'docs/reference/commands.md', name: 'commands', print: printCommands },
   { path: 'docs/reference/options.md', name: 'options', print: printOptions },
@@ -68,16 +69,6 @@ function printErrors(): string {
   return markdownTable(['code', 'kind', 'what to do'], rows);
 }
 
-function printIssueCodes(): string {
-  const rows = Object.entries(issueCodes).map(([code, each]) => [
-    `\`${code}\``,
-    each.severity,
-    each.meaning,
-    each.remedy,
-  ]);
-  return markdownTable(['code', 'severity', 'meaning', 'remedy'], rows);
-}
-
 function printHubRoutes(): string {
   const rows = routes
     .toSorted((left, right) => (left.path < right.path ? -1 : Number(left.path > right.path)))
@@ -87,7 +78,7 @@ function printHubRoutes(): string {
 
 /** Replaces the content of the part in the document `text`. */
 export function insertPart(text: string, { path, name }: GeneratedPart, content: string): string {
-  const pattern = new RegExp(`(<!-- printed: ${name} -->\n)[^]*?(<!-- end -->)`);
+  const pattern = new RegExp(`(<!-- printed: ${name} -->\n)[^]*?((?:# )?<!-- end -->)`);
   if (!pattern.test(text)) throw new Error(`${path} has no markers for "${name}"`);
   return text.replace(pattern, (_, start: string, end: string) => `${start}${content}\n${end}`);
 }

@@ -3,15 +3,13 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl, JobRequest } from '../../base/jobs/jobs.ts';
-import { type CacheTierStatus, describeTierTrouble } from '../../clients/admin/cache-tiers.ts';
 import { databaseIssues } from '../../clients/admin/catalog-database.ts';
 import { withIssues } from '../../clients/admin/causes.ts';
 import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
+import type { Issue } from '../../clients/admin/issues.ts';
 import type { SiteStatus } from '../../clients/admin/site-status.ts';
 import { withSystemDisks } from '../../clients/admin/system-disk.ts';
 import { busiestTeams } from '../../clients/admin/teams.ts';
-import type { CacheTier } from '../../store/cache/cache-tier.ts';
 import { countLocks } from '../../store/catalog/app-locks.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { allParts, partCodec } from '../../store/catalog/records/part.ts';
@@ -29,6 +27,7 @@ import { requireIntact } from '../../store/startup/catalog/verify-catalog.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { accessKeyService } from './access-key-service.ts';
 import { bucketService } from './bucket-service.ts';
+import { checkTier, tierWarnings } from './cache-warnings.ts';
 import { cachedObject } from './cached-object.ts';
 import { withCatalogDamage } from './catalog-damage.ts';
 import { locateMembers } from './catalog-machines.ts';
@@ -259,23 +258,15 @@ type HealthSources = {
 async function serviceHealth(parts: ServiceParts, { passes, reports }: HealthSources, options: CallOptions) {
   const lifecycle = await lifecycleHealth({ ...parts.storage.context, clock: parts.date.steady }, passes, options);
   const encryption = await encryptionStatus(parts, options);
-  const cacheTiers = await Promise.all(parts.tiers.map(tierStatus));
+  const cacheTiers = await Promise.all(parts.tiers.map(checkTier));
   return {
     fields: { encryption, lifecycle: lifecycle.statuses, cacheTiers },
-    issues: [...encryptionProblems(encryption, reports), ...lifecycle.issues, ...cacheTiers.flatMap(tierWarnings)],
+    issues: [
+      ...encryptionProblems(encryption, parts.cluster?.name, reports),
+      ...lifecycle.issues,
+      ...parts.tiers.flatMap(tierWarnings),
+    ],
   };
-}
-
-async function tierStatus(tier: CacheTier): Promise<CacheTierStatus> {
-  await tier.check();
-  const { hits, misses } = tier.usage();
-  return { tier: tier.name, hits, misses, offline: tier.offline, readOnly: tier.readOnly };
-}
-
-/** Reads continue without a cache tier, so its failure is only a warning. */
-function tierWarnings(tier: CacheTierStatus): Issue[] {
-  const trouble = describeTierTrouble(tier);
-  return trouble === undefined ? [] : [issue('cache.failed', {}, `Cache tier ${tier.tier}: ${trouble}`)];
 }
 
 const hasObjectLock = ({ objectLock }: BucketRecord) => objectLock !== undefined;

@@ -49,7 +49,7 @@ function wrongClocks(nodes: readonly NodeStatus[], isMajority: boolean): Issue[]
 }
 
 /** The command compares the operator's date with the clock, so the advice must not fill it in from that clock. */
-function dateWarning({ systemMs, countedMs, isMajority }: UnconfirmedDate): Issue {
+export function dateWarning({ systemMs, countedMs, isMajority }: UnconfirmedDate): Issue {
   const day = new Date(systemMs).toISOString().slice(0, 10);
   const isAhead = systemMs > countedMs;
   const fact =

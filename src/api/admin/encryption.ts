@@ -49,18 +49,25 @@ export async function encryptionStatus(parts: ServiceParts, options: CallOptions
   return { ...own, neededKeys, missingKeys, keyService: keys?.service?.url };
 }
 
-/** Describes the problems of this node and of those that have reported. */
-export function encryptionProblems(own: EncryptionStatus, reports: ReadonlyMap<string, NodeReport>): Issue[] {
+/** Describes the problems of this node, whose name is `self`, and of those that have reported. */
+export function encryptionProblems(
+  own: EncryptionStatus,
+  self: string | undefined,
+  reports: ReadonlyMap<string, NodeReport>,
+): Issue[] {
   const others = [...reports].flatMap(([node, { keys }]) => {
     if (keys === undefined) return [];
     const missingKeys = own.neededKeys.filter((id) => !keys.ids.includes(id));
-    return problemsOf(node, missingKeys, keys.failures);
+    return problemsOf(`Node ${node}`, node, { missingKeys, failures: keys.failures });
   });
-  return [...problemsOf(undefined, own.missingKeys, own.failures), ...others];
+  return [...problemsOf('This server', self, own), ...others];
 }
 
-function problemsOf(node: string | undefined, missingKeys: readonly string[], failures: readonly string[]): Issue[] {
-  const server = node === undefined ? 'This server' : `Node ${node}`;
+function problemsOf(
+  server: string,
+  node: string | undefined,
+  { missingKeys, failures }: Pick<EncryptionStatus, 'missingKeys' | 'failures'>,
+): Issue[] {
   const missing =
     `${server} lacks master key ${missingKeys.join(', ')}, so it cannot read some encrypted objects. Give it the ` +
     'master key file of the server that wrote them; see `master-key-file`.';

@@ -3,7 +3,7 @@
 import type { FailingJob } from '../../base/jobs/runner.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
 
-/** One cause can make every job of every node fail. The metric also counts the jobs that `status` leaves out. */
+/** One cause can make every job of every node fail. The metrics also have the jobs that `status` leaves out. */
 export const maxListedJobs = 10;
 
 export function jobIssues(jobs: readonly (FailingJob & { readonly node?: string | undefined })[]): Issue[] {

@@ -60,9 +60,9 @@ export type Feature<Service = unknown> = {
   report(buckets: readonly BucketRecord[], options: CallOptions): Promise<Report>;
   /**
    * The part of the report that other nodes cannot see. Most nodes of a site run only this for a scrape, so it must
-   * call no other node.
+   * call no other node. It also runs while `status` fails, so read the catalog only if you must.
    */
-  ownReport?(options: CallOptions): Promise<Report>;
+  readonly ownReport?: (options: CallOptions) => Promise<Report>;
   /** Verifies and repairs the feature's own files on the volumes, as a part of `copyset scrub`. */
   scrub?(job: JobControl): Promise<void>;
 };

@@ -1,47 +1,67 @@
 /** The part of `status` that is about this node alone. Reading it calls no other node. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
-import { messagesOf } from '../../clients/admin/issues.ts';
+import { type Issue, issue } from '../../clients/admin/issues.ts';
+import { tierWarnings } from './cache-warnings.ts';
+import { dateWarning } from './clocks.ts';
 import { diskErrorsOf } from './early-warnings.ts';
-import { encryptionStatus } from './encryption.ts';
+import { encryptionProblems, encryptionStatus } from './encryption.ts';
 import type { Report } from './feature.ts';
+import { unknownKeyProblems } from './replace-root-key.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { volumeStatuses } from './volume-status.ts';
 
-type OfStore = Pick<StoreStatus, 'version' | 'volumes' | 'diskErrors' | 'encryption' | 'unconfirmedDate' | 'problems'>;
-type OfFeatures = Pick<StoreStatus, 'arbiter' | 'receivedBytes' | 'backups'>;
+export type OwnStatus = Partial<Pick<StoreStatus, 'version' | 'volumes' | 'diskErrors' | 'arbiter' | 'receivedBytes'>>;
 
-export type OwnStatus = OfStore & OfFeatures & { readonly isCatalogOld: boolean };
+/** An issue without its message, which may need the catalog. */
+export type BareIssue = Pick<Issue, 'code' | 'about'>;
 
-export async function ownStatus(parts: ServiceParts, options: CallOptions): Promise<OwnStatus> {
-  const { storage, volumeMonitor, cluster, identity, date, history } = parts;
-  const own = storage.registry.all().filter(({ node }) => node === cluster?.name);
-  const reports: Report[] = [];
-  for (const feature of parts.features) if (feature.ownReport) reports.push(await feature.ownReport(options));
-  const fields: OfFeatures = Object.assign({}, ...reports.map((report) => report.fields));
-  const issues = reports.flatMap((report) => report.issues ?? []);
-  return {
-    ...fields,
-    problems: messagesOf(issues, 'problem'),
-    version: identity.version,
-    volumes: await volumeStatuses(storage, volumeMonitor, own),
-    diskErrors: diskErrorsOf(storage, parts.observations().diskErrors),
-    encryption: await encryptionStatus(parts, options),
-    unconfirmedDate: date.unconfirmed,
-    isCatalogOld: history.missing.length > 0,
+/** Returns a function for each part. Call them independently, because those that read the catalog can hang or fail. */
+export function ownReports(parts: ServiceParts): ((options: CallOptions) => Promise<Report>)[] {
+  const { storage, volumeMonitor, cluster, identity } = parts;
+  const ofVolumes = async () => {
+    const own = storage.registry.all().filter(({ node }) => node === cluster?.name);
+    const volumes = await volumeStatuses(storage, volumeMonitor, own);
+    const diskErrors = diskErrorsOf(storage, parts.observations().diskErrors);
+    return { fields: { version: identity.version, volumes, diskErrors } };
   };
+  // Each node has its own connection to a storage engine.
+  const ofEngines = async () => {
+    const silent = storage.registry
+      .holding()
+      .filter(({ node, entry }) => node === undefined && volumeMonitor.outageOf(entry.id) !== undefined);
+    const issues = silent.map(({ entry }) => issue('volume.offline', { volume: entry.id }, 'It does not answer.'));
+    return { fields: {}, issues };
+  };
+  const ofKeys = async (options: CallOptions) => {
+    const ofMasterKeys = encryptionProblems(await encryptionStatus(parts, options), cluster?.name, new Map());
+    return { fields: {}, issues: [...ofMasterKeys, ...(await unknownKeyProblems(parts, options))] };
+  };
+  return [ofVolumes, ofEngines, ofKeys, ...parts.features.flatMap(({ ownReport }) => ownReport ?? [])];
+}
+
+/** The issues that this node has in its memory. They are known even while the catalog does not answer. */
+export function knownIssues({ catalog, catalogScrubber, history, date, cluster, tiers }: ServiceParts): BareIssue[] {
+  const issues: (BareIssue | false | undefined)[] = [
+    catalog.readOnlyIssue(),
+    catalogScrubber.knowsDamage && { code: 'catalog.damaged', about: {} },
+    history.missing.length > 0 && { code: 'catalog.old', about: {} },
+    date.unconfirmed && dateWarning(date.unconfirmed),
+    cluster?.clocks.isWrong(cluster.name) && { code: 'node.clock', about: { node: cluster.name } },
+    ...tiers.flatMap(tierWarnings),
+  ];
+  return issues.flatMap((each) => each || []);
 }
 
 /**
- * Selects from the whole status the part that this node reports. That includes other nodes' volumes that are in
- * trouble, because their owners may be unable to report them.
+ * Selects from the whole status the part that this node reports. That includes other nodes' volumes that are offline,
+ * because their owners may be unable to report them.
  */
 export function ownPartOf(status: StoreStatus): OwnStatus {
-  const { node: self, nodes = [], slow = [], diskErrors = [] } = status;
+  const { node: self, nodes = [] } = status;
   const others = new Set(nodes.flatMap(({ name, state }) => (state === 'up' && name !== self ? name : [])));
-  const warned = new Set<string | undefined>([...slow, ...diskErrors].map(({ volume }) => volume));
   const volumes = status.volumes.filter(
-    ({ id, node = '', state }) => !others.has(node) || warned.has(id) || state === 'gone' || state === 'suspect',
+    ({ node = '', state }) => !others.has(node) || state === 'gone' || state === 'suspect',
   );
-  return { ...status, volumes, isCatalogOld: status.oldCatalog !== undefined };
+  return { ...status, volumes };
 }

@@ -121,7 +121,7 @@ export async function rootKeyProblems(parts: Parts, options: CallOptions): Promi
 }
 
 /** A root key that cannot decrypt the data key is a problem as long as that shuts out an access key, role or edge. */
-async function unknownKeyProblems({ storage, account, dataKey }: Parts, options: CallOptions): Promise<Issue[]> {
+export async function unknownKeyProblems({ storage, account, dataKey }: Parts, options: CallOptions): Promise<Issue[]> {
   if (dataKey !== undefined) return [];
   const { kv } = storage.context;
   const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });

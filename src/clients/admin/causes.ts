@@ -47,8 +47,14 @@ export function addIssues<Status extends Findings>(status: Status, more: readonl
   return withIssues(status, [...status.issues, ...more]);
 }
 
-/** Returns one issue for each cause, in the original order. */
-export function causesOf({ issues, volumes = [], nodes = [] }: Findings): Issue[] {
+/** Returns the issues that another one explains. */
+export function effectsAmong(findings: Findings): Set<Issue> {
+  const { all, isEffect } = relate(findings);
+  const verdicts = all.map(isEffect);
+  return new Set(findings.issues.filter((_, at) => verdicts[at]));
+}
+
+function relate({ issues, volumes = [], nodes = [] }: Findings) {
   const volumesById = new Map(volumes.map((volume) => [volume.id, volume]));
   const nodesByName = new Map(nodes.map((node) => [node.name, node]));
   const all = issues.map((each): Placed => {
@@ -58,6 +64,12 @@ export function causesOf({ issues, volumes = [], nodes = [] }: Findings): Issue[
   const byCode = Map.groupBy(all, ({ code }) => code);
   const isEffect = (effect: Placed) =>
     possibleCauses[effect.code]?.some((code) => byCode.get(code)?.some((cause) => isAtSamePlace(cause, effect)));
+  return { all, byCode, isEffect };
+}
+
+/** Returns one issue for each cause, in the original order. */
+export function causesOf(findings: Findings): Issue[] {
+  const { all, byCode, isEffect } = relate(findings);
   const groups: { readonly members: Group; readonly accepts: (other: Placed) => boolean }[] = [];
   for (const each of all.filter((found) => !isEffect(found))) {
     const group = groups.find(({ members: [first], accepts }) => first.code === each.code && accepts(each));

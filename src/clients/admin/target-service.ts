@@ -73,7 +73,7 @@ export function targetLagMs({ handledMs }: TargetStatus, nowMs: number): number 
   return handledMs === undefined ? undefined : Math.max(0, nowMs - handledMs);
 }
 
-/** A target that is further behind is a problem. Links and the alert CopysetTargetLag have the same limit. */
+/** A target that is further behind is a problem. Links have the same limit. */
 const maxLagMs = 15 * 60_000;
 
 export function targetIssues(

@@ -54,8 +54,8 @@ export async function startBackups(host: Host<Settings>, call: CallOptions): Pro
       return { fields, issues };
     },
     ownReport: async (each) => {
-      const { issues, ...fields } = await backups.report(each);
-      return { fields, issues: issues.filter(({ code }) => code === 'backup.key_missing') };
+      const { issues } = await backups.report(each);
+      return { fields: {}, issues: issues.filter(({ code }) => code === 'backup.key_missing') };
     },
   };
 }

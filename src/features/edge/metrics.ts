@@ -5,7 +5,7 @@ import type { Metrics, Sample } from '../../base/observe/metrics/metrics.ts';
 import { type EdgeStatus, memberStates, type StatusAtEdge } from '../../clients/admin/edge-service.ts';
 import { judgeMembers, memberConditions } from '../../clients/admin/member-conditions.ts';
 
-type Facts = Omit<EdgeStatus, 'buckets' | 'pins'>;
+type Facts = Omit<EdgeStatus, 'buckets' | 'pins' | 'state'>;
 type Gauge = (name: string, help: string, read: (edges: readonly Facts[]) => readonly Sample[]) => void;
 
 function defineShared(gauge: Gauge): void {
@@ -16,9 +16,6 @@ function defineShared(gauge: Gauge): void {
         return value === undefined ? [] : [{ value, labels: { edge: edge.name } }];
       }),
     );
-  each('connected', '1 if the edge is in contact with its upstream.', ({ state }) =>
-    state === 'new' ? undefined : Number(state === 'connected'),
-  );
   each('view_age_seconds', "The age of the edge's oldest list of a bucket.", ({ viewAgeMs: ms }) => ms && ms / 1000);
   each('budget_bytes', 'The disk space that the edge may use for blocks.', ({ budgetBytes }) => budgetBytes);
   each('used_bytes', 'The disk space that the blocks of the edge take.', ({ usedBytes }) => usedBytes);
@@ -31,15 +28,6 @@ export function defineEdges(gauge: StatusGauge): void {
   defineShared((name, help, read) => gauge(name, help, ({ edges = [] }) => read(edges)));
   gauge('copyset_edge_members', 'The members of a fleet, as the site sees them.', ({ edges = [] }) =>
     edges.flatMap(countMembers),
-  );
-  gauge(
-    'copyset_edge_unmet_pins',
-    'The pins from this site that a machine of the edge cannot meet.',
-    ({ edges = [] }) =>
-      edges.map(({ name: edge, pins = [] }) => ({
-        value: pins.filter(({ unmet }) => unmet.length > 0).length,
-        labels: { edge },
-      })),
   );
   gauge(
     'copyset_edge_read_bytes',
@@ -60,10 +48,10 @@ function countMembers({ name: edge, members }: EdgeStatus): Sample[] {
 /** Replaces the gauges of `defineEdges` in the process of an edge. */
 export function defineAtEdge(metrics: Metrics, status: () => StatusAtEdge, evictedBytes: () => number): void {
   const own = (): Facts => {
-    const { edge: name, state, buckets, ...usage } = status();
+    const { edge: name, buckets, ...usage } = status();
     const ages = buckets.flatMap(({ viewAgeMs }) => viewAgeMs ?? []);
     const viewAgeMs = ages.length === 0 ? undefined : Math.max(...ages);
-    return { ...usage, name, state: state === 'connected' ? state : 'disconnected', viewAgeMs };
+    return { ...usage, name, viewAgeMs };
   };
   defineShared((name, help, read) => metrics.observed(name, help, () => read([own()])));
   metrics.observed('copyset_edge_received_bytes', 'Bytes of blocks that the edge has fetched since it started.', () => [

@@ -11,5 +11,4 @@ export function defineWebhooks(gauge: StatusGauge): void {
   each('waiting_events', 'Events that the webhook has not accepted yet.', ({ waiting }) => waiting);
   each('delay_seconds', 'How long the oldest of those events has waited.', ({ delayMs }) => delayMs / 1000);
   each('dropped_events', 'Events that were ever dropped before the webhook accepted them.', ({ dropped }) => dropped);
-  each('missed', '1 if events were dropped within the last day.', ({ gap }) => Number(gap !== undefined));
 }

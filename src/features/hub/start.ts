@@ -12,7 +12,7 @@ import { checkBucketName } from '../../store/object/names.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import { mirrorMetrics } from './mirror/metrics.ts';
 import type { Mirror } from './mirror/mirror.ts';
-import { mirrorWarnings } from './mirror/warnings.ts';
+import { mirrorWarnings, upstreamWarnings } from './mirror/warnings.ts';
 import { type HubSettings, hubBucketsOf, readHubToken } from './settings.ts';
 
 /** The S3 API serves the requests of the Hub API, and needs the mirror for them. */
@@ -29,6 +29,7 @@ export async function startHub(host: Host<HubSettings>, store: ObjectStore): Pro
       const issues = status === undefined ? [] : mirrorWarnings(status, buckets);
       return { fields: { mirror: status, hubBuckets }, issues };
     },
+    ownReport: async () => ({ fields: {}, issues: mirror === undefined ? [] : upstreamWarnings(mirror.status()) }),
   };
 }
 

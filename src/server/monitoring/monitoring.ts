@@ -1,6 +1,7 @@
 /** The log, the metrics and the health checks of the process. They start before the store and stop after it. */
 
 import type { Writable } from 'node:stream';
+import { jobIssues } from '../../api/admin/failing-jobs.ts';
 import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import { noteRequest, type S3Audit } from '../../api/s3/http/request-audit.ts';
 import type { RequestRecord } from '../../api/s3/http/request-record.ts';
@@ -11,11 +12,14 @@ import { createLog, type Log, type LogFields, type LogLevel } from '../../base/o
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import type { AdminService } from '../../clients/admin/contract.ts';
-import type { SystemDiskStatus } from '../../clients/admin/system-disk.ts';
+import type { StatusAtEdge } from '../../clients/admin/edge-service.ts';
+import { type SystemDiskStatus, systemDiskIssues } from '../../clients/admin/system-disk.ts';
+import { unreadLogIssues } from '../../clients/admin/unread-log.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import { appendToAuditFile, freeBytesOfAuditFile } from '../../store/startup/directory/audit-file.ts';
 import type { SystemDiskGauge } from '../../store/startup/directory/system-disk.ts';
 import type { Storage } from '../../store/startup/storage.ts';
+import { issueMetric } from './issue-metric.ts';
 import { type LogOutput, outputTo } from './log-output.ts';
 import { objectLockMetrics } from './object-lock-metrics.ts';
 import { logRequest } from './request-log.ts';
@@ -63,6 +67,8 @@ export type Monitoring = {
   readonly waitFor: (reason: string | undefined, cause?: 'locked') => void;
   /** Makes every later scrape include the status that this service reports. */
   show(service: AdminService, parts: ServiceParts): void;
+  /** Makes every later scrape include the issues of this edge. */
+  showEdge(status: () => Pick<StatusAtEdge, 'edge' | 'issues'>): void;
   close(): Promise<void>;
 };
 
@@ -82,19 +88,32 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
   ]);
   const runner = new JobRunner({ clock, log });
   const failingJobs = () => [...runner.failing(), ...(options.outerRunner?.failing() ?? [])];
-  jobMetrics(metrics, failingJobs);
   const count = requestMetrics(metrics);
   const traffic = new TrafficHistory(clock);
   const teams = new TeamMeter(metrics, clock);
   const countSts = stsMetrics(metrics);
   const countLocked = objectLockMetrics(metrics);
   const readProcess = processMetrics(metrics);
-  const readSystemDisk = systemDisk && systemDiskMetrics(metrics, systemDisk);
   const status = options.isEdge === true ? undefined : statusMetrics(metrics, clock);
   let shown: readonly [AdminService, ServiceParts] | undefined;
+  let statusAtEdge: Parameters<Monitoring['showEdge']>[0] | undefined;
+  let disk: SystemDiskStatus | undefined;
+  if (systemDisk !== undefined)
+    metrics.observed('copyset_system_disk_free_bytes', 'Free space on the disk of the data directory.', () =>
+      disk === undefined ? [] : [{ value: disk.freeBytes }],
+    );
+  issueMetric(metrics, () => {
+    // The issues of the process need no store, so they are exported even while they keep it from starting.
+    const node = shown?.[1].cluster?.name;
+    const ofJobs = failingJobs().flatMap((job) => jobIssues([{ ...job, node }]));
+    const ofProcess = [...systemDiskIssues(disk, node), ...unreadLogIssues(audit.trouble, node), ...ofJobs];
+    if (statusAtEdge === undefined) return [...ofProcess, ...(status?.issues() ?? [])];
+    const { edge, issues } = statusAtEdge();
+    return [...ofProcess, ...issues].map(({ code, about }) => ({ code, about: { ...about, edge } }));
+  });
   const scrape = async () => {
     countDropped();
-    await Promise.all([readProcess(), readSystemDisk?.()]);
+    [disk] = await Promise.all([systemDisk?.(), readProcess()]);
     if (shown !== undefined) await status?.refresh(...shown);
     return metrics.print();
   };
@@ -132,6 +151,9 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
     show: (service, parts) => {
       shown = [service, parts];
     },
+    showEdge: (read) => {
+      statusAtEdge = read;
+    },
     close: async () => {
       meters[Symbol.dispose]();
       await runner.stop();
@@ -162,9 +184,6 @@ async function finishLog(output: LogOutput, log: Log, { clock, directory }: Moni
 
 /** Returns the function that updates the counter of dropped lines. */
 function logMetrics(metrics: Metrics, output: LogOutput): () => void {
-  metrics.observed('copyset_audit_log_unread', '1 while a line of the audit log has waited for ten seconds.', () => [
-    { value: Number(output.trouble !== undefined) },
-  ]);
   const dropped = metrics.counter(
     'copyset_log_lines_dropped_total',
     'Log lines that were dropped because the reader was too slow.',
@@ -174,34 +193,6 @@ function logMetrics(metrics: Metrics, output: LogOutput): () => void {
     dropped.add(output.droppedLines - counted);
     counted = output.droppedLines;
   };
-}
-
-/** Returns the function that measures the disk. It needs no catalog, which a full disk can stop. */
-function systemDiskMetrics(metrics: Metrics, gauge: SystemDiskGauge): () => Promise<void> {
-  let disk: SystemDiskStatus | undefined;
-  metrics.observed('copyset_system_disk_free_bytes', 'Free space on the disk of the data directory.', () =>
-    disk === undefined ? [] : [{ value: disk.freeBytes }],
-  );
-  metrics.observed(
-    'copyset_system_disk_low',
-    '1 while the disk of the data directory is nearly full or unwritable.',
-    () => (disk === undefined ? [] : [{ value: Number(disk.state !== 'ok') }]),
-  );
-  return async () => {
-    disk = await gauge();
-  };
-}
-
-/** The metric does not come from `status`, so it is there even while the catalog does not answer. */
-function jobMetrics(metrics: Metrics, failingJobs: Monitoring['failingJobs']): void {
-  metrics.observed('copyset_jobs_failing', 'Background jobs that keep failing or make no progress.', () =>
-    [...Map.groupBy(failingJobs(), ({ name }) => name)].flatMap(([name, jobs]) =>
-      [...Map.groupBy(jobs, ({ code }) => code)].map(([reason, { length }]) => ({
-        value: length,
-        labels: { name, reason },
-      })),
-    ),
-  );
 }
 
 const pauseMs = 1_000;

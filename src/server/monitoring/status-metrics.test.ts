@@ -11,58 +11,68 @@ import { issue } from '../../clients/admin/issues.ts';
 import { statusMetrics } from './status-metrics.ts';
 
 const aboutSite = () => Promise.reject(new Error('only a few nodes may read the state of the site'));
+const clocks = { isWrong: () => false };
 
-/** The parts of a node that does not report the site, and whose only feature says this about the node. */
-async function partsWith(report: Report): Promise<ServiceParts> {
-  const feature: Feature = { service: {}, report: aboutSite, ownReport: async () => report };
+/** The parts of a node that does not report the site, and whose features say this about the node. */
+async function partsWith(...reports: readonly Promise<Report>[]): Promise<ServiceParts> {
+  const features = reports.map((report): Feature => ({ service: {}, report: aboutSite, ownReport: () => report }));
   const parts = {
     storage: await startMemoryStorage({ volumes: 3 }),
-    cluster: { name: 'node4', nodes: [] },
+    cluster: { name: 'node4', nodes: [], clocks },
     identity: { version: '1' },
     observations: () => ({ diskErrors: [] }),
+    dataKey: new Uint8Array(32),
+    catalog: { readOnlyIssue: () => undefined },
+    volumeMonitor: { outageOf: () => undefined },
+    catalogScrubber: {},
     date: {},
     history: { missing: [] },
-    features: [feature],
+    tiers: [],
+    features,
     serving: () => 'serving',
   };
   return parts as unknown as ServiceParts;
 }
 
-async function partsOfReporter(): Promise<ServiceParts> {
+async function partsOfReporter(...reports: readonly Promise<Report>[]): Promise<ServiceParts> {
   return {
-    ...(await partsWith({ fields: {} })),
-    cluster: { name: 'node1', nodes: [{ name: 'node1', isLive: true, heartbeat: {}, lease: {} }] },
+    ...(await partsWith(...reports)),
+    cluster: { name: 'node1', nodes: [{ name: 'node1', isLive: true, heartbeat: {}, lease: {} }], clocks },
   } as unknown as ServiceParts;
 }
 
-async function scrapeWith(report: Report): Promise<string[]> {
-  const metrics = new MetricRegistry();
-  const service = { status: aboutSite, listBuckets: aboutSite };
-  await statusMetrics(metrics, systemClock).refresh(service, await partsWith(report));
-  return metrics.print().split('\n');
-}
-
 test('every node exports the faults that no other node can see', async () => {
-  const run = { unreadable: 0, isOverdue: false };
-  const lines = await scrapeWith({
-    fields: {
-      arbiter: { url: 'etcd://arbiter', failure: 'no answer' },
-      receivedBytes: { paris: 5 },
-      backups: { url: 's3://backups', nowMs: 0, missingKeys: ['old'], backup: run, drill: run },
-    },
-    issues: [issue('site.failed', {}, 'The port is in use.'), issue('cache.failed', {}, 'Only a warning.')],
-  });
+  const report = {
+    fields: { arbiter: { url: 'etcd://arbiter', failure: 'no answer' }, receivedBytes: { paris: 5 } },
+    issues: [issue('site.failed', {}, 'The port is in use.'), issue('mirror.upstream_failed', {}, 'Only a warning.')],
+  };
+  const metrics = new MetricRegistry();
+  const gauges = statusMetrics(metrics, systemClock);
+  await gauges.refresh({ status: aboutSite, listBuckets: aboutSite }, await partsWith(Promise.resolve(report)));
+  const lines = metrics.print().split('\n');
   expect(lines).toContain('copyset_scrape_failures_total 0');
   expect(lines).toContain('copyset_arbiter_up 0');
-  expect(lines).toContain('copyset_backup_missing_keys 1');
   expect(lines).toContain('copyset_site_received_bytes{peer="paris"} 5');
-  expect(lines).toContain('copyset_problems 1');
+  expect(gauges.issues()).toEqual(report.issues);
 });
 
-test('a node that has not read the state of the site does not claim that there are no problems', async () => {
-  const lines = await scrapeWith({ fields: {} });
-  expect(lines).toContain('copyset_encryption_key_problems 0');
-  expect(lines).not.toContain('copyset_problems 0');
+test('a node exports the storage engine that it cannot reach', async () => {
+  const parts = await partsWith();
+  const volume = parts.storage.registry.all()[1]?.entry.id;
+  const volumeMonitor = { outageOf: (id: string) => (id === volume ? { sinceMs: 0 } : undefined) };
+  const gauges = statusMetrics(new MetricRegistry(), systemClock);
+  await gauges.refresh({ status: aboutSite, listBuckets: aboutSite }, Object.assign(parts, { volumeMonitor }));
+  expect(gauges.issues()).toMatchObject([{ code: 'volume.offline', about: { volume } }]);
+});
+
+test('a catalog that hangs hides no issue that the node knows without it', async () => {
+  const time = new SimTime();
+  const hanging = new Promise<never>(() => undefined);
+  const rival = Promise.resolve({ fields: {}, issues: [issue('site.duplicate', {}, 'This site is running twice.')] });
+  const parts = { ...(await partsOfReporter(hanging, rival)), catalogScrubber: { knowsDamage: true } } as ServiceParts;
+  const gauges = statusMetrics(new MetricRegistry(), time.clock());
+  await time.run(gauges.refresh({ status: () => hanging, listBuckets: () => hanging }, parts), 10_000, 'a scrape');
+  expect(gauges.issues().map(({ code }) => code)).toEqual(['site.duplicate', 'catalog.damaged']);
 });
 
 test('a slow status does not hide the other metrics, and reaches the next scrape', async () => {

@@ -2,38 +2,34 @@
  * Exports the information of `copyset status` as metrics. The status is read for each scrape. If that is slow, the
  * scrape has the last result. If it fails, the scrape still has the metrics of this node and of the buckets.
  *
- * In a site, each node exports its own volumes. Only a few nodes read the whole status and export the rest, because
- * the work and the number of series would otherwise grow with the square of the site.
+ * In a site, each node exports its own volumes, and the issues that only it can see. Only a few nodes read the whole
+ * status and export the rest, because the work and the number of series would otherwise grow with the square of the
+ * site.
  */
 
-import { type OwnStatus, ownPartOf, ownStatus } from '../../api/admin/own-status.ts';
+import type { Report } from '../../api/admin/feature.ts';
+import { knownIssues, type OwnStatus, ownPartOf, ownReports } from '../../api/admin/own-status.ts';
 import type { ServiceParts } from '../../api/admin/service-parts.ts';
 import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { isOutgrowingMemory, neededBytes, type ServerMemory } from '../../base/memory-needs.ts';
+import { getOrCreate } from '../../base/memoize.ts';
+import { neededBytes } from '../../base/memory-needs.ts';
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { AdminService, BucketStatus, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
-import type { DiskErrorStatus } from '../../clients/admin/early-warnings.ts';
 import { defineBackups } from '../../features/backup/metrics.ts';
-import { defineCheckpoints } from '../../features/checkpoints/metrics.ts';
 import { defineEdges } from '../../features/edge/metrics.ts';
 import { defineWebhooks } from '../../features/events/metrics.ts';
-import { defineConflicts } from '../../features/sites/admin/metrics/conflict-metrics.ts';
-import {
-  defineBacklogs,
-  defineLinks,
-  defineRoles,
-  defineVerifications,
-} from '../../features/sites/admin/metrics/link-metrics.ts';
+import { defineLinks, defineRoles, defineVerifications } from '../../features/sites/admin/metrics/link-metrics.ts';
 import { defineUndo } from '../../features/sites/admin/metrics/undo-metrics.ts';
 import { defineTargets } from '../../features/targets/metrics.ts';
 import { reportsSite } from '../../store/cluster/assign-work.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { capacityOf } from '../../store/volume/volume.ts';
 import { memoryMetrics } from './data-path-metrics.ts';
+import { type ExportedIssue, markExplained } from './issue-metric.ts';
 import { defineObjectLock } from './object-lock-metrics.ts';
 
 const statusTimeoutMs = 5_000;
@@ -44,52 +40,40 @@ const maxLateMs = 120_000;
 type StatusMetrics = {
   /** Call this before each scrape. It never rejects. */
   refresh(service: Pick<AdminService, 'status' | 'listBuckets'>, parts: ServiceParts): Promise<void>;
+  /** The problems and warnings that the last refresh has found. */
+  issues(): readonly ExportedIssue[];
 };
 
 type Reading = {
   readonly site?: StoreStatus | undefined;
   readonly own?: OwnStatus | undefined;
   readonly buckets?: readonly BucketStatus[] | undefined;
+  readonly issues: readonly ExportedIssue[];
 };
 
 export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
-  let found: Reading = {};
+  let found: Reading = { issues: [] };
   const failures = metrics.counter('copyset_scrape_failures_total', 'Scrapes in which the status could not be read.');
   failures.add(0);
   const gauge: StatusGauge = (name, help, read) =>
     metrics.observed(name, help, () => (found.site === undefined ? [] : read(found.site)));
   const own: StatusGauge<OwnStatus> = (name, help, read) =>
     metrics.observed(name, help, () => (found.own === undefined ? [] : read(found.own)));
-  own('copyset_build_info', 'Always 1; the version is in the label.', ({ version }) => [
-    { value: 1, labels: { version } },
-  ]);
-  // Only a node that has read the whole status can say that there are no problems.
-  own('copyset_problems', 'Number of problems; `copyset status` lists them.', ({ problems }) =>
-    found.site === undefined && problems.length === 0 ? [] : [{ value: problems.length }],
+  own('copyset_build_info', 'Always 1; the version is in the label.', ({ version }) =>
+    version === undefined ? [] : [{ value: 1, labels: { version } }],
   );
   defineBuckets(metrics, () => found.buckets ?? []);
   defineStore(gauge);
-  defineVolumes(gauge, own);
+  defineVolumes(own);
   defineClasses(gauge);
   defineNodes(gauge);
-  gauge('copyset_settings_differ', '1 if nodes differ in options that belong to the site.', ({ issues }) => [
-    { value: Number(issues.some(({ code }) => code === 'node.settings_differ')) },
-  ]);
-  defineWarnings(gauge, own);
-  defineMemory(gauge);
-  defineBackups(gauge, own);
+  defineTrends(gauge);
+  defineBackups(gauge);
   defineWebhooks(gauge);
-  defineConflicts(gauge);
   defineUndo(gauge);
   gauge('copyset_locks_held', 'Locks that applications hold in this site.', ({ heldLocks }) => [{ value: heldLocks }]);
-  defineLifecycle(gauge);
-  defineCheckpoints(gauge);
   defineObjectLock(gauge);
-  defineRecovery(gauge, own);
-  defineClocks(gauge, own);
-  defineEncryption(own);
   defineLinks(gauge, own, clock);
-  defineBacklogs(gauge);
   defineVerifications(gauge);
   defineRoles(gauge, own);
   defineEdges(gauge);
@@ -100,32 +84,41 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
       const { isComplete, ...reading } = await read(service, parts);
       // A node that stops releases its lease first, and must not raise an alert for that.
       if (!isComplete && parts.serving() !== 'draining') failures.add();
-      found = reading;
+      found = { ...reading, issues: [...reading.issues, ...knownIssues(parts)] };
     },
+    issues: () => found.issues,
   };
 }
 
 function statusReader(clock: Clock) {
   const readSite = patientReader<StoreStatus>(clock);
   const readBuckets = patientReader<readonly BucketStatus[]>(clock);
-  const readOwn = patientReader<OwnStatus>(clock);
+  const readOwn = ownReader(clock);
   return async (
     service: Pick<AdminService, 'status' | 'listBuckets'>,
     parts: ServiceParts,
   ): Promise<Reading & { readonly isComplete: boolean }> => {
     const { cluster } = parts;
-    if (cluster !== undefined && !reportsSite(cluster.nodes, cluster.name)) {
-      const own = await readOwn((call) => ownStatus(parts, call), statusTimeoutMs);
-      return { own: own.value, isComplete: own.isInTime };
-    }
-    const [site, buckets] = await Promise.all([
+    if (cluster !== undefined && !reportsSite(cluster.nodes, cluster.name)) return readOwn(parts, statusTimeoutMs);
+    const [{ value: site, isInTime }, buckets] = await Promise.all([
       readSite((call) => service.status({}, call), statusTimeoutMs),
       readBuckets((call) => service.listBuckets({ withoutCounting: true, limit: maxBuckets }, call), statusTimeoutMs),
     ]);
-    const own = site.value
-      ? ownPartOf(site.value)
-      : (await readOwn((call) => ownStatus(parts, call), ownTimeoutMs)).value;
-    return { site: site.value, own, buckets: buckets.value, isComplete: site.isInTime && buckets.isInTime };
+    const rest = site ? { own: ownPartOf(site), issues: markExplained(site) } : await readOwn(parts, ownTimeoutMs);
+    return { ...rest, site, buckets: buckets.value, isComplete: isInTime && buckets.isInTime };
+  };
+}
+
+/** Returns a function that reads what only this node can see. A part that hangs or fails hides no other part. */
+function ownReader(clock: Clock) {
+  const readers = new Map<number, ReturnType<typeof patientReader<Report>>>();
+  return async (parts: ServiceParts, timeoutMs: number) => {
+    const results = await Promise.all(
+      ownReports(parts).map((read, at) => getOrCreate(readers, at, () => patientReader(clock))(read, timeoutMs)),
+    );
+    const own: OwnStatus = Object.assign({}, ...results.map(({ value }) => value?.fields));
+    const issues = results.flatMap(({ value }) => value?.issues ?? []);
+    return { own, issues, isComplete: results.every(({ isInTime }) => isInTime) };
   };
 }
 
@@ -188,22 +181,8 @@ function defineStore(gauge: StatusGauge): void {
   gauge('copyset_catalog_quota_bytes', 'Size at which etcd accepts only deletes.', ({ catalog: { space } }) =>
     space === undefined ? [] : [{ value: space.quotaBytes }],
   );
-  gauge(
-    'copyset_catalog_full',
-    '1 while the catalog has no room, so that writes are rejected.',
-    ({ state, issues }) => {
-      const lacksRoom = issues.some(({ code }) => code === 'catalog.quota' || code === 'catalog.disk_full');
-      return [{ value: Number(state === 'read-only' && lacksRoom) }];
-    },
-  );
-  gauge('copyset_journal_ok', '1 if the journal is up to date.', ({ catalog: { journals } }) =>
-    journals.map(({ volume, state }) => ({ value: state === 'ok' ? 1 : 0, labels: { volume } })),
-  );
-  gauge(
-    'copyset_journal_damaged',
-    '1 until damage that was found in the journal is repaired.',
-    ({ catalog: { journals } }) =>
-      journals.map(({ volume, damage }) => ({ value: damage === undefined ? 0 : 1, labels: { volume } })),
+  gauge('copyset_catalog_copy_age_seconds', 'Age of the copy of the catalog in a volume.', (status) =>
+    (status.catalogCopies ?? []).map(({ volume, ageMs }) => ({ value: ageMs / 1000, labels: { volume } })),
   );
   gauge('copyset_jobs_running', 'Running jobs, by kind.', ({ jobs }) =>
     [...Map.groupBy(jobs, ({ kind }) => kind)].map(([kind, { length }]) => ({ value: length, labels: { kind } })),
@@ -234,34 +213,10 @@ function defineNodes(gauge: StatusGauge): void {
   gauge('copyset_node_up', '1 if the node holds its lease and answers this one.', ({ nodes = [] }) =>
     nodes.map(({ name, state }) => ({ value: state === 'up' ? 1 : 0, labels: { node: name } })),
   );
-  gauge('copyset_node_in_maintenance', '1 if an operator has put the node into maintenance.', ({ nodes = [] }) =>
-    nodes.map(({ name, isInMaintenance }) => ({ value: Number(isInMaintenance), labels: { node: name } })),
-  );
-  gauge('copyset_node_lost', '1 if the site has given up the disks of the node.', ({ nodes = [] }) =>
-    nodes.map(({ name, disks }) => ({ value: Number(disks === 'lost'), labels: { node: name } })),
-  );
-  const ofMembers = (name: string, help: string, wanted: string) =>
-    gauge(name, help, ({ database }) =>
-      (database?.members ?? [])
-        .filter(({ counts, state }) => counts || state !== 'down')
-        .map(({ name: member, state }) => ({ value: Number(state === wanted), labels: { member } })),
-    );
-  ofMembers('copyset_catalog_member_up', "1 if the server of the catalog's database works.", 'up');
-  ofMembers('copyset_catalog_member_foreign', '1 if another database answers at the address of the server.', 'foreign');
-  gauge('copyset_catalog_member_damaged', '1 if the member is not used because of its records.', ({ database }) =>
-    (database?.members ?? []).map(({ name, damage }) => ({
-      value: Number(damage !== undefined),
-      labels: { member: name },
-    })),
-  );
-  gauge('copyset_catalog_slow_disks', 'Members of etcd whose disk is slow or hangs.', ({ database }) =>
-    database?.managed === undefined ? [] : [{ value: database.managed.slowDisks?.length ?? 0 }],
-  );
-  gauge('copyset_catalog_voters', 'Voting members of the etcd that Copyset runs.', ({ database }) =>
-    database?.managed === undefined ? [] : [{ value: database.managed.voters }],
-  );
-  gauge('copyset_catalog_wanted_voters', 'Voting members that suit the number of nodes.', ({ database }) =>
-    database?.managed === undefined ? [] : [{ value: database.managed.wantedVoters }],
+  gauge('copyset_node_clock_skew_seconds', "How far the node's clock is ahead of the site's.", ({ nodes = [] }) =>
+    nodes.flatMap(({ name, clockSkewMs }) =>
+      clockSkewMs === undefined ? [] : [{ value: clockSkewMs / 1000, labels: { node: name } }],
+    ),
   );
   const help = 'How many more nodes can fail without stopping reads, or writes; -1 if they fail already.';
   gauge('copyset_survivable_node_failures', help, ({ survives }) =>
@@ -274,80 +229,9 @@ function defineNodes(gauge: StatusGauge): void {
   );
 }
 
-function defineClocks(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
-  gauge('copyset_node_clock_skew_seconds', "How far the node's clock is ahead of the site's.", ({ nodes = [] }) =>
-    nodes.flatMap(({ name, clockSkewMs }) =>
-      clockSkewMs === undefined ? [] : [{ value: clockSkewMs / 1000, labels: { node: name } }],
-    ),
-  );
-  own('copyset_date_unconfirmed', '1 while the clock is far from the last date that was recorded.', (status) => [
-    { value: status.unconfirmedDate === undefined ? 0 : 1 },
-  ]);
-}
-
-function defineEncryption(gauge: StatusGauge<OwnStatus>): void {
-  const help = 'Master keys that this node lacks, plus key sources that it cannot use.';
-  gauge('copyset_encryption_key_problems', help, ({ encryption }) => [
-    { value: (encryption?.missingKeys.length ?? 0) + (encryption?.failures.length ?? 0) },
-  ]);
-}
-
-/** The metric of lifecycle passes. It comes from the catalog, so all nodes report the same values. */
-function defineLifecycle(gauge: StatusGauge): void {
-  gauge('copyset_lifecycle_behind', '1 if a pass fails, or none has ended for two days.', ({ lifecycle = [] }) =>
-    lifecycle
-      .filter(({ state }) => state !== 'unknown')
-      .map(({ bucket, problem }) => ({ value: Number(problem !== undefined), labels: { bucket } })),
-  );
-}
-
-/** The metrics about losing and restoring the catalog. */
-function defineRecovery(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
-  own('copyset_catalog_old', '1 if the catalog is older than the volumes, so no blocks are deleted.', (status) => [
-    { value: Number(status.isCatalogOld) },
-  ]);
-  gauge('copyset_site_duplicate', '1 if this site or another one of its group is running twice.', ({ issues }) => [
-    { value: Number(issues.some(({ code }) => code === 'site.duplicate')) },
-  ]);
-  gauge('copyset_catalog_copy_age_seconds', 'Age of the copy of the catalog in a volume.', (status) =>
-    (status.catalogCopies ?? []).map(({ volume, ageMs }) => ({ value: ageMs / 1000, labels: { volume } })),
-  );
-}
-
-function defineMemory(gauge: StatusGauge): void {
-  const ofServers = (name: string, help: string, read: (memory: ServerMemory) => number) =>
-    gauge(name, help, ({ memory = [] }) =>
-      memory.map((each) => ({ value: read(each), labels: each.node === undefined ? {} : { node: each.node } })),
-    );
-  ofServers('copyset_memory_needed_bytes', 'Memory that the server needs, with its indexes and etcd.', neededBytes);
-  ofServers('copyset_memory_low', '1 if the store will soon outgrow the memory of the server.', (memory) =>
-    Number(isOutgrowingMemory(memory)),
-  );
-}
-
-function defineWarnings(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
-  gauge('copyset_volume_slow', '1 while the disk stays much slower than comparable ones.', (status) =>
-    ownPartOf(status).volumes.map(({ id }) => ({
-      value: Number(status.slow?.some(({ volume }) => volume === id) === true),
-      labels: { volume: id },
-    })),
-  );
-  gauge('copyset_node_slow', '1 while the node stays much slower than the others.', ({ nodes = [], slow = [] }) =>
-    nodes.map(({ name }) => ({
-      value: Number(slow.some(({ volume, node }) => volume === undefined && node === name)),
-      labels: { node: name },
-    })),
-  );
-  const ofDisks = (name: string, help: string, read: (errors: DiskErrorStatus) => number) =>
-    own(name, help, ({ volumes, diskErrors = [] }) =>
-      volumes.map(({ id }) => {
-        const errors = diskErrors.find(({ volume }) => volume === id);
-        return { value: errors === undefined ? 0 : read(errors), labels: { volume: id } };
-      }),
-    );
-  ofDisks('copyset_volume_bad_blocks', 'Blocks with an error of the disk in the last 30 days.', ({ errors }) => errors);
-  ofDisks('copyset_volume_failing', "1 if the disk's errors keep growing, or it was drained for that.", ({ state }) =>
-    Number(state !== 'isolated'),
+function defineTrends(gauge: StatusGauge): void {
+  gauge('copyset_memory_needed_bytes', 'Memory that the server needs, with its indexes and etcd.', ({ memory = [] }) =>
+    memory.map((each) => ({ value: neededBytes(each), labels: each.node === undefined ? {} : { node: each.node } })),
   );
   gauge('copyset_growth_bytes_per_second', 'Recent growth of the data with all its copies.', ({ forecast }) =>
     forecast === undefined ? [] : [{ value: forecast.bytesPerDay / 86_400 }],
@@ -357,9 +241,9 @@ function defineWarnings(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
   ]);
 }
 
-function defineVolumes(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
+function defineVolumes(own: StatusGauge<OwnStatus>): void {
   const each = (name: string, help: string, read: (volume: VolumeStatus) => number) =>
-    own(`copyset_volume_${name}`, help, ({ volumes }) =>
+    own(`copyset_volume_${name}`, help, ({ volumes = [] }) =>
       volumes.filter(isReadable).map((volume) => ({ value: read(volume), labels: { volume: volume.id } })),
     );
   each(
@@ -372,13 +256,13 @@ function defineVolumes(gauge: StatusGauge, own: StatusGauge<OwnStatus>): void {
   each('capacity_bytes', 'Used and free bytes.', capacityOf);
   each('weight', 'Share of the data, relative to the other volumes.', ({ weight }) => weight);
   each('blocks', 'Number of blocks.', ({ blocks }) => blocks);
-  gauge('copyset_volumes_unbalanced', '1 if `copyset volume reweight` would gain space.', ({ issues }) => [
-    { value: Number(issues.some(({ code }) => code === 'volume.unbalanced')) },
-  ]);
-  gauge('copyset_work_waits_for_room', '1 if repair or other background work waits for room.', ({ issues }) => [
-    { value: Number(issues.some(({ code }) => code === 'volume.no_room')) },
-  ]);
-  own('copyset_volume_state', 'Always 1; the state is in the label.', ({ volumes }) =>
+  own('copyset_volume_bad_blocks', 'Blocks with an error of the disk in the last 30 days.', (status) =>
+    (status.volumes ?? []).map(({ id }) => ({
+      value: status.diskErrors?.find(({ volume }) => volume === id)?.errors ?? 0,
+      labels: { volume: id },
+    })),
+  );
+  own('copyset_volume_state', 'Always 1; the state is in the label.', ({ volumes = [] }) =>
     volumes.map(({ id, state, node }) => ({ value: 1, labels: { volume: id, state, ...(node && { node }) } })),
   );
 }

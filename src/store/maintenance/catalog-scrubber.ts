@@ -13,7 +13,6 @@ import type { Clock } from '../../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { Log } from '../../base/observe/log.ts';
-import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import { damageCodec, damageKey } from '../catalog/records/damage.ts';
 import { readRecord } from '../catalog/stored.ts';
 import type { Verification } from '../kv/verification.ts';
@@ -28,7 +27,6 @@ type CatalogScrubberOptions = {
   readonly jobs: Jobs;
   readonly clock: Clock;
   readonly log: Log;
-  readonly metrics: Metrics;
   readonly scrubPeriodMs: number;
 };
 
@@ -49,10 +47,11 @@ export class CatalogScrubber {
     this.#options = options;
     const { catalog, clock, scrubPeriodMs } = options;
     this.#times = new ScrubTimes('catalog scrub', { kv: catalog.kv, clock }, scrubPeriodMs);
-    // This metric does not come from the status, which a damaged record can make fail.
-    options.metrics.observed('copyset_catalog_damaged', '1 while damage to the catalog stops deletions.', () => [
-      { value: Number(this.#known.length > 0) },
-    ]);
+  }
+
+  /** Whether this node has found or read damage. It asks no catalog, which a damaged record can make fail. */
+  get knowsDamage(): boolean {
+    return this.#known.length > 0;
   }
 
   async round(call: CallOptions): Promise<void> {

@@ -68,8 +68,6 @@ export function observeTiers(tiers: readonly CacheTier[], metrics: Metrics): voi
   observe('hits', 'Blocks that the cache tier had.', (cache) => cache.usage().hits);
   observe('misses', 'Blocks that the cache tier did not have.', (cache) => cache.usage().misses);
   observe('failures', 'Failed calls and corrupt entries.', (cache) => cache.usage().failures);
-  observe('offline_servers', 'Servers that do not answer.', (cache) => cache.offline.length);
-  observe('read_only_servers', 'Servers that do not accept new data.', (cache) => cache.readOnly.length);
 }
 
 async function openTier(url: string, { clock, log, secret }: TierContext): Promise<CacheTier> {

@@ -71,9 +71,9 @@ export class Deletes {
   /** Waits until the home has dropped its log for the silent replica, or checks that it has not. */
   async checkLog(state: 'kept' | 'dropped'): Promise<void> {
     const { world, name } = this.#bucket;
-    const labels = [`bucket="${name}"`, `to="${this.#replica.name}"`, 'state="dropped"'];
+    const labels = [`bucket="${name}"`, 'code="replication.backlog_dropped"'];
     await eventually(world, `log that is ${state} for a silent site`, async () => {
-      const values = await metricOf(await readyNode(this.#home), 'copyset_link_backlog', ...labels);
+      const values = await metricOf(await readyNode(this.#home), 'copyset_issue', ...labels);
       return values.includes(1) === (state === 'dropped') ? undefined : `the metric of ${name} is [${values.join()}].`;
     });
   }

@@ -6,6 +6,7 @@ import { expect, test } from 'vitest';
 import { followAdvice } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
+import { issueCodesIn } from '../../support/exported-issues.ts';
 import { runCommand, runHere, runWithText } from '../../support/run-command.ts';
 import { backup, backupFolder, digestOf, failure, filesIn, objectsIn } from './support.ts';
 
@@ -95,7 +96,7 @@ test('the schedule backs up and drills, and reports an unreachable repository, d
 
   await rename(url, path('away'));
   expect(await runCommand(['backup', 'create', ...dir])).toMatchObject(failure(url));
-  expect(await metrics()).toContain('copyset_backup_failed{kind="backup"} 1');
+  expect(issueCodesIn(await metrics())).toContain('backup.failed');
   await rename(path('away'), url);
 
   using client = new S3Client(dev.ready);
@@ -112,7 +113,7 @@ test('the schedule backs up and drills, and reports an unreachable repository, d
   expect(await objectsIn(client, 'rest')).toEqual({ small: digestOf(small) });
   expect(await runCommand(['backup', 'verify', ...dir])).toMatchObject(failure('s3://models/large'));
   expect((await dev.status()).problems).toEqual([expect.stringMatching(/drill failed.*s3:\/\/models\/large/)]);
-  expect(await metrics()).toContain('copyset_backup_unreadable_objects{kind="drill"} 1');
+  expect(issueCodesIn(await metrics())).toContain('backup.drill_failed');
   await backup('create', ...dir);
   await expect.poll(async () => (await dev.status()).problems).toEqual([]);
   await backup('verify', ...from);

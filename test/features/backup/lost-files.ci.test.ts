@@ -3,6 +3,7 @@ import { readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { followAdvice, untilReported } from '../../support/advice.ts';
+import { issueCodesIn } from '../../support/exported-issues.ts';
 import { failure, startWithBackups } from './support.ts';
 
 async function filesOf(url: string, folder: string, start = ''): Promise<string[]> {
@@ -21,7 +22,7 @@ test('snapshots that share a lost catalog file are named, and the advice gives t
   const intact = await create();
   expect(await run('verify', '--at', damaged[0] ?? '')).toMatchObject(failure(`Snapshot ${damaged[0]} cannot`));
   expect(await run('prune')).toMatchObject(failure(`copyset backup rm ${damaged.join()} --force`));
-  expect(await metrics()).toContain('copyset_backup_failed{kind="prune"} 1');
+  expect(issueCodesIn(await metrics())).toContain('backup.prune_failed');
   await followAdvice('backup.prune_failed', site.directory, { choose: ['backup rm', 'backup prune'] });
   expect((await run('ls')).lines).toMatchObject([{ id: expect.stringContaining(intact) }]);
   expect((await run('verify')).code).toBe(0);

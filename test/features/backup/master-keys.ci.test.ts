@@ -3,6 +3,7 @@ import { copyFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { remedyByHand, untilReported } from '../../support/advice.ts';
+import { issueCodesIn } from '../../support/exported-issues.ts';
 import { runCommand, runHere, runWithText } from '../../support/run-command.ts';
 import { failure, startWithBackups } from './support.ts';
 
@@ -57,7 +58,7 @@ test('status, the metric and verify report a retired key that a backup needs', a
   expect((await run('verify', ...from, '--master-key-file', path('both'))).code).toBe(0);
   expect((await run('verify', '--master-key-file', path('both'))).code).toBe(2);
   expect((await runWithText(['backup', 'verify', ...from])).out).toMatch(new RegExp(`${old}.\n.*were not tried`));
-  expect(await metrics()).toContain('\ncopyset_backup_missing_keys 1\n');
+  expect(issueCodesIn(await metrics())).toContain('backup.key_missing');
   await remedyByHand('backup.key_missing', site.directory, () => copyFile(path('both'), keyFile));
   expect((await run('verify')).code).toBe(0);
 });

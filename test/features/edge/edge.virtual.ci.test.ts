@@ -69,7 +69,7 @@ test('eight cold readers fetch each block once, and the edge serves them again a
     expect.stringMatching(/cannot reach its upstream.*models +\d+ s old/s),
   ]);
   expect(await (await fetch(`${edge.status.metrics}/metrics`)).text()).toContain(
-    'copyset_edge_connected{edge="eight"} 0',
+    'copyset_issue{code="edge.upstream_failed",edge="eight",severity="problem"} 1',
   );
 
   edge.link.heal();
@@ -79,7 +79,7 @@ test('eight cold readers fetch each block once, and the edge serves them again a
     { name: 'eight', state: 'connected', budgetBytes: 64 * MiB },
   ]);
   expect(await (await fetch(`${(await site.admin.status()).metrics}/metrics`)).text()).toContain(
-    'copyset_edge_connected{edge="eight"} 1',
+    `copyset_edge_budget_bytes{edge="eight"} ${64 * MiB}`,
   );
 });
 

@@ -121,7 +121,8 @@ test.concurrent('a closed port fails a warmup, unless every member keeps all blo
   await using b = await addMember(a, 'b');
   await whenListed(b, 2);
   expect((await run('warmup s3://models/tiny --edge closed')).last?.error).toContain('cannot reach a');
-  await vi.waitFor(async () => expect(await scrape()).toContain('copyset_edge_unmet_pins{edge="closed"} 1'), patiently);
+  const sample = 'copyset_issue{code="edge.member_skipped",edge="closed",severity="warning"} 1';
+  await vi.waitFor(async () => expect(await scrape()).toContain(sample), patiently);
   expect((await run('warmup s3://models/tiny --edge closed --machines all')).code).toBe(0);
 });
 

@@ -3,6 +3,7 @@ import { readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { QueueConfiguration, S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
+import { issueCodesIn } from '../../support/exported-issues.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { hookArn, notifying, Receiver } from './receiver.ts';
@@ -169,7 +170,7 @@ describe('a server with a webhook', () => {
     expect(problems).toEqual([expect.stringMatching(/^Webhook hook has missed events from 20/)]);
     const scraped = await (await fetch(new URL('/metrics', metrics))).text();
     expect(scraped).toContain('copyset_webhook_dropped_events{webhook="hook"} 2');
-    expect(scraped).toContain('copyset_webhook_missed{webhook="hook"} 1');
+    expect(issueCodesIn(scraped)).toContain('webhook.missed_events');
     const { out } = await runWithText(['status', '--dir', site.directory], {}, true);
     expect(out).toContain('Webhook hook: no events wait; it has missed 2 events');
     expect(site.log.join()).not.toMatch(/token=1|p%40ss|whsec_/);

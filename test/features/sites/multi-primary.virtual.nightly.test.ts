@@ -127,7 +127,7 @@ test('both sites write during a partition, and their conflicts can be resolved a
   expect(await run(b, 'copyset conflicts s3://plain/a', true)).toMatch(/^s3:\/\/plain\/a b\n.*\n +winner +replica /);
   await expect.poll(() => run(b, 'copyset status', true)).toContain('Bucket versioned has 3 conflicts');
   const metrics = async () => await (await fetch(`${a.dev.ready.metrics}/metrics`)).text();
-  await expect.poll(metrics).toContain('copyset_conflicts{bucket="plain"} 2');
+  await expect.poll(metrics).toContain('copyset_issue{bucket="plain",code="replication.conflicts"');
 
   await remedyByHand('replication.conflicts', b.dir, async () => {
     for (const { key, restore, dismiss } of conflicts) await run(b, key === 'dismissed' ? dismiss : restore);

@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { parseExposition } from '../../../planner/exposition.ts';
+import { anchorsOf } from '../../../tools/docs/markdown.ts';
 import { freePort, kill } from '../../../tools/engines/child.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
 import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
@@ -20,7 +21,7 @@ type Panel = { readonly title: string; readonly targets: readonly { readonly exp
 type Dashboard = { readonly panels: readonly Panel[] };
 type Alerts = {
   readonly groups: readonly {
-    readonly rules: readonly { readonly alert?: string; readonly annotations: { readonly runbook: string } }[];
+    readonly rules: readonly { readonly alert: string; readonly annotations: { readonly runbook: string } }[];
   }[];
 };
 
@@ -31,53 +32,22 @@ const dashboard = JSON.parse(await readFile(join(root, 'deploy', 'monitoring', '
 const queries = dashboard.panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
 /** A healthy single server has no series of these metrics. */
 const siteMetrics = [
-  'copyset_target_state',
-  'copyset_target_lag_seconds',
-  'copyset_target_uncopied_objects',
-  'copyset_conflicts',
-  'copyset_mass_deletion_objects',
-  'copyset_lifecycle_behind',
-  'copyset_jobs_failing',
-  'copyset_checkpoint_troubled_runs',
-  'copyset_catalog_copy_age_seconds',
-  'copyset_catalog_member_up',
-  'copyset_catalog_member_damaged',
-  'copyset_catalog_member_foreign',
-  'copyset_catalog_quota_bytes',
-  'copyset_catalog_used_bytes',
-  'copyset_catalog_slow_disks',
-  'copyset_catalog_voters',
-  'copyset_catalog_wanted_voters',
   'copyset_node_up',
-  'copyset_node_lost',
-  'copyset_node_in_maintenance',
-  'copyset_node_slow',
-  'copyset_node_clock_skew_seconds',
   'copyset_survivable_node_failures',
-  'copyset_edge_connected',
   'copyset_edge_members',
-  'copyset_edge_unmet_pins',
   'copyset_edge_read_bytes',
   'copyset_edge_sent_bytes_total',
   'copyset_edge_used_bytes',
-  'copyset_edge_pinned_missing_bytes',
   'copyset_edge_saved_bytes',
-  'copyset_link_backlog',
   'copyset_link_state',
   'copyset_link_lag_seconds',
   'copyset_link_pending_bytes',
-  'copyset_link_pending_changes',
   'copyset_link_saved_bytes',
   'copyset_bucket_epoch',
-  'copyset_bucket_dropped',
-  'copyset_bucket_held',
   'copyset_standby_ready',
   'copyset_arbiter_up',
   'copyset_unreplicated_versions',
-  'copyset_verification_differences',
-  'copyset_verification_overdue',
   'copyset_site_received_bytes',
-  'copyset_site_clock_skew_seconds',
 ];
 let folder: string;
 let dev: DevProcess;
@@ -200,21 +170,24 @@ describe.skipIf(noServer !== undefined)(
       await nodes[0]?.client.createBucket('bucket');
       await nodes[2]?.stop();
       await nodes[0]?.client.put('bucket', 'key', randomBytes(100_000));
+      // These alerts depend on the disk of the machine that runs the test.
+      const ofMachine = 'Copyset(VolumeNearlyFull|VolumeNoRoom|NodeSystemDiskLow)';
       const alerts = async () =>
-        (await prometheus.series('ALERTS{alertname!="CopysetVolumeNearlyFull"}'))
-          .map(({ metric }) => metric.alertname)
-          .toSorted();
-      await expect.poll(alerts, waiting).toEqual(['CopysetNoSpareNode', 'CopysetNodeDown']);
+        (await prometheus.series(`ALERTS{alertname!~"${ofMachine}"}`)).map(({ metric }) => metric.alertname).toSorted();
+      // The test's etcd has one member, which is a warning from the start.
+      await expect
+        .poll(alerts, waiting)
+        .toEqual(['CopysetCatalogNoRedundancy', 'CopysetNoSpareNode', 'CopysetNodeDown']);
+      expect(await panel('Problems')).toEqual([1]);
     });
   },
 );
 
-test('every alert has a section that says what to do', async () => {
+test('every alert has a name of its own, and a section that says what to do', () => {
   const alerts = (parse(rules) as Alerts).groups.flatMap((group) => group.rules);
-  const page = await readFile(join(root, 'docs', 'operating', 'alerts.md'), 'utf8');
-  for (const { alert, annotations } of alerts) {
-    if (alert === undefined) continue;
-    expect(annotations.runbook).toBe(`/usr/share/doc/copyset/docs/operating/alerts.md#${alert.toLowerCase()}`);
-    expect(page).toContain(`\n## ${alert}\n`);
-  }
+  expect(new Set(alerts.map(({ alert }) => alert)).size).toBe(alerts.length);
+  const sections = ['docs/operating/alerts.md', 'docs/reference/status-codes.md'].flatMap((page) =>
+    anchorsOf(page).map((anchor) => `/usr/share/doc/copyset/${page}#${anchor}`),
+  );
+  expect(alerts.filter(({ annotations }) => !sections.includes(annotations.runbook))).toEqual([]);
 });

@@ -1,8 +1,6 @@
 /** Replication with many buckets, busy buckets, and records that outgrow their space in the catalog. */
 import { expect, test, vi } from 'vitest';
-import type { Sample } from '../../../src/base/observe/metrics/metrics.ts';
 import { dayMs } from '../../../src/base/units.ts';
-import { defineBacklogs } from '../../../src/features/sites/admin/metrics/link-metrics.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
 import { allLogBatches } from '../../../src/store/catalog/records/bucket-log.ts';
@@ -24,13 +22,6 @@ async function warnings(sites: Story) {
 
 async function warningText(sites: Story): Promise<string> {
   return (await warnings(sites)).issues.map(({ message }) => message).join(' ');
-}
-
-async function backlogSamples(sites: Story) {
-  const status = { replication: await sites.replication().status() };
-  const samples: Sample[] = [];
-  defineBacklogs((_name, _help, read) => samples.push(...read(status)));
-  return samples;
 }
 
 async function undoAll(sites: Story) {
@@ -166,15 +157,12 @@ test('both sites say that tombstones were dropped, until the replica has rejoine
     for (let at = 0; at < 12; at++) await sites.put(longKey(0));
     await untilWarned(sites, 'has dropped tombstones');
     sites.heal();
-    const labels = { bucket, from: 'a', to: 'b', state: 'dropped' };
-    expect(await backlogSamples(sites)).toContainEqual({ value: 1, labels });
     expect(await sites.stoppedIn('b')).toContain('It was probably deleted');
     const rejoin = async () => {
       await sites.replication('b').rejoin(bucket);
       await allInSync(sites);
     };
     await remedyByHand('replication.backlog_dropped', () => warnings(sites), rejoin);
-    expect(await backlogSamples(sites)).not.toContainEqual({ value: 1, labels });
   }));
 
 test('objects whose tombstones were dropped are restored only by force', () =>

@@ -9,6 +9,7 @@ import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { locksAt, putFenced } from '../../clients/locks/support.ts';
 import { backupFlags } from '../../features/backup/support.ts';
 import { expectDiagnosis, followAdvice } from '../../support/advice.ts';
+import { issueCodesIn } from '../../support/exported-issues.ts';
 import { runCommand, runHere, runWithText } from '../../support/run-command.ts';
 import { ServedSite } from '../cluster/served-site.ts';
 import { countCopies, dumpPostgres, eagerCollection, expectObjects, put, run } from './old-catalog.ts';
@@ -65,7 +66,7 @@ test.skipIf(missing !== undefined)(
     expect(await putFenced(at(), dumped)).toBe(503);
     const inNode = ['--dir', node.directory];
     expect((await node.status()).problems[0]).toContain('copyset catalog accept-old');
-    expect(await (await fetch(`${node.metrics}/metrics`)).text()).toContain('copyset_catalog_old 1');
+    expect(issueCodesIn(await (await fetch(`${node.metrics}/metrics`)).text())).toContain('catalog.old');
     const [, accept] = await expectDiagnosis('old', node.directory);
     expect(accept?.command).toBe(`copyset catalog accept-old --dir ${node.directory}`);
     const [lost, asked] = await Promise.all([

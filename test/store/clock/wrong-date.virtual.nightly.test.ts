@@ -10,6 +10,7 @@ import { hookArn } from '../../features/events/receiver.ts';
 import { followAdvice, remedyByHand, untilReported } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
 import { type DevProcess, startDev } from '../../support/dev-process.ts';
+import { issueCodesIn } from '../../support/exported-issues.ts';
 import { runHere } from '../../support/run-command.ts';
 import { bucket, configure, countDated, createDatedBucket, runPass, waiting, writeDated } from './dated-objects.ts';
 import { WallClock } from './wall-clock.ts';
@@ -63,7 +64,7 @@ test('a year ahead ends nothing until it is confirmed, and a year back makes not
   await client.put(bucket, 'ahead', Buffer.from('requests continue'));
   expect((await fetch(`${metrics}/readyz`)).status).toBe(200);
   expect(await status()).toMatchObject({ safety: 'safe', webhooks: [{ dropped: 0 }] });
-  expect(await (await fetch(`${metrics}/metrics`)).text()).toContain('\ncopyset_date_unconfirmed 1\n');
+  expect(issueCodesIn(await (await fetch(`${metrics}/metrics`)).text())).toContain('clock.ahead');
   expect(await runHere('clock', 'confirm', today, '--dir', directory)).toMatchObject({
     err: expect.stringContaining('The date was not confirmed'),
   });
@@ -109,5 +110,5 @@ test('backups continue after a date in the future, and their age is right while 
   const backup = await startWithBackups(72);
   await expect.poll(backup, waiting).toMatchObject({ error: expect.any(String), isOverdue: true });
   expect(hoursAgo((await backup())?.lastGoodMs)).toBe(48);
-  expect(await (await fetch(metricsUrl)).text()).toContain('copyset_backup_overdue{kind="backup"} 1');
+  expect(issueCodesIn(await (await fetch(metricsUrl)).text())).toContain('backup.failed');
 });

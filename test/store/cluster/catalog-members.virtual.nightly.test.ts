@@ -3,6 +3,7 @@ import { describe, expect, test, vi } from 'vitest';
 import { readSiteState } from '../../../src/store/catalog/nodes.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { remedyByHand } from '../../support/advice.ts';
+import { issueCodesIn } from '../../support/exported-issues.ts';
 import { killEtcd, restoreSnapshot, saveSnapshot } from '../../virtual/etcd/etcd.ts';
 import { type StoryMachine, VirtualNetwork } from '../../virtual/stories/network.ts';
 import { etcdMembers, launchEtcd } from './machines/databases.ts';
@@ -45,7 +46,7 @@ describe('the members of the catalog', () => {
           problems: { length: 1 },
         });
       const metrics = async () => (await fetch(`${b.metrics}/metrics`)).text();
-      await expect.poll(metrics, waiting).toContain('copyset_catalog_member_up{member="db3"} 0');
+      await expect.poll(() => metrics().then(issueCodesIn), waiting).toContain('catalog.member_down');
       for (const directory of [b.directory, `${site.folder}/stopped`])
         expect((await commandOn({ ...b, directory }, 'doctor', '--catalog', catalog)).text).toContain(
           'Member db3 of etcd',

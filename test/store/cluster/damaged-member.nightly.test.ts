@@ -9,6 +9,7 @@ import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts
 import { startEtcdCluster, whyNoEtcdCluster } from '../../../tools/engines/etcd-cluster.ts';
 import { remedyByHand, untilReported } from '../../support/advice.ts';
 import { flipBitInEtcd } from '../../support/etcd-damage.ts';
+import { issueCodesIn } from '../../support/exported-issues.ts';
 import { commandOn, untilSettled, waiting } from './operated-site.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
@@ -76,7 +77,7 @@ describe.skipIf(missing !== undefined)('a damaged member', { timeout: 300_000 },
     for (const each of [node, nodes[1], await start(2)])
       await expect.poll(() => each.status(), waiting).toMatchObject(reported);
     const metrics = async () => (await fetch(`${node.metrics}/metrics`)).text();
-    await expect.poll(metrics, waiting).toContain('copyset_catalog_member_damaged{member="db1"} 1');
+    await expect.poll(() => metrics().then(issueCodesIn), waiting).toContain('catalog.member_damaged');
     await remedyByHand('catalog.member_damaged', node.directory, () => members[0].replace(members[1]));
     await untilSettled(node, { problems: [], survives: { nodesForReads: 1 } });
     expect(await commandOn(node, 'catalog', 'verify')).toMatchObject({ code: 0 });

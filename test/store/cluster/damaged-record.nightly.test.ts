@@ -5,6 +5,7 @@ import pg from 'pg';
 import { expect, test } from 'vitest';
 import { postgres, whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { followAdvice, untilReported } from '../../support/advice.ts';
+import { issueCodesIn } from '../../support/exported-issues.ts';
 import { commandOn, untilSettled, waiting } from './operated-site.ts';
 import { ServedSite } from './served-site.ts';
 
@@ -47,7 +48,7 @@ test.skipIf(missing !== undefined)(
     [node] = await Promise.all([site.start('a', { args }), site.start('b', { args })]);
     expect((await node.status()).summary).toContain('The catalog is damaged');
     const metrics = async () => (await fetch(`${node.metrics}/metrics`)).text();
-    await expect.poll(metrics, waiting).toContain('copyset_catalog_damaged 1\n');
+    await expect.poll(() => metrics().then(issueCodesIn), waiting).toContain('catalog.damaged');
     await followAdvice('catalog.damaged', node.directory, { before: () => flip('key') });
     expect((await node.client.get('models', name))?.body.equals(body)).toBe(true);
 

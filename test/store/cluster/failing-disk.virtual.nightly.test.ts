@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import type { VolumeStatus } from '../../../src/clients/admin/contract.ts';
 import { followAdvice } from '../../support/advice.ts';
+import { issueCodesIn } from '../../support/exported-issues.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { copiesOn, flipByte } from '../../support/segment-frames.ts';
 import { waiting } from './operated-site.ts';
@@ -39,7 +40,7 @@ test('a disk whose errors grow is drained, and an operator can undo that', async
   await expect.poll(states, waiting).toEqual([...Array.from({ length: 5 }, () => 'active'), 'drained']);
   await expect.poll(status, waiting).toMatch(new RegExp(`Warnings: .*The store is taking volume ${disk.name} at `));
   const scrape = async () => (await fetch(`${metrics}/metrics`)).text();
-  await expect.poll(scrape, waiting).toContain(`copyset_volume_failing{volume="${disk.id}"} 1\n`);
+  await expect.poll(() => scrape().then(issueCodesIn), waiting).toContain('volume.failing');
   for (const [key, body] of objects)
     await expect.poll(async () => (await asked.s3.get('models', key))?.body.equals(body), waiting).toBe(true);
 

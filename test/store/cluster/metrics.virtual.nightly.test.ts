@@ -21,7 +21,6 @@ test('each node exports its own volumes, and three nodes export the site, also w
     for (const { own, samples, named } of scrapes) {
       expect(new Set(samples.flatMap(({ labels }) => labels.volume ?? []))).toEqual(own);
       expect(named('copyset_volume_free_bytes')).toHaveLength(own.size);
-      expect(named('copyset_encryption_key_problems')).toHaveLength(1);
     }
     const counts = scrapes.map(({ named }) => named('copyset_node_up').length);
     expect(counts.toSorted((left, right) => left - right)).toEqual([0, 4, 4, 4]);
@@ -36,7 +35,8 @@ test('each node exports its own volumes, and three nodes export the site, also w
     return [
       of('copyset_node_up').map(({ value }) => value),
       of('copyset_volume_state').map(({ labels }) => labels.state),
+      of('copyset_issue').map(({ labels }) => labels.code),
     ];
   };
-  await expect.poll(aboutReporter, slowly).toEqual([[0], ['gone', 'gone']]);
+  await expect.poll(aboutReporter, slowly).toEqual([[0], ['gone', 'gone'], ['node.down']]);
 });

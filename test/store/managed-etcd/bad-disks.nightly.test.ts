@@ -8,6 +8,7 @@ import { readSiteFile } from '../../../src/store/startup/site/site-file.ts';
 import { expectDiagnosis, remedyByHand, untilReported } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
 import { CopysetProgram, launchDev, whenReady } from '../../support/dev-process.ts';
+import { issueCodesIn } from '../../support/exported-issues.ts';
 import { PrivateDisks, whyNoPrivateDisks } from '../../support/private-disks.ts';
 import { type Machine, ManagedSite, runHere } from './managed-site.ts';
 import { bucket, clientOf, fillCatalog, untilVoters } from './members-support.ts';
@@ -100,7 +101,7 @@ test('a full system disk is announced, is named as the cause, and keeps its memb
   const { member } = await readSiteFile(directory);
   await disks.fill(c.directory, 100 * MiB);
   const { metrics } = await connectAdmin(directory).status();
-  expect(await (await fetch(new URL('/metrics', metrics))).text()).toContain('\ncopyset_system_disk_low 1');
+  expect(issueCodesIn(await (await fetch(new URL('/metrics', metrics))).text())).toContain('node.system_disk_low');
   await remedyByHand('node.system_disk_low', a.directory, () => disks.empty(c.directory));
 
   await disks.fill(c.directory);

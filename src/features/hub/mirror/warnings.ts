@@ -11,7 +11,7 @@ export function mirrorWarnings(mirror: MirrorStatus, buckets: readonly BucketRec
 }
 
 function outageWarnings(mirror: MirrorStatus, buckets: readonly BucketRecord[]): Issue[] {
-  const { bucket, lastRequest } = mirror;
+  const { bucket } = mirror;
   const about = { buckets: [bucket] };
   if (!buckets.some(({ name }) => name === bucket)) {
     const missing = 'The bucket for the mirror does not exist.';
@@ -19,9 +19,14 @@ function outageWarnings(mirror: MirrorStatus, buckets: readonly BucketRecord[]):
       issue('mirror.no_bucket', about, (offer) => `${missing} Create it with ${offer(`copyset mb s3://${bucket}`)}.`),
     ];
   }
+  return upstreamWarnings(mirror);
+}
+
+/** Each node knows only its own requests to the upstream. */
+export function upstreamWarnings({ bucket, lastRequest }: MirrorStatus): Issue[] {
   if (lastRequest?.error === undefined) return [];
   const message = `The upstream hub has failed, so bucket ${bucket} serves only what it has. ${lastRequest.error}.`;
-  return [issue('mirror.upstream_failed', about, message)];
+  return [issue('mirror.upstream_failed', { buckets: [bucket] }, message)];
 }
 
 /** Each namespace has its own warning, because one command for several would decide the same for all of them. */

@@ -21,7 +21,7 @@ import { type ConflictCounter, conflictWarnings } from './conflicts.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
 import type { AdminParts } from './parts.ts';
-import { describeUnreplicated, judgeRoles } from './role-problems.ts';
+import { arbiterProblems, describeUnreplicated, judgeRoles } from './role-problems.ts';
 
 /** Every scrape of the metrics counts the versions again, so it counts only this many in each bucket. */
 const maxCounted = 1_000;
@@ -77,12 +77,13 @@ export async function groupHealth(
   };
 }
 
-/** Reports whether this node can do its part in the group and reach the arbiter. No other node knows that. */
+/** Reports whether this node can do its part in the group, and reach the other sites and the arbiter. */
 export async function ownHealth({ sites, arbiter }: AdminParts, options: CallOptions): Promise<Report> {
   const group = await sites.group.status(options);
+  const ofArbiter = arbiter?.status();
   return {
-    fields: { arbiter: arbiter?.status(), receivedBytes: Object.fromEntries(sites.replication.receivedBytes()) },
-    issues: (group?.issues ?? []).filter(({ code }) => code === 'site.failed'),
+    fields: { arbiter: ofArbiter, receivedBytes: Object.fromEntries(sites.replication.receivedBytes()) },
+    issues: [...(group?.issues ?? []), ...arbiterProblems(ofArbiter)],
   };
 }
 

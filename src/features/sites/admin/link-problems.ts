@@ -14,7 +14,7 @@ import {
 } from '../../../clients/admin/replication-status.ts';
 import { noOutages, type Outages } from './outage-problems.ts';
 
-/** A replica that is further behind is a problem. The alert CopysetReplicationLag has the same limit. */
+/** A replica that is further behind is a problem. */
 const maxLagMs = 15 * 60_000;
 /** Each stopped link has its own remedy. Only this many are listed, so that the status stays readable. */
 const maxListed = 5;

@@ -52,7 +52,7 @@ export function judgeRoles(replication: Buckets, { self, arbiter, outages = noOu
       ...byStandby(unprotected.filter((each) => !blocked.includes(each))).map(([site, buckets]) =>
         describeUnprotected(site, buckets),
       ),
-      ...(arbiter?.failure === undefined ? [] : [describeArbiter(arbiter.url, arbiter.failure)]),
+      ...arbiterProblems(arbiter),
     ],
   };
 }
@@ -120,13 +120,13 @@ function andOthers(buckets: Buckets): string {
   return buckets.length === 1 ? '' : ', and do the same for the other buckets';
 }
 
-function describeArbiter(url: string, failure: string): Issue {
-  return issue(
-    'arbiter.failed',
-    {},
+export function arbiterProblems(arbiter: ArbiterStatus | undefined): Issue[] {
+  if (arbiter?.failure === undefined) return [];
+  const { url, failure } = arbiter;
+  const message =
     `The arbiter ${url} cannot be used: ${failure.replace(/\.$/, '')}. Reads and writes continue, but no bucket ` +
-      'fails over by itself. Check that the database runs, the address and the password in `arbiter`, and firewalls.',
-  );
+    'fails over by itself. Check that the database runs, the address and the password in `arbiter`, and firewalls.';
+  return [issue('arbiter.failed', {}, message)];
 }
 
 /** Such writes are a warning and no problem, because the replication works and nothing more can be lost. */

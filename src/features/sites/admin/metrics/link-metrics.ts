@@ -3,9 +3,7 @@
 import type { OwnStatus } from '../../../../api/admin/own-status.ts';
 import { inSeconds, type StatusGauge } from '../../../../api/admin/status-gauge.ts';
 import type { Clock } from '../../../../base/clock.ts';
-import type { StoreStatus } from '../../../../clients/admin/contract.ts';
 import { type BucketLink, lagMsOf, linksOf } from '../../../../clients/admin/replication-status.ts';
-import type { LastVerification } from '../../../../clients/admin/verification.ts';
 
 export function defineLinks(gauge: StatusGauge, own: StatusGauge<OwnStatus>, clock: Clock): void {
   const each = (name: string, help: string, read: (link: BucketLink) => number | undefined) =>
@@ -37,36 +35,16 @@ export function defineLinks(gauge: StatusGauge, own: StatusGauge<OwnStatus>, clo
   );
 }
 
-/** Only the source of a link knows what it keeps for the reader. */
-export function defineBacklogs(gauge: StatusGauge<Pick<StoreStatus, 'replication'>>): void {
-  const help = 'Always 1; the log or the tombstones that the replica lacks are close to a limit, or were dropped.';
-  gauge('copyset_link_backlog', help, ({ replication = [] }) =>
-    replication.flatMap(({ bucket, links, issues }) =>
-      links.flatMap(({ from, to }) =>
-        (['large', 'dropped'] as const)
-          .filter((state) =>
-            issues.some(({ code, about }) => code === `replication.backlog_${state}` && about.site === to),
-          )
-          .map((state) => ({ value: 1, labels: { bucket, from, to, state } })),
+/** A replica and its home report the same verification. */
+export function defineVerifications(gauge: StatusGauge): void {
+  const help = 'When the replica was last compared with its home.';
+  gauge('copyset_verification_timestamp_seconds', help, ({ replication = [] }) =>
+    replication.flatMap(({ bucket, verifications = [] }) =>
+      verifications.flatMap(({ replica, endedAtMs }) =>
+        endedAtMs === undefined ? [] : [{ value: endedAtMs / 1000, labels: { bucket, replica } }],
       ),
     ),
   );
-}
-
-/** A replica and its home report the same verification. */
-export function defineVerifications(gauge: StatusGauge): void {
-  const each = (name: string, help: string, read: (last: LastVerification) => number | undefined) =>
-    gauge(`copyset_verification_${name}`, help, ({ replication = [] }) =>
-      replication.flatMap(({ bucket, verifications = [] }) =>
-        verifications.flatMap((last) => {
-          const value = read(last);
-          return value === undefined ? [] : [{ value, labels: { bucket, replica: last.replica } }];
-        }),
-      ),
-    );
-  each('timestamp_seconds', 'When the replica was last compared with its home.', (last) => inSeconds(last.endedAtMs));
-  each('differences', 'The differences that the last verification has left.', ({ differences }) => differences);
-  each('overdue', '1 if no verification has ended for two periods.', ({ isOverdue }) => (isOverdue ? 1 : 0));
 }
 
 /** Every site of a bucket reports the roles as it knows them. */
@@ -76,16 +54,6 @@ export function defineRoles(gauge: StatusGauge, own: StatusGauge<OwnStatus>): vo
     'Increases with every forced failover; the home is in the label.',
     ({ replication = [] }) =>
       replication.map(({ bucket, home, epoch }) => ({ value: epoch, labels: { bucket, home } })),
-  );
-  gauge('copyset_bucket_held', 'Always 1; the label says why this home accepts no writes.', ({ replication = [] }) =>
-    replication.flatMap(({ bucket, hold }) =>
-      hold === undefined ? [] : [{ value: 1, labels: { bucket, reason: hold } }],
-    ),
-  );
-  gauge(
-    'copyset_bucket_dropped',
-    'Always 1; the copy is read-only, because it is no longer replicated.',
-    ({ dropped = [] }) => dropped.map(({ bucket }) => ({ value: 1, labels: { bucket } })),
   );
   gauge('copyset_standby_ready', '1 if the standby has every write that was acknowledged.', ({ replication = [] }) =>
     replication.flatMap(({ bucket, standby }) =>

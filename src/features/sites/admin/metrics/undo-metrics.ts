@@ -8,9 +8,4 @@ export function defineUndo(gauge: StatusGauge): void {
     gauge(name, help, ({ kept = [] }) => kept.map((each) => ({ value: read(each), labels: { bucket: each.bucket } })));
   each('copyset_undo_kept_versions', 'Deleted versions that this site can restore.', ({ versions }) => versions);
   each('copyset_undo_kept_bytes', 'The size of the deleted versions that this site keeps.', ({ bytes }) => bytes);
-  each(
-    'copyset_mass_deletion_objects',
-    'Objects that the bucket has lost in a mass deletion; otherwise 0.',
-    ({ massDeletion }) => massDeletion?.objects ?? 0,
-  );
 }
