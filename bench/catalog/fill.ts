@@ -7,7 +7,6 @@
 import { nameOfDigest } from '../../src/base/block-name.ts';
 import { hex } from '../../src/base/bytes.ts';
 import { steadyClock, systemClock } from '../../src/base/clock.ts';
-import { hashAlgorithms } from '../../src/base/hash.ts';
 import { Jobs } from '../../src/base/jobs/jobs.ts';
 import { silentLog } from '../../src/base/observe/log.ts';
 import { systemRandom } from '../../src/base/random.ts';
@@ -111,7 +110,7 @@ function* interleaved(from: number, to: number): Generator<number> {
 /** The record that a PUT of a small object creates. */
 export function versionAt(number: number, classId: number): NewVersion {
   const digest = systemRandom.bytes(32);
-  const block = { name: nameOfDigest(digest, hashAlgorithms.blake3), bytes: objectBytes };
+  const block = { name: nameOfDigest(digest), bytes: objectBytes };
   const headers = { contentType: 'application/octet-stream', metadata: {} };
   const content = { classId, blocks: [block] };
   const etag = hex(digest.subarray(0, 16));

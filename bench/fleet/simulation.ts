@@ -37,7 +37,7 @@ export async function simulateLoad(scenario: Scenario): Promise<Load> {
   const time = new SimTime();
   const clock = time.clock();
   const contents = Array.from({ length: scenario.blocks }, (_, at) => utf8(`block ${at}`));
-  const model = new Map(contents.map((content) => [nameBlock([content], 'sha256'), content]));
+  const model = new Map(contents.map((content) => [nameBlock([content]), content]));
   const site = new SimulatedLink(clock, scenario.bytesPerSecond);
   const world: World = { ...scenario, clock, site, model, members: new Map() };
   const names = Array.from({ length: scenario.edges }, (_, at) => `gpu${at + 1}`);

@@ -13,13 +13,13 @@ import { hex, utf8 } from './bytes.ts';
 
 /** Only three names, so that class and fragment often decide the order. */
 const address: fc.Arbitrary<BlockAddress> = fc.record({
-  name: fc.constantFrom('a', 'b', 'c').map((text) => nameBlock([utf8(text)], 'blake3')),
+  name: fc.constantFrom('a', 'b', 'c').map((text) => nameBlock([utf8(text)])),
   classId: fc.nat({ max: 0xffff }),
   fragment: fc.nat({ max: 0xff }),
 });
 
 test('an address is encoded as name, class and fragment in 36 bytes', () => {
-  const one = { name: nameBlock([], 'blake3'), classId: 0x0102, fragment: 3 };
+  const one = { name: nameBlock([]), classId: 0x0102, fragment: 3 };
   expect(hex(encodeAddress(one))).toBe(`${one.name}010203`);
   expect(encodeAddress(one)).toHaveLength(blockAddressBytes);
 });

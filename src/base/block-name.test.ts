@@ -1,40 +1,31 @@
-import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
+  type BlockName,
   decodeBlockName,
   digestOf,
   encodeBlockName,
+  hasName,
   nameBlock,
-  nameHash,
-  nameOfDigest,
   parseBlockName,
   partitionCount,
   partitionOf,
 } from './block-name.ts';
 import { compareBytes, utf8 } from './bytes.ts';
 
-const name = fc.uint8Array({ maxLength: 100 }).map((bytes) => nameBlock([bytes], 'sha256'));
+const name = fc.uint8Array({ maxLength: 100 }).map((bytes) => nameBlock([bytes]));
 
-test('the name of "abc" is its SHA-256 and the algorithm byte 0x12', () => {
-  const digest = 'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad';
-  expect(nameBlock([utf8('abc')], 'sha256')).toBe(`${digest}12`);
-  expect(digestOf(nameBlock([utf8('a'), utf8('bc')], 'sha256'))).toBe(digest);
+const digest = '6437b3ac38465133ffb63b75273a8db548c558465d79db03fd359c6cd5bd9d85';
+
+test('the name of "abc" is its BLAKE3 hash and the algorithm byte 0x1e', () => {
+  expect(nameBlock([utf8('abc')])).toBe(`${digest}1e`);
+  expect(digestOf(nameBlock([utf8('a'), utf8('bc')]))).toBe(digest);
 });
 
-test('a name contains its hash algorithm', () => {
-  expect(nameHash(nameBlock([utf8('abc')], 'sha256'))).toBe('sha256');
-  expect(nameHash(nameBlock([utf8('abc')], 'blake3'))).toBe('blake3');
-  expect(nameHash(nameOfDigest(new Uint8Array(32), 0x80))).toBeUndefined();
-});
-
-test('the name equals the output of sha256sum, for any division into pieces', () => {
-  fc.assert(
-    fc.property(fc.array(fc.uint8Array()), (pieces) => {
-      const expected = createHash('sha256').update(Buffer.concat(pieces)).digest('hex');
-      expect(digestOf(nameBlock(pieces, 'sha256'))).toBe(expected);
-    }),
-  );
+test('a name with another algorithm is refused, not compared', () => {
+  expect(hasName([utf8('abc')], `${digest}1e` as BlockName)).toBe(true);
+  expect(hasName([utf8('abd')], `${digest}1e` as BlockName)).toBe(false);
+  expect(() => hasName([utf8('abc')], `${digest}12` as BlockName)).toThrow('another hash than BLAKE3');
 });
 
 test('names can be decoded again; text and bytes sort alike', () => {
@@ -59,7 +50,7 @@ test('the partition is the first ten bits, so names sort by partition', () => {
 });
 
 test('only 66 lower-case hex digits are a valid name', () => {
-  const text: string = nameBlock([], 'sha256');
+  const text: string = nameBlock([]);
   expect(parseBlockName(text)).toBe(text);
   for (const wrong of ['', text.slice(1), `${text}0`, text.toUpperCase(), `${text}\n`]) {
     expect(parseBlockName(wrong)).toBeUndefined();

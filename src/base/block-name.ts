@@ -4,7 +4,7 @@
  */
 import { hex, writeHex } from './bytes.ts';
 import { CopysetError } from './errors.ts';
-import { digestBytes, hashAlgorithms, type NameHash, nameDigest, nameHashOf } from './hash.ts';
+import { blake3, digestBytes } from './hash.ts';
 import type { Branded } from './ids.ts';
 
 export type BlockName = Branded<string, 'BlockName'>;
@@ -12,13 +12,29 @@ export type BlockName = Branded<string, 'BlockName'>;
 export const blockNameBytes = digestBytes + 1;
 export const partitionCount = 1024;
 
+/** The algorithm byte of every name. It is the multihash code of BLAKE3. */
+export const nameAlgorithm = 0x1e;
+const nameEnding = nameAlgorithm.toString(16);
+
 /** The name of the content in `pieces`. */
-export function nameBlock(pieces: readonly Uint8Array[], hash: NameHash): BlockName {
-  return nameOfDigest(nameDigest(hash, pieces), hashAlgorithms[hash]);
+export function nameBlock(pieces: readonly Uint8Array[]): BlockName {
+  return nameOfDigest(blake3(pieces));
 }
 
-export function nameOfDigest(digest: Uint8Array, algorithm: number): BlockName {
-  return (hex(digest) + algorithm.toString(16).padStart(2, '0')) as BlockName;
+export function nameOfDigest(digest: Uint8Array): BlockName {
+  return (hex(digest) + nameEnding) as BlockName;
+}
+
+/** Whether the content in `pieces` has this name. Throws like `requireKnownName`. */
+export function hasName(pieces: readonly Uint8Array[], name: BlockName): boolean {
+  requireKnownName(name);
+  return nameBlock(pieces) === name;
+}
+
+/** Throws `format.unknown_version` if the name has another algorithm, so that its block is never taken for damaged. */
+export function requireKnownName(name: BlockName): void {
+  if (name.endsWith(nameEnding)) return;
+  throw new CopysetError('format.unknown_version', `block ${name} is named by another hash than BLAKE3`);
 }
 
 export function encodeBlockName(name: BlockName): Uint8Array {
@@ -44,22 +60,7 @@ export function shareOfNamesBefore(name: BlockName): number {
   return Number.parseInt(name.slice(0, 12), 16) / 2 ** 48;
 }
 
-/** The algorithm of the name; undefined if this version does not know it. */
-export function nameHash(name: BlockName): NameHash | undefined {
-  return nameHashOf(Number.parseInt(name.slice(digestBytes * 2), 16));
-}
-
-/** Like `nameHash`, but throws `format.unknown_version` if this version does not know the algorithm. */
-export function knownNameHash(name: BlockName): NameHash {
-  const hash = nameHash(name);
-  if (hash !== undefined) return hash;
-  throw new CopysetError(
-    'format.unknown_version',
-    `block ${name} uses a hash algorithm that this version does not support`,
-  );
-}
-
-/** The digest as `b3sum` or `sha256sum` prints it. */
+/** The digest as `b3sum` prints it. */
 export function digestOf(name: BlockName): string {
   return name.slice(0, digestBytes * 2);
 }

@@ -2,6 +2,7 @@
  * The format levels that this program can use. Data directories, volumes, catalogs and backups state their level, and
  * are refused before anything is written to them if it is outside this range. See docs/decisions/format-levels.md.
  */
+import { nameAlgorithm } from './block-name.ts';
 import { CopysetError } from './errors.ts';
 
 /** The level of new stores, and the lowest that is accepted. It never changes once a version has been published. */
@@ -30,4 +31,11 @@ export function requireFormatLevel(level: number | undefined, what: string, kind
     const problem = `${what} has format level ${level}; this program supports levels up to ${supportedFormatLevel}`;
     throw new CopysetError('format.unknown_version', problem);
   }
+}
+
+/** Throws `format.unknown_version` unless `algorithm` is the multihash code of BLAKE3. */
+export function requireNameAlgorithm(algorithm: number, what: string, kind: keyof typeof remedies): void {
+  if (algorithm === nameAlgorithm) return;
+  const problem = `${what} names its blocks by another hash than BLAKE3, so this program cannot read it`;
+  throw new CopysetError('format.unknown_version', `${problem}. It was not changed. ${remedies[kind]}`);
 }

@@ -9,7 +9,6 @@ import {
   type Crc,
   crc32,
   crc32c,
-  nameHashOf,
   nativeBlake3,
   nativeCrcs,
   sha256,
@@ -116,10 +115,6 @@ describe.each(blake3Forms)('BLAKE3, %s', (_, digest) => {
       }),
     );
   });
-});
-
-test('a hash algorithm is found by its multihash code', () => {
-  expect([0x12, 0x1e, 0x80].map(nameHashOf)).toEqual(['sha256', 'blake3', undefined]);
 });
 
 test('SHA-256 of pieces equals that of the whole', () => {

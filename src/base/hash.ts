@@ -1,7 +1,7 @@
 /**
- * The hash functions that name and check data. Blocks are named by BLAKE3 (10 GB/s per core natively, 0.8 in WASM) or
- * SHA-256 (2 GB/s). Chunks are checked by CRC-32 (14 GB/s), headers and small records by CRC32C (RFC 3720 B.4). The
- * native packages are optional: without them `node:zlib` computes CRC-32, and WASM code computes BLAKE3 and CRC32C.
+ * The hash functions that name and check data. Blocks are named by BLAKE3 (10 GB/s per core natively, 0.8 in WASM).
+ * Chunks are checked by CRC-32 (14 GB/s), headers and small records by CRC32C (RFC 3720 B.4). The native packages
+ * are optional: without them `node:zlib` computes CRC-32, and WASM code computes BLAKE3 and CRC32C.
  */
 import { createHash, createHmac, type Hash, hash, timingSafeEqual } from 'node:crypto';
 import { createRequire } from 'node:module';
@@ -9,12 +9,6 @@ import { crc32 as zlibCrc32 } from 'node:zlib';
 import { createBLAKE3, createCRC32, type IHasher } from 'hash-wasm';
 import { asBuffer, totalBytes, writeHex } from './bytes.ts';
 import type { Hasher } from './hasher.ts';
-
-/** Multihash codes, frozen in the disk format. 0x80 and above are reserved for keyed variants. */
-export const hashAlgorithms = { sha256: 0x12, blake3: 0x1e } as const;
-
-/** The algorithm of a block name. */
-export type NameHash = keyof typeof hashAlgorithms;
 
 export const digestBytes = 32;
 
@@ -100,22 +94,6 @@ export function startOnInstance(shared: IHasher): Hasher {
 const blake3Native = nativeBlake3();
 export const blake3: Blake3 = blake3Native ?? (await wasmBlake3());
 export const blake3Engine: 'native' | 'WASM' = blake3Native === undefined ? 'WASM' : 'native';
-
-/** Hashes the content in `pieces` for use in a block name. */
-export function nameDigest(by: NameHash, pieces: readonly Uint8Array[]): Uint8Array {
-  return by === 'blake3' ? blake3(pieces) : sha256(...pieces);
-}
-
-/** Works like `nameDigest`, for content that arrives over time. */
-export function startNameHash(by: NameHash): Hasher {
-  return by === 'blake3' ? blake3.start() : createHash('sha256');
-}
-
-/** The algorithm with this multihash code; undefined if unknown. */
-export function nameHashOf(algorithm: number): NameHash | undefined {
-  if (algorithm === hashAlgorithms.blake3) return 'blake3';
-  return algorithm === hashAlgorithms.sha256 ? 'sha256' : undefined;
-}
 
 export function startHash(algorithm: 'sha256' | 'sha512' | 'md5' | 'sha1'): Hash {
   return createHash(algorithm);

@@ -7,7 +7,6 @@ import type { CertificateFiles } from '../api/s3/http/certificate-files.ts';
 import type { InitialVolumes } from '../base/config/initial-volumes.ts';
 import type { InheritedValues } from '../base/config/site-settings.ts';
 import type { CopysetError } from '../base/errors.ts';
-import type { NameHash } from '../base/hash.ts';
 import type { JobRunner } from '../base/jobs/runner.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
 import type { BackendSettings } from '../clients/balancer/backend.ts';
@@ -107,8 +106,6 @@ type OwnOptions = {
    * The number of copies (M), fixed at the first start. The default is 3, or the number of volumes if that is smaller.
    */
   readonly copies: number | undefined;
-  /** The hash function for block names, set at the first start; by default BLAKE3. */
-  readonly nameHash: NameHash | undefined;
   readonly blockBytes: number;
   /** The memory budget for bodies and blocks. */
   readonly memoryBytes: number;

@@ -181,7 +181,6 @@ async function openContext(
     blockMemory: new BlockMemory({ budgetBytes: shares.bodyBytes }),
     countLent: lentCounter(monitoring.metrics),
     // An edge has no volumes and writes no objects, so the remaining options have no effect.
-    hash: 'sha256',
     verifiedForMs,
     onBadCopy: () => undefined,
     onFailure: () => undefined,

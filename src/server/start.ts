@@ -56,7 +56,7 @@ import { beginRun, endRun } from '../store/startup/directory/run.ts';
 import { systemDiskGauge } from '../store/startup/directory/system-disk.ts';
 import { openLocalStore } from '../store/startup/local-store.ts';
 import { Notices } from '../store/startup/notices.ts';
-import { loadRegistry, nameHashOfStore, type OpenStore } from '../store/startup/prepare-store.ts';
+import { loadRegistry, type OpenStore } from '../store/startup/prepare-store.ts';
 import { assembleStorage, type Storage } from '../store/startup/storage.ts';
 import { VolumeClaims } from '../store/startup/volumes/volume-claims.ts';
 import { openAccount, rootKeySaver } from './account.ts';
@@ -340,13 +340,11 @@ function maintenanceParts(background: BackgroundJobs) {
 }
 
 function identityOf(store: StoreEntry, writeQuorum: number) {
-  const names = nameHashOfStore(store);
-  const engine = names === 'blake3' ? blake3Engine : 'native';
   return {
     storeId: store.id,
     copies: store.copies,
     writeQuorum,
-    nameHash: { names, engine },
+    hashEngine: blake3Engine,
   } as const;
 }
 
@@ -481,7 +479,6 @@ async function startStorage(
     webhooks: options.webhooks?.map(({ name }) => name),
     checkpointCalls,
     readAhead: options.readAhead === 'on' ? { metrics } : undefined,
-    hash: nameHashOfStore(store),
     verifiedForMs: options.verifyReads === 'always' ? 0 : verifiedForMs,
     bucketDefaults: bucketDefaultsOf(store, options),
     onBadCopy: (volume, address, error) => notices.badCopy({ volume, address, error }),

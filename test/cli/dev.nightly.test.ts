@@ -2,7 +2,6 @@ import { mkdtemp, readdir, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
-import { S3Client } from '../support/client.ts';
 import { CopysetProgram, copyset, type DevProcess, launchDev, startDev, whenReady } from '../support/dev-process.ts';
 import { runHere } from '../support/run-command.ts';
 
@@ -108,22 +107,6 @@ test('keeps the number of copies it was created with', async () => {
   expect(await again.status()).toMatchObject({ copies: 2 });
 });
 
-test('keeps the hash for block names that it was created with', async () => {
-  await using dev = await startDev(folder, '--name-hash', 'sha256');
-  using client = new S3Client(dev.ready);
-  await client.createBucket('bucket');
-  await client.put('bucket', 'key', Buffer.from('abc'));
-  const shown = await runHere('object', 'verify', 'bucket/key', '--dir', folder, '--json');
-  const digest = 'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad';
-  expect(JSON.parse(shown.out)).toMatchObject({ block: `${digest}12`, digest: { hash: 'sha256', hex: digest } });
-  expect(await dev.end()).toBe(0);
-  const other = await copyset('dev', '--json', '--listen', '127.0.0.1:0', '--dir', folder, '--name-hash', 'blake3');
-  expect([other.code, other.out]).toEqual([2, '']);
-  expect(other.err).toContain('this store was created with sha256');
-  await using again = await startDev(folder);
-  expect(await again.status()).toMatchObject({ nameHash: { names: 'sha256', engine: 'native' } });
-});
-
 test('the error names a path that cannot be a directory', async () => {
   const file = join(folder, 'file');
   await writeFile(file, '');
@@ -148,10 +131,10 @@ describe('with default settings', () => {
     };
   });
 
-  test('selects the fast HTTP front and BLAKE3', async () => {
+  test('selects the fast HTTP front and native BLAKE3', async () => {
     expect(await dev.status()).toMatchObject({
       front: { kind: 'fast', reason: 'selected automatically' },
-      nameHash: { names: 'blake3' },
+      hashEngine: 'native',
     });
     expect((await fetch(dev.ready.endpoint)).status).toBe(403);
   });

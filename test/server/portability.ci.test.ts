@@ -65,8 +65,8 @@ test.each(['auto', 'portable'])('without native packages, in memory, with the HT
   await using dev = await start(['--s3-front', front], { under });
   await fill(dev);
   await check(dev);
-  const { nameHash, front: serving } = await dev.status();
-  expect([nameHash.engine, serving.reason.includes('koffi')]).toEqual(['WASM', front === 'auto']);
+  const { hashEngine, front: serving } = await dev.status();
+  expect([hashEngine, serving.reason.includes('koffi')]).toEqual(['WASM', front === 'auto']);
 });
 
 test.runIf(process.platform === 'linux')('without them, a data thread does not keep discarded blocks', async () => {

@@ -113,7 +113,6 @@ export class Life {
       random,
       cache: new MemoryCache({ capacityBytes: cached ? 6 * 1024 : 0 }),
       memoryBytes: 256 * 1024,
-      hash: 'blake3',
       bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 1024, md5Etags: false },
       verifiedForMs: 60_000,
       blockMemory: new BlockMemory({ budgetBytes: 0, poisons: true }),

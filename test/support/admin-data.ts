@@ -53,7 +53,7 @@ export const status: StoreStatus = {
   startedAtMs: 0,
   copies: 3,
   writeQuorum: 2,
-  nameHash: { names: 'blake3', engine: 'WASM' },
+  hashEngine: 'WASM',
   underReplicatedBlocks: 17,
   openUploads: { parts: 2, bytes: 2 ** 24, isAll: true },
   volumes: [volume('a'), { ...volume('b'), engineCopies: 3, state: 'gone', reason: 'its path leads nowhere' }],
@@ -98,7 +98,7 @@ export const draining = [
 
 export const copies = (...states: CopyState[]): BlockCopies => ({
   block: 'c'.repeat(66),
-  digest: { hash: 'blake3', hex: 'c'.repeat(64) },
+  digest: 'c'.repeat(64),
   holds: 'data',
   fromByte: 0,
   bytes: 100,

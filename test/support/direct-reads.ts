@@ -58,7 +58,7 @@ export async function startTwoNodes(url: string, readerUrl = url, clock: Clock =
   return nodes;
 }
 
-export const randomBlock = (bytes: number) => sealBlock([systemRandom.bytes(bytes)], 3, 'blake3');
+export const randomBlock = (bytes: number) => sealBlock([systemRandom.bytes(bytes)], 3);
 
 export async function expectReadable(volume: Volume, { address, payload }: SealedBlock): Promise<void> {
   expect(equalBytes(await readWholeBlock(volume, address), payload[0] as Uint8Array)).toBe(true);

@@ -24,7 +24,7 @@ const bytes = 100;
 /** The contents are fixed, so every run has the same seeders. */
 export const blocks = Array.from({ length: 48 }, (_, at) => {
   const content = new Uint8Array(bytes).fill(at);
-  return { name: nameBlock([content], 'sha256'), bytes, content };
+  return { name: nameBlock([content]), bytes, content };
 });
 
 /** Stands between a member and its callers. `answer` runs the member's handler. */

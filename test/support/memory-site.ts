@@ -1,8 +1,8 @@
 /** A site that has only its group: the real code on a catalog in memory, with TLS on the loopback interface. */
 
+import { nameAlgorithm } from '../../src/base/block-name.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { firstFormatLevel } from '../../src/base/format-level.ts';
-import { hashAlgorithms } from '../../src/base/hash.ts';
 import { newId, type StoreId } from '../../src/base/ids.ts';
 import { JobRunner } from '../../src/base/jobs/runner.ts';
 import { createLog } from '../../src/base/observe/log.ts';
@@ -57,7 +57,7 @@ export class MemorySite implements AsyncDisposable {
     this.account = { key: this.storedKey, accountId: '' };
   }
 
-  static async start(name: string, { rootKey, hashAlgorithm = hashAlgorithms.blake3 }: MemorySiteOptions = {}) {
+  static async start(name: string, { rootKey, hashAlgorithm = nameAlgorithm }: MemorySiteOptions = {}) {
     const site = new MemorySite(name, rootKey);
     const store = {
       id: newId<StoreId>(random),

@@ -133,7 +133,6 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     countRead,
     layouts,
     read,
-    hash: 'blake3',
     write: { registry, clock, stragglerMs: options.stragglerMs ?? 50, onFailure: () => undefined },
   });
   const [memory, limits] = [memoryBudget(options, clock), { ...smallLimits, ...options.limits }];

@@ -27,7 +27,7 @@ const classId = codedClassId(code);
 const content = seededRandom(1).bytes(140_000);
 const letters = 'abcdefgh';
 
-export const block: BlockAddress = { name: nameBlock([content], 'blake3'), classId, fragment: 0 };
+export const block: BlockAddress = { name: nameBlock([content]), classId, fragment: 0 };
 const noRest = async () => undefined;
 
 const rightFragments = await encodeBlock(block, [content]);

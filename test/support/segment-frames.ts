@@ -4,7 +4,7 @@
  */
 import { type FileHandle, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { blake3, sha256 } from 'hash-wasm';
+import { blake3 } from 'hash-wasm';
 
 /** A copy of a block and its position on disk. */
 export type CopyOnDisk = {
@@ -21,8 +21,6 @@ const storedHeaderBytes = 128;
 const chunkBytes = 64 * 1024;
 const digestBytes = 32;
 const manifestMagic = 'CSM1';
-/** Last characters of names that use SHA-256. All others use BLAKE3. */
-const sha256Code = '12';
 
 /** The current copies on a volume (the newest frame of each block), by block name. */
 export async function copiesOn(volume: string): Promise<Map<string, CopyOnDisk>> {
@@ -65,8 +63,7 @@ async function* framesOf(segment: string): AsyncGenerator<Frame> {
 /** Whether the bytes of the copy match the name of the block. */
 export async function isIntact(block: string, copy: CopyOnDisk): Promise<boolean> {
   await using file = await open(copy.segment);
-  const hash = block.endsWith(sha256Code) ? sha256 : blake3;
-  return (await hash(await payloadOf(file, copy))) === block.slice(0, 64);
+  return (await blake3(await payloadOf(file, copy))) === block.slice(0, 64);
 }
 
 export async function isManifest(copy: CopyOnDisk): Promise<boolean> {

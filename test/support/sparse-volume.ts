@@ -54,7 +54,7 @@ export async function addSparseBlocks(root: string, added: SparseBlocks): Promis
 function recordsOf(digests: Buffer, { segment, first }: { segment: number; first: number }, added: SparseBlocks) {
   const count = digests.byteLength / digestBytes;
   const records = Buffer.alloc(count * recordBytes);
-  const address = encodeAddress(sealBlock([Uint8Array.of(0)], added.classId, 'blake3').address);
+  const address = encodeAddress(sealBlock([Uint8Array.of(0)], added.classId).address);
   const writtenAtMs = Date.now();
   for (let at = 0; at < count; at++) {
     digests.copy(address, 0, at * digestBytes, (at + 1) * digestBytes);

@@ -98,7 +98,6 @@ function newStorage(clock: Clock, hasNodes: boolean): Storage {
     cache: new MemoryCache({ capacityBytes: 0 }),
     memoryBytes: 2 ** 28,
     blockMemory: new BlockMemory({ budgetBytes: 0 }),
-    hash: 'blake3',
     bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 2 ** 20, md5Etags: false },
     verifiedForMs: 0,
     raiseBarrier: hasNodes ? (call) => storage.context.writes.raiseBarrier(kv, call) : undefined,

@@ -18,7 +18,7 @@ const features: Readonly<Record<string, Partial<Record<Kind, string>>>> = {
     options: `
       dir, config, json, details, origin, yes, log-level, listen, host-domains, region, signature-v2, drain-timeout,
       root-access-key-id, root-secret-key, root-secret-key-file, policy, parent, disable, enable,
-      volumes, replicas, name-hash, block-bytes, memory-bytes, weight, domain, allow-unbalanced,
+      volumes, replicas, block-bytes, memory-bytes, weight, domain, allow-unbalanced,
       verify-reads, scrub-period, collect-period, keep-deleted, lost-after, repair-rate,
       copies, write-quorum, md5-etags, endpoint, recursive, versions, old-versions, version-id`,
     operations: `

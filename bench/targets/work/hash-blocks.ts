@@ -17,7 +17,7 @@ export function hashBlocks({ bytes, milliseconds }: Extract<WorkJob, { readonly 
   while (performance.now() < startedMs + Math.min(milliseconds, maxMs)) {
     for (const block of blocks) {
       const sinceMs = performance.now();
-      nameBlock(block, 'blake3');
+      nameBlock(block);
       tookMs.push(performance.now() - sinceMs);
     }
   }

@@ -197,7 +197,6 @@ test('a node with a wrong clock neither creates nor removes a bucket', async () 
     ...shared,
     cluster: { clockProblem },
     memoryBytes: 2 ** 28,
-    hash: 'sha256',
     verifiedForMs: 0,
     onBadCopy: () => undefined,
     onFailure: () => undefined,

@@ -3,7 +3,7 @@
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { giveAtEnd } from '../../base/block-memory.ts';
-import { type BlockName, digestOf, knownNameHash, partitionOf } from '../../base/block-name.ts';
+import { digestOf, partitionOf } from '../../base/block-name.ts';
 import { codeOfClass, printCode } from '../../base/erasure-code.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -56,7 +56,7 @@ export async function* objectCopies(
       ...(await placementOf(storage, block, query)),
       ...(movesTo === undefined ? {} : { movesTo }),
     };
-    yield { block: name, digest: digestIn(name), ...content, placement, copies };
+    yield { block: name, digest: digestOf(name), ...content, placement, copies };
   }
 }
 
@@ -102,10 +102,6 @@ async function placementOf(storage: Storage, address: SizedBlock, options: CallO
     spread: domainLevels[widestLevelOf(volumes, copyset.length)] ?? 'volume',
     ...(repair === undefined ? {} : { repairSinceMs: repair.sinceMs }),
   };
-}
-
-function digestIn(name: BlockName): BlockCopies['digest'] {
-  return { hash: knownNameHash(name), hex: digestOf(name) };
 }
 
 async function copiesOf(storage: Storage, block: SizedBlock, query: CopyQuery): Promise<BlockCopy[]> {

@@ -77,7 +77,7 @@ export type ServiceParts = {
   readonly scrubJournals: (job: JobControl) => Promise<void>;
   readonly identity: Pick<
     StoreStatus,
-    'storeId' | 'version' | 'startedAtMs' | 'copies' | 'writeQuorum' | 'nameHash' | 'metrics' | 'backend'
+    'storeId' | 'version' | 'startedAtMs' | 'copies' | 'writeQuorum' | 'hashEngine' | 'metrics' | 'backend'
   >;
   readonly endpoint: () => string;
   readonly front: () => StoreStatus['front'];

@@ -36,7 +36,7 @@ test('blocks that the current objects under the prefix share count once', async 
 test('a sample of many blocks of very different sizes gives a close estimate', () => {
   const random = seededRandom(2);
   const blocks = Array.from({ length: 30_000 }, (_, index) => ({
-    name: nameOfDigest(random.bytes(32), 1),
+    name: nameOfDigest(random.bytes(32)),
     bytes: 1 + random.integer(index % 3 === 0 ? 8 * MiB : KiB),
   }));
   const distinct = new DistinctBytes(4_096);

@@ -52,7 +52,7 @@ test('a lost volume has a reason even if its loss cannot be recorded, and its in
     onLost: async () => {},
   });
   const [registered] = storage.registry.all() as [RegisteredVolume];
-  await registered.volume?.put(sealBlock([new Uint8Array(10)], 3, 'blake3'));
+  await registered.volume?.put(sealBlock([new Uint8Array(10)], 3));
   (registered.volume as MemoryVolume).fail(new CopysetError('volume.gone', 'the path leads nowhere'));
   schedule.resume();
   expect(await volumeStatus(storage, volumeMonitor, registered)).toMatchObject({

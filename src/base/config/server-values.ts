@@ -58,7 +58,6 @@ export const serverOptionNames = [
   'adminTlsKey',
   'volumes',
   'replicas',
-  'nameHash',
   'blockBytes',
   'memoryBytes',
   'scrubPeriodMs',

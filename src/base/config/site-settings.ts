@@ -69,7 +69,6 @@ export const scopes: Readonly<Record<keyof ServerValues, Scope>> = {
   adminTlsKey: 'machine',
   volumes: 'machine',
   replicas: 'store',
-  nameHash: 'store',
   blockBytes: 'site',
   memoryBytes: 'machine',
   scrubPeriodMs: 'site',

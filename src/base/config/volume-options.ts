@@ -2,7 +2,7 @@
 import { MiB } from '../units.ts';
 import { initialVolumes } from './initial-volumes.ts';
 import { option, optional } from './option.ts';
-import { bytes, domain, integer, oneOf, storageKind, switchValue, volumeWeight } from './value.ts';
+import { bytes, domain, integer, storageKind, switchValue, volumeWeight } from './value.ts';
 
 export const volumeOptions = {
   volumes: option(
@@ -13,10 +13,6 @@ export const volumeOptions = {
   replicas: optional(
     integer(1, 5),
     'copies of every block (M), set at the first start; by default one per disk or engine up to 3, and 3 in a site',
-  ),
-  nameHash: optional(
-    oneOf('blake3', 'sha256'),
-    'hash that names blocks, set at the first start: blake3 (default, faster), or sha256 to check them with sha256sum',
   ),
   blockBytes: option(bytes(MiB, 128 * MiB), 8 * MiB, 'block size of buckets without their own setting'),
   allowUnbalanced: option(switchValue, false, 'accept that the new volume stores much more than its share'),

@@ -12,7 +12,7 @@ import { refuseRemote } from '../connect-admin.ts';
 import { serveDefaults } from './serve.ts';
 
 const nodeOptions = [...keptOptionNames, 'nodeName'] as const;
-const storeOptions = ['replicas', 'nameHash', 'rootAccessKeyId', 'rootSecretKey', 'rootSecretKeyFile'] as const;
+const storeOptions = ['replicas', 'rootAccessKeyId', 'rootSecretKey', 'rootSecretKeyFile'] as const;
 const defaults = { ...serveDefaults, listen: { host: '0.0.0.0', port: 9000 } };
 
 const nodeInit = defineCommand({

@@ -6,8 +6,6 @@ import { type Command, type CommandContext, defineCommand, exitCodes } from '../
 import { printBytes, printLine } from '../../clients/terminal/print.ts';
 import { printS3Location } from '../s3-location.ts';
 
-/** For each hash function, the standard tool with which a user can compute the same digest. */
-const digestTools = { blake3: 'b3sum', sha256: 'sha256sum' } as const;
 const objectArgument = { name: 'object', text: 'BUCKET/KEY' } as const;
 
 const objectLocations = defineCommand({
@@ -90,11 +88,9 @@ function describe({ digest, holds, fromByte, bytes, placement, copies }: BlockCo
     const place = path === '' ? `(${reason})` : `${path}  (${kind} at ${domain}: ${reason})`;
     return `    ${state.padEnd(11)}  ${part}${place}\n`;
   });
-  return [
-    `${digestTools[digest.hash]} ${digest.hex}  ${what}, ${printBytes(bytes)}\n`,
-    `    ${describePlacement(placement)}\n`,
-    ...where,
-  ].join('');
+  return [`b3sum ${digest}  ${what}, ${printBytes(bytes)}\n`, `    ${describePlacement(placement)}\n`, ...where].join(
+    '',
+  );
 }
 
 function describePlacement(placement: BlockPlacement): string {

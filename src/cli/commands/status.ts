@@ -91,7 +91,6 @@ const tierColumns: readonly Column<CacheTierStatus>[] = [
 
 function printStatus(store: StoreStatus, showsDetails: boolean): string {
   const { summary, state, endpoint, version, volumes, problems, lost, jobs } = store;
-  const { names, engine } = store.nameHash;
   const examples = (lost?.examples ?? []).map(describeLostObject);
   const more = (lost?.objects ?? 0) - examples.length;
   return [
@@ -110,7 +109,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     describeCatalogCopies(store),
     describeEncryption(store),
     describeObjectLock(store),
-    engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
+    store.hashEngine === 'native' ? '' : 'Hashing is slow: the native package for BLAKE3 is missing, so WASM is used\n',
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,
     describeEdges(store.edges),
     describePins(store.edges),

@@ -128,7 +128,7 @@ test.skipIf(noPostgres !== undefined)(`refuses another format, as \`catalog reco
   await using stack = new AsyncDisposableStack();
   const { url } = stack.adopt(await startLocalPostgres({ directory: join(folder, 'postgres') }), (each) => each.stop());
   const kv = stack.adopt(await openCatalogAt(url), (each) => each.close());
-  const store = { id: '0123456789abcdef' as StoreId, createdAtMs: 0, hashAlgorithm: 0x12, copies: 3 };
+  const store = { id: '0123456789abcdef' as StoreId, createdAtMs: 0, hashAlgorithm: 0x1e, copies: 3 };
   const value = storeCodec.encode({ ...store, formatLevel: firstFormatLevel - 1 });
   await kv.commit({ put: [{ key: storeKey, value }] });
   const refusal = expect.stringContaining('`copyset import --all-buckets');

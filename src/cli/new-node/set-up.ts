@@ -22,7 +22,7 @@ import { type Inheritance, inherit, type OwnSettings, readOwnSettings, refuseMis
 import { type Service, serviceOf, startService } from './service.ts';
 
 type SharedName = KeptOptionName | 'dir' | 'config' | 'nodeName' | 'noStart';
-type InitName = SharedName | 'replicas' | 'nameHash' | 'rootAccessKeyId' | 'rootSecretKey' | 'rootSecretKeyFile';
+type InitName = SharedName | 'replicas' | 'rootAccessKeyId' | 'rootSecretKey' | 'rootSecretKeyFile';
 
 type Machine = NewNode &
   Call<SharedName>['options'] & { readonly service: Service | undefined; readonly own: OwnSettings };
@@ -30,7 +30,7 @@ type Machine = NewNode &
 export async function runInit(call: Call<InitName>, { output }: CommandContext): Promise<void> {
   const { options } = call;
   const machine = await machineOf(call);
-  const store = { copies: options.replicas, nameHash: options.nameHash, rootKey: await rootKeyOf(options) };
+  const store = { copies: options.replicas, rootKey: await rootKeyOf(options) };
   const onProgress = ({ done }: { readonly done: number }) =>
     output.progress(`Moving the catalog to etcd: ${printCount(done)} records read`);
   const site = await untilInterrupted((signal) => initSite({ ...machine, ...store, onProgress }, { signal }));

@@ -34,7 +34,7 @@ import type { LifecycleService, LifecycleStatus } from './lifecycle-service.ts';
 import type { LocalityService } from './locality-service.ts';
 import type { MirrorStatus } from './mirror-status.ts';
 import type { NodeService } from './node-service.ts';
-import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from './object-data.ts';
+import type { BlockCopies, CachedBytes, LostData, LostObject } from './object-data.ts';
 import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-catalog.ts';
 import type { ReplicationService } from './replication-service.ts';
 import type { ArbiterStatus, BucketReplicationStatus, DroppedCopy, UnreplicatedWrites } from './replication-status.ts';
@@ -139,8 +139,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   /** Defaults for new buckets: number of copies (M) and write quorum (W). */
   readonly copies: number;
   readonly writeQuorum: number;
-  /** The hash that names blocks, and its implementation; WASM is slower. */
-  readonly nameHash: { readonly names: NameHash; readonly engine: 'native' | 'WASM' };
+  /** The implementation of BLAKE3, which names blocks; WASM is slower. */
+  readonly hashEngine: 'native' | 'WASM';
   /** Blocks known to have fewer than M good copies. */
   readonly underReplicatedBlocks: number;
   /** This is set while the summary of a long repair queue is incomplete or behind. Nothing may fail until then. */

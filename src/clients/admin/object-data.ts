@@ -1,9 +1,6 @@
 /** Describes where an object's data is: its copies on volumes, and the parts that are in the cache tiers. */
 import type { WireError } from '../../base/errors.ts';
 
-/** This type repeats the one in base/hash.ts, so that users of the admin client do not need the types of Node. */
-export type NameHash = 'blake3' | 'sha256';
-
 export type CopyState = 'good' | 'present' | 'damaged' | 'missing' | 'unreachable';
 
 /** A whole copy of a block, or one of its fragments. A fragment for which there is no volume has empty texts. */
@@ -43,8 +40,8 @@ export type BlockPlacement = {
 /** The copies of one block. The blocks of the manifest (the block list) come first, then the data blocks in order. */
 export type BlockCopies = {
   readonly block: string;
-  /** Hash of the block's data, as printed by `b3sum` or `sha256sum`. */
-  readonly digest: { readonly hash: NameHash; readonly hex: string };
+  /** The BLAKE3 hash of the block's data, as `b3sum` prints it. */
+  readonly digest: string;
   readonly holds: 'data' | 'manifest';
   /** The block's offset in the object, or 0 for a manifest. */
   readonly fromByte: number;

@@ -8,6 +8,7 @@ import { mapBounded } from '../../base/async/promises.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { requireNameAlgorithm } from '../../base/format-level.ts';
 import { sha256 } from '../../base/hash.ts';
 import type { Random } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
@@ -71,7 +72,7 @@ export class Repository {
 
   /**
    * Lists the snapshots, oldest first. `damaged` names those of which no copy can be read. Rejects with `access.denied`
-   * if the secret is not the repository's.
+   * if the secret is not the repository's, and with `format.unknown_version` if the backups have another format.
    */
   async snapshots(options: CallOptions = {}): Promise<{ snapshots: Snapshot[]; damaged: string[] }> {
     const names = [...(await this.documents.list('snapshots', options)).keys()];
@@ -81,6 +82,9 @@ export class Repository {
       throw new CopysetError('access.denied', `The backups in ${this.files.url} were made with another key`, {
         details: { hint: 'use the key file of the store that made them' },
       });
+    for (const { account } of snapshots)
+      if (account?.hashAlgorithm !== undefined)
+        requireNameAlgorithm(account.hashAlgorithm, `The backup in ${this.files.url}`, 'backup');
     const unread = names.filter((_, at) => readings[at]?.content === undefined);
     // A snapshot that was pruned since the listing is not damaged.
     const listed = unread.length === 0 ? undefined : await this.documents.list('snapshots', options);

@@ -12,7 +12,7 @@ import { EdgeBases, type EdgeBasesOptions } from './bases.ts';
 import type { SyncAnswer } from './site/messages.ts';
 
 const bucket = '0123456789abcdef' as BucketId;
-const block = { name: nameBlock([Buffer.from('weights')], 'sha256'), bytes: 8 * MiB };
+const block = { name: nameBlock([Buffer.from('weights')]), bytes: 8 * MiB };
 const name = { key: 'model.pt', stamp: 1, site: 0 };
 const unimportant = { homeEpoch: 0, isNull: true, isDeleteMarker: false, modifiedAtMs: 0, etag: '', metadata: {} };
 const version = { ...name, ...unimportant, classId: 0, blocks: [block, block], bytes: 2 * block.bytes };

@@ -1,7 +1,7 @@
 /** Finds bases among the blocks that the edge or its fleet has cached. base-finder.ts of the sites has the steps. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { moveOut } from '../../base/block-memory.ts';
-import { type BlockName, knownNameHash, nameBlock } from '../../base/block-name.ts';
+import { type BlockName, hasName } from '../../base/block-name.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
@@ -107,7 +107,7 @@ export class EdgeBases {
   /** A node must be verified, because downloads trust the cache of manifests to which it is added. */
   async #readNode(name: BlockName, options: CallOptions): Promise<Uint8Array> {
     const bytes = await this.#readCached(name, undefined, options);
-    if (bytes !== undefined && nameBlock([bytes], knownNameHash(name)) === name) return bytes;
+    if (bytes !== undefined && hasName([bytes], name)) return bytes;
     throw new CopysetError('block.missing', `the manifest block ${name} is not cached`);
   }
 

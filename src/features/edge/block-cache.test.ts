@@ -19,7 +19,7 @@ import { BlockCache, spaceFor } from './block-cache.ts';
 
 const bytes = 100_000;
 const contentOf = (number: number) => new Uint8Array(bytes).fill(number);
-const nameOf = (number: number): BlockName => nameBlock([contentOf(number)], 'sha256');
+const nameOf = (number: number): BlockName => nameBlock([contentOf(number)]);
 const put = (cache: BlockCache, number: number) => cache.put(nameOf(number), contentOf(number));
 const held = (cache: BlockCache) => [1, 2, 3, 4, 5].filter((number) => cache.has(nameOf(number)));
 

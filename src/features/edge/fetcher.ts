@@ -3,7 +3,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import { moveOut } from '../../base/block-memory.ts';
-import { knownNameHash, nameBlock } from '../../base/block-name.ts';
+import { hasName } from '../../base/block-name.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
@@ -202,7 +202,7 @@ export class Fetcher {
     const { downloader } = this.#laneOf(block);
     const base = await this.#options.bases?.find(block);
     const content = await downloader.download({ ...block, classId: 0 }, base);
-    if (nameBlock([content], knownNameHash(name)) !== name)
+    if (!hasName([content], name))
       throw new CopysetError('block.unavailable', `the upstream sent wrong bytes for a block of "${block.of?.key}"`);
     return (await this.cache.put(name, content)) ? undefined : content;
   }

@@ -4,7 +4,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { RunningFetches } from './running-fetches.ts';
 
 test('callers who describe a block wrongly fail nobody else, and the others still share one fetch', async () => {
-  const name = nameBlock([], 'sha256');
+  const name = nameBlock([]);
   const asked: (number | undefined)[] = [];
   const fetches = new RunningFetches(async ({ bytes }) => {
     asked.push(bytes);

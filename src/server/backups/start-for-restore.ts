@@ -9,7 +9,6 @@ import { utf8 } from '../../base/bytes.ts';
 import { type Defaults, resolveOptions } from '../../base/config/resolve.ts';
 import { serverOptionNames } from '../../base/config/server-values.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { nameHashOf } from '../../base/hash.ts';
 import type { SnapshotChoice } from '../../clients/admin/backup-service.ts';
 import { type Location, readRepository } from '../../features/backup/service/repositories.ts';
 import { hasData } from '../../features/backup/service/restore-store.ts';
@@ -38,8 +37,7 @@ const forRestore: Defaults = { listen: { host: '127.0.0.1', port: 0 }, threads: 
 /** Nothing is created if the URL, the key or the choice of the snapshot is wrong. */
 export async function startForRestore(request: Location & SnapshotChoice, values: Defaults): Promise<Started> {
   const { snapshot } = await readRepository(request, (repository) => chooseSnapshot(repository, request, {}));
-  const nameHash = values.nameHash ?? nameHashOf(snapshot.account?.hashAlgorithm ?? 0);
-  const defaults = { ...values, ...forRestore, nameHash };
+  const defaults = { ...values, ...forRestore };
   const options = await serverOptions(resolveOptions(serverOptionNames, {}, {}, { defaults }));
   await refuseOtherFileOwner(options.directory);
   await refuseOtherStores(options, snapshot.storeId);

@@ -16,7 +16,7 @@ const blockBytes = 16 * 1024;
 /** Creates a test block. Different numbers give different content. */
 function block(number: number, length = blockBytes): Block {
   const bytes = new Uint8Array(Buffer.alloc(length, `${number},`));
-  return { name: nameBlock([bytes], 'blake3'), bytes };
+  return { name: nameBlock([bytes]), bytes };
 }
 
 /** Opens a tier on real servers, with timeouts that are long enough for a busy test machine. */

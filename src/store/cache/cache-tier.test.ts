@@ -34,7 +34,7 @@ function open(servers: CacheServers): CacheTier {
 }
 
 const block = new Uint8Array(12 * partBytes);
-const name = nameBlock([block], 'blake3');
+const name = nameBlock([block]);
 
 test('a server that sends a large block is not too slow', async () => {
   const cache = open(serverWithDelay(50));
@@ -100,7 +100,7 @@ test('a server cannot append data to an entry by extending its SHA-256', async (
   const servers = serverWithDelay(0);
   const cache = open(servers);
   const data = utf8('data');
-  const part = { block: nameBlock([data], 'sha256'), number: 0 };
+  const part = { block: nameBlock([data]), number: 0 };
   await cache.put(part.block, data);
   const entry = Buffer.from((await servers.get(part)) ?? []);
   const [size, digest] = [entry.subarray(-36, -32), entry.subarray(-32)];

@@ -5,12 +5,12 @@
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { type BlockName, knownNameHash, nameBlock } from '../../base/block-name.ts';
+import { type BlockName, nameBlock } from '../../base/block-name.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import { emptyBytes, equalBytes, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
-import { digestBytes, hmacSha256, nameDigest } from '../../base/hash.ts';
+import { blake3, digestBytes, hmacSha256 } from '../../base/hash.ts';
 import type { Log } from '../../base/observe/log.ts';
 import { type CacheServers, keyOfPart, type PartName, partBytes } from './cache-servers.ts';
 import { ServerHealth } from './server-health.ts';
@@ -96,7 +96,7 @@ export class CacheTier {
   /** Asks all servers whether they answer and accept new data, so that `offline` and `readOnly` are current. */
   async check(): Promise<void> {
     const { servers } = this.#options;
-    const names = Array.from({ length: checkedNames }, (_, number) => nameBlock([utf8(`${number}`)], 'blake3'));
+    const names = Array.from({ length: checkedNames }, (_, number) => nameBlock([utf8(`${number}`)]));
     const byServer = new Map(names.map((name) => [servers.serverOf(name), name]));
     const checks = Array.from(byServer, async ([server, block]) => {
       const health = this.#healthOf(server, block);
@@ -240,11 +240,11 @@ export class CacheTier {
   }
 
   /**
-   * Returns an HMAC of the part's key and the hash of its content. Hashing the content first lets it use the block's
-   * faster algorithm, and the fixed length of that hash shows where the key ends.
+   * Returns an HMAC of the part's key and the hash of its content. Hashing the content first lets it use the faster
+   * BLAKE3, and the fixed length of that hash shows where the key ends.
    */
   #digest(part: PartName, data: Uint8Array, size: Uint8Array): Uint8Array {
-    const content = nameDigest(knownNameHash(part.block), [size, data]);
+    const content = blake3([size, data]);
     return hmacSha256(this.#options.secret, Buffer.concat([utf8(keyOfPart(part)), content]));
   }
 

@@ -11,7 +11,7 @@ import { MemcachedServers } from './memcached/memcached-servers.ts';
 import { RedisServers, type RedisServersOptions } from './redis/redis-servers.ts';
 
 const bytes = utf8('a block');
-const name = nameBlock([bytes], 'blake3');
+const name = nameBlock([bytes]);
 const bulk = (text: string | number) => `$${String(text).length}\r\n${text}\r\n`;
 const slots = (first: number, last: number, port: number) =>
   `*1\r\n*3\r\n:${first}\r\n:${last}\r\n*2\r\n${bulk('127.0.0.1')}:${port}\r\n`;

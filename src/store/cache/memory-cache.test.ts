@@ -10,7 +10,7 @@ const fitting = capacityBytes / blockBytes;
 /** A block of its own for every number. */
 function block(number: number, length = blockBytes): readonly [BlockName, Uint8Array] {
   const bytes = new Uint8Array(Buffer.alloc(length, `${number},`));
-  return [nameBlock([bytes], 'blake3'), bytes];
+  return [nameBlock([bytes]), bytes];
 }
 
 test('returns the stored buffer itself, unless it is a small part of a larger one', () => {
@@ -18,11 +18,11 @@ test('returns the stored buffer itself, unless it is a small part of a larger on
   const whole = new Uint8Array(100).fill(1);
   const part = new Uint8Array(5000).fill(2).subarray(0, 100);
   const framed = new Uint8Array(110).fill(3).subarray(5, 105);
-  for (const bytes of [whole, part, framed]) cache.put(nameBlock([bytes], 'blake3'), bytes);
-  expect(cache.get(nameBlock([whole], 'blake3'))).toBe(whole);
-  expect(cache.get(nameBlock([framed], 'blake3'))).toBe(framed);
+  for (const bytes of [whole, part, framed]) cache.put(nameBlock([bytes]), bytes);
+  expect(cache.get(nameBlock([whole]))).toBe(whole);
+  expect(cache.get(nameBlock([framed]))).toBe(framed);
   expect(cache.usedBytes).toBe(100 + 100 + 110 + 3 * 1024);
-  expect(cache.get(nameBlock([part], 'blake3'))?.buffer.byteLength).toBe(100);
+  expect(cache.get(nameBlock([part]))?.buffer.byteLength).toBe(100);
 });
 
 test('uses most of its capacity and never more, including overhead', () => {
@@ -56,7 +56,7 @@ test('reading more than fits once does not evict frequently used entries', () =>
 test('a small Buffer does not keep the pool of Node in memory', () => {
   const cache = new MemoryCache({ capacityBytes });
   const bytes = Buffer.from('small');
-  const name = nameBlock([bytes], 'blake3');
+  const name = nameBlock([bytes]);
   cache.keep(name, () => bytes);
   expect(cache.get(name)?.buffer.byteLength).toBe(5);
 });

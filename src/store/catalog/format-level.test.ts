@@ -41,7 +41,7 @@ test('the level rises only when all nodes support it, and then this program refu
   await recordStoppedNode(kv, 'old', next);
   await raiseFormatLevel(kv, next);
   expect(await readFormatLevel(kv)).toBe(next);
-  const settings = { copies: undefined, nameHash: undefined };
+  const settings = { copies: undefined };
   await expect(checkStore(kv, settings)).rejects.toMatchObject({ code: 'format.unknown_version' });
 });
 
@@ -52,12 +52,18 @@ test('the level does not rise while a node is joining', async () => {
   expect(await readFormatLevel(kv)).toBe(firstFormatLevel);
 });
 
-test.each([undefined, firstFormatLevel - 1, next])('a catalog of level %s is not even locked', async (formatLevel) => {
+test.each([
+  { formatLevel: undefined },
+  { formatLevel: firstFormatLevel - 1 },
+  { formatLevel: next },
+  { hashAlgorithm: 0x12 },
+])('a catalog with %o is not even locked', async (format) => {
   const kv = await newStore();
   const { record } = await readStore(kv, {});
-  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode({ ...record, formatLevel }) }] });
+  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode({ ...record, ...format }) }] });
   const before = await kv.status();
   const locking = lockCatalog({ ...lease, kv, clock: systemClock, durationMs: 1_000 });
   await expect(locking).rejects.toMatchObject({ code: 'format.unknown_version' });
+  await expect(checkStore(kv, { copies: undefined })).rejects.toMatchObject({ code: 'format.unknown_version' });
   expect(await kv.status()).toEqual(before);
 });

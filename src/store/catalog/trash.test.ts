@@ -9,7 +9,7 @@ import { countQueuedRepairs, enqueueRepairs } from './repair-queue.ts';
 import { forgetBlocks, protectBlock, readTrash, restoreBlocks, trashBlocks } from './trash.ts';
 
 const blocks = Array.from({ length: 130 }, (_, at) => ({
-  name: nameBlock([utf8(`block ${at}`)], 'blake3'),
+  name: nameBlock([utf8(`block ${at}`)]),
   classId: 3,
 })).toSorted((left, right) => (left.name < right.name ? -1 : 1));
 const [block, other] = blocks as [(typeof blocks)[0], (typeof blocks)[0]];

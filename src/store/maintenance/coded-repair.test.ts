@@ -217,7 +217,7 @@ test('the queue begins with the blocks that have the fewest spare fragments', as
 });
 
 test('scrubs and comparisons skip a class that the catalog does not know', async () => {
-  const stray = sealBlock([new Uint8Array(200)], 20, 'blake3');
+  const stray = sealBlock([new Uint8Array(200)], 20);
   await site.volume('a').put(stray);
   damage(site.storage, site.volume('a').id, stray.address);
   await scrub(site.storage, atOnce, job);

@@ -29,7 +29,7 @@ async function start({ seed = 1, wallMs = 1_800_000_000_000, maxLocksPerKey = 10
     await beforeCommit.pop()?.();
     return database.commit(commit, options);
   });
-  const entry = { id: newId<StoreId>(seededRandom(seed)), createdAtMs: 0, hashAlgorithm: 0, copies: 3 };
+  const entry = { id: newId<StoreId>(seededRandom(seed)), createdAtMs: 0, hashAlgorithm: 0x1e, copies: 3 };
   await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(entry) }] });
   const { store } = await startMemoryStorage({ volumes: 3, clock, kv, limits: { maxLocksPerKey } });
   await store.createBucket('bucket');

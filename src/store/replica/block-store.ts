@@ -17,7 +17,6 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { ClassId } from '../../base/block-address.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
-import type { NameHash } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { FilePiece, FragmentsPiece, PieceOptions } from '../../base/piece.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
@@ -77,7 +76,6 @@ export type ConfirmOptions = CallOptions & {
 
 export type BlockStore = {
   /** The algorithm that names new blocks. */
-  readonly nameHash: NameHash;
   seal(pieces: readonly Uint8Array[], classId: ClassId): SealedBlock;
   write(block: BlockToWrite, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock>;
   /** Whether reads and writes in this class wait for local disks or, with volumes in S3 or HDFS, for the network. */

@@ -28,7 +28,7 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
   beforeEach(async () => {
     root = await mkdtemp(join(tmpdir(), 'copyset-resident-'));
     volume = await newFileVolume(join(root, id), id);
-    block = sealBlock([payload], 3, 'blake3');
+    block = sealBlock([payload], 3);
     await volume.put(block);
     // The kernel does not promise that a page can be read without waiting as soon as it has been read once.
     await expect.poll(() => volume.read(block.address).then(() => read(0, of))).toBeDefined();
@@ -89,7 +89,7 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
   });
 
   test.each([
-    ['another block', { address: { ...sealBlock([payload.slice(1)], 3, 'blake3').address } }],
+    ['another block', { address: { ...sealBlock([payload.slice(1)], 3).address } }],
     ['another volume’s copy', { volumeId: 'fedcba9876543210' as VolumeId }],
     ['a block of another length', { payloadBytes: of - 1 }],
   ])('is not read where %s lies', async (_, other) => {

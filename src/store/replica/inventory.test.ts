@@ -14,7 +14,7 @@ import { BlockInventory, type InventoryItem, mergeLists } from './inventory.ts';
 import { VolumeRegistry } from './volume-registry.ts';
 
 const blocks: readonly SealedBlock[] = Array.from({ length: 40 }, (_, index) =>
-  sealBlock([utf8(`${index >> 1}`)], 1 + (index % 2), 'blake3'),
+  sealBlock([utf8(`${index >> 1}`)], 1 + (index % 2)),
 ).sort((left, right) =>
   left.address.name + left.address.classId < right.address.name + right.address.classId ? -1 : 1,
 );
@@ -99,7 +99,7 @@ test('merges pages of any length without missing or duplicate items', () => {
 });
 
 test('a sample has all blocks of the partitions that it reports, and ends when it is large enough', async () => {
-  const many = Array.from({ length: 8_000 }, (_, index) => sealBlock([utf8(`${index}`)], 1, 'blake3'));
+  const many = Array.from({ length: 8_000 }, (_, index) => sealBlock([utf8(`${index}`)], 1));
   const registry = await registryWith([[], []]);
   for (const [at, block] of many.entries()) await registry.answering()[at % 2]?.put(block);
   const inventory = new BlockInventory(registry, systemClock);
@@ -122,7 +122,7 @@ test('a scan yields all fragments of a block together, even if a page ends betwe
   const registry = await registryWith([[], []]);
   for (let index = 0; index < 340; index++) {
     const pieces = [utf8(`${index}`)];
-    const block = { name: nameBlock(pieces, 'blake3'), classId: codedClassId(code) };
+    const block = { name: nameBlock(pieces), classId: codedClassId(code) };
     for (const [at, fragment] of (await encodeBlock(block, pieces)).entries())
       await registry.answering()[at === 1 ? 1 : 0]?.put(fragment);
   }

@@ -11,7 +11,6 @@ import type { ByteRange } from '../../base/byte-range.ts';
 import { deadline } from '../../base/clock.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
-import type { NameHash } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { FilePiece, FragmentsPiece } from '../../base/piece.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
@@ -57,7 +56,6 @@ export type ReplicatedBlocksOptions = {
   readonly write: WriteContext;
   readonly read: ReadContext;
   /** The hash that names new blocks. */
-  readonly hash: NameHash;
 };
 
 type ReadOptions = CallOptions & Pick<ReadRequest, 'range' | 'prefersPageCache'> & { readonly mayBeGone?: boolean };
@@ -69,18 +67,16 @@ export class ReplicatedBlocks implements BlockStore {
   readonly #layouts: Layouts;
   readonly #write: WriteContext;
   readonly #read: ReadContext;
-  readonly nameHash: NameHash;
   readonly #volumeCounts = new WeakMap<ClassLayout, number>();
 
   constructor(options: ReplicatedBlocksOptions) {
     this.#layouts = options.layouts;
     this.#write = options.write;
     this.#read = options.read;
-    this.nameHash = options.hash;
   }
 
   seal(pieces: readonly Uint8Array[], classId: number): SealedBlock {
-    return sealBlock(pieces, classId, this.nameHash);
+    return sealBlock(pieces, classId);
   }
 
   /** Checks only one copyset of the class, because this method is called for every request. */

@@ -4,7 +4,7 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
-import { type BlockName, knownNameHash, nameBlock } from '../../base/block-name.ts';
+import { type BlockName, hasName } from '../../base/block-name.ts';
 import { type ErasureCode, fragmentCount } from '../../base/erasure-code.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -64,7 +64,7 @@ export async function readDamaged(
 function joinCopies(name: BlockName, copies: readonly Source[]): Buffer | undefined {
   for (const [bytes, alike] of Map.groupBy(copies, ({ payloadBytes }) => payloadBytes)) {
     const pieces = chunkNumbers(bytes).flatMap((number) => candidatesFor(alike, number)[0]?.bytes ?? []);
-    if (nameBlock(pieces, knownNameHash(name)) === name) return Buffer.concat(pieces);
+    if (hasName(pieces, name)) return Buffer.concat(pieces);
   }
   return undefined;
 }
@@ -83,7 +83,7 @@ export async function decodeByChunk(
         index < fragmentCount(code) && payloadBytes === fragmentBytes(code, blockBytes, index),
     );
     const pieces = fitting.length > 0 ? await decodeChunks(code, blockBytes, fitting, call) : undefined;
-    if (pieces !== undefined && nameBlock(pieces, knownNameHash(name)) === name) return pieces;
+    if (pieces !== undefined && hasName(pieces, name)) return pieces;
   }
   return undefined;
 }

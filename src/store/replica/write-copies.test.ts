@@ -34,7 +34,7 @@ async function startStorage(hanging: readonly VolumeId[], clock = systemClock) {
     const bytes = blockMemory.take(text.length, { isShared: true });
     using _ = giveAtEnd([bytes]);
     bytes.set(utf8(text));
-    return await writeCopies(context, sealBlock([bytes], 3, 'blake3'), { targets: ids, quorum: 2, signal });
+    return await writeCopies(context, sealBlock([bytes], 3), { targets: ids, quorum: 2, signal });
   };
   for (const nth of hanging.keys()) schedule.force('put', 'hang', nth + 1);
   const stuck = write('stuck');

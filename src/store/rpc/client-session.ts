@@ -10,7 +10,6 @@ import { abortedError } from '../../base/async/abort.ts';
 import { type BlockMemory, give, hold } from '../../base/block-memory.ts';
 import { totalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { NameHash } from '../../base/hash.ts';
 import { MiB } from '../../base/units.ts';
 import { BlockConnection, type BlockHead } from './blocks/block-connection.ts';
 import type { BlockThreads } from './blocks/block-threads.ts';
@@ -53,7 +52,7 @@ export type ClientSessionOptions = SocketTiming & {
 type PendingCall = Omit<CallFields, 'via'> & {
   readonly request: readonly Uint8Array[];
   readonly maxResponseBytes: number;
-  readonly nameHash: NameHash | undefined;
+  readonly computesName: boolean | undefined;
   readonly chunksFrom: number | undefined;
   readonly resolve: (response: Uint8Array) => void;
   readonly reject: (error: CopysetError) => void;
@@ -142,7 +141,7 @@ export class ClientSession {
       isBlockTransfer,
       maxResponseBytes,
       chunksFrom: options.chunksFrom,
-      nameHash: options.nameHash,
+      computesName: options.computesName,
       resolve,
       reject,
       removeListener,
@@ -304,7 +303,13 @@ export class ClientSession {
       if (call === undefined) give(into);
       else call.resolve(into);
     };
-    return { into, chunksFrom: pending.chunksFrom, nameHash: pending.nameHash, done, abandon: () => give(into) };
+    return {
+      into,
+      chunksFrom: pending.chunksFrom,
+      computesName: pending.computesName,
+      done,
+      abandon: () => give(into),
+    };
   }
 
   #take(id: number): PendingCall | undefined {

@@ -12,7 +12,6 @@
 import { ByteReader, ByteWriter } from '../../base/byte-stream.ts';
 import { asBuffer, copyInto, emptyBytes, totalBytes } from '../../base/bytes.ts';
 import { CopysetError, fromWire, toWire, type WireError } from '../../base/errors.ts';
-import type { NameHash } from '../../base/hash.ts';
 import { KiB } from '../../base/units.ts';
 import { decodeJson, encodeJson, maxMessageBytes } from './rpc.ts';
 
@@ -60,7 +59,7 @@ export type BodySink = {
   /** Asks a block connection for the checksums of the whole chunks from this offset on. */
   readonly chunksFrom?: number | undefined;
   /** Asks it for the name of the block that begins at that offset. */
-  readonly nameHash?: NameHash | undefined;
+  readonly computesName?: boolean | undefined;
   readonly onProgress?: (filledBytes: number) => void;
   readonly done: () => void;
   /** Called instead of `done` if the connection closes before the body is complete. */

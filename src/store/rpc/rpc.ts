@@ -19,7 +19,6 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { CopysetError, type ErrorCode } from '../../base/errors.ts';
-import type { NameHash } from '../../base/hash.ts';
 import { KiB, MiB } from '../../base/units.ts';
 
 /** The maximum size of a request or response. The largest block fits, with its header and checksums. */
@@ -47,7 +46,7 @@ export type RpcCallOptions = CallOptions & {
   /** The offset of the first chunk in the response of a block transfer; see blocks/arrival-checksums.ts. */
   readonly chunksFrom?: number | undefined;
   /** The bytes from `chunksFrom` on are a whole block, whose name is computed on arrival too. */
-  readonly nameHash?: NameHash | undefined;
+  readonly computesName?: boolean | undefined;
   /** A longer response gets no memory, and the call rejects with `request.too_large`. */
   readonly maxResponseBytes?: number;
 };

@@ -26,7 +26,7 @@ export async function openLocalStore(
   options: LocalStoreOptions,
   call: CallOptions,
 ): Promise<OpenStore> {
-  const { own, jobs, copies, nameHash } = options;
+  const { own, jobs, copies } = options;
   const directory = await openDirectory(own, call);
   stack.defer(() => directory.close());
   const { home, clock, random, log } = own;
@@ -45,7 +45,7 @@ export async function openLocalStore(
   throwIfAborted(call.signal);
   const { kv } = catalog;
   const places = placesOf(own.initialVolumes);
-  const store = await prepareStore({ kv, directory, clock: systemClock, copies, nameHash, places });
+  const store = await prepareStore({ kv, directory, clock: systemClock, copies, places });
   const isReplaced = ({ secretAccessKey }: AccessKey) => isReplacedKey(kv, secretAccessKey, call);
   const key = options.rootKey ?? (await loadRootKey({ home, volumes: directory.local, random, log, isReplaced }));
   return { directory, catalog, store, key, dataKey: await openDataKey({ kv, random }, key.secretAccessKey, call) };

@@ -78,7 +78,7 @@ export async function prepareDirectory(
 }
 
 async function createStore(kv: Kv, preparation: NodePreparation): Promise<StoreEntry> {
-  const { own, catalog, nameHash, expectsNodes } = preparation;
+  const { own, catalog, expectsNodes } = preparation;
   const directory = await readStoreDirectory(own, pathsOf(own.initialVolumes));
   // A new store would collect the blocks of the old one as garbage.
   if (directory.initialised || directory.known.length > 0) {
@@ -92,7 +92,7 @@ async function createStore(kv: Kv, preparation: NodePreparation): Promise<StoreE
   const isComplete = planned.length > 0 && (!expectsNodes || planned.every(({ path }) => isUrl(path)));
   const copies = preparation.copies ?? (isComplete ? copiesFor(planned) : defaultCopies);
   if (isComplete) refuseUnbalanced(copies, planned);
-  return writeStoreEntry(kv, { id: directory.storeId, copies, nameHash }, own.clock);
+  return writeStoreEntry(kv, { id: directory.storeId, copies }, own.clock);
 }
 
 /** The configured volumes, with provisional ids. */

@@ -3,14 +3,14 @@
  * store.
  */
 
+import { nameAlgorithm } from '../../base/block-name.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { absoluteLocation, isUrl, shareEngine } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { firstFormatLevel, requireFormatLevel } from '../../base/format-level.ts';
-import { hashAlgorithms, type NameHash, nameHashOf } from '../../base/hash.ts';
+import { firstFormatLevel } from '../../base/format-level.ts';
 import type { AccessKey } from '../access/credentials.ts';
-import { type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
+import { requireStoreFormat, type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
 import { collectRecords, readRecord, scanRecords } from '../catalog/stored.ts';
 import type { Kv, Put } from '../kv/kv.ts';
@@ -27,8 +27,6 @@ import { measureVolumes, weighNewVolumes } from './weights.ts';
 export type StoreSettings = {
   /** The number of copies (M). The default is 3, or the number of disks and storage engines if that is smaller. */
   readonly copies: number | undefined;
-  /** The hash function for block names; by default BLAKE3. */
-  readonly nameHash: NameHash | undefined;
 };
 
 /** A store whose catalog is open. */
@@ -54,7 +52,6 @@ export const defaultCopies = 3;
 const volumesPerCommit = 50;
 /** A store that has mostly disks starts after this time, even if a volume in a storage engine opens only later. */
 const engineWaitMs = 2_000;
-const defaultNameHash: NameHash = 'blake3';
 
 /** Checks whether this program can use the store, without writing anything. */
 export async function checkStore(kv: Kv, settings: StoreSettings): Promise<void> {
@@ -68,7 +65,7 @@ export async function checkStore(kv: Kv, settings: StoreSettings): Promise<void>
  * in the meantime.
  */
 export async function prepareStore(preparation: Preparation): Promise<StoreEntry> {
-  const { kv, directory, clock, copies, nameHash, places } = preparation;
+  const { kv, directory, clock, copies, places } = preparation;
   const stored = await readRecord(kv, storeCodec, storeKey);
   if (stored !== undefined) {
     checkSettings(stored.record, preparation);
@@ -90,7 +87,7 @@ export async function prepareStore(preparation: Preparation): Promise<StoreEntry
   });
   const measured = await measureVolumes(await Promise.all(volumes.map(open)), clock);
   await writeFirstVolumes(kv, weighNewVolumes(measured, []));
-  const entry = await writeStoreEntry(kv, { id: directory.storeId, copies: storedCopies, nameHash }, clock);
+  const entry = await writeStoreEntry(kv, { id: directory.storeId, copies: storedCopies }, clock);
   await directory.markInitialised();
   return entry;
 }
@@ -110,12 +107,11 @@ export async function writeFirstVolumes(kv: Kv, volumes: readonly VolumeEntry[])
   await changeVolumes(kv, () => []);
 }
 
-type NewStore = Pick<StoreEntry, 'id' | 'copies'> & Pick<StoreSettings, 'nameHash'>;
+type NewStore = Pick<StoreEntry, 'id' | 'copies'>;
 
-export async function writeStoreEntry(kv: Kv, { id, copies, nameHash }: NewStore, clock: Clock): Promise<StoreEntry> {
-  const hashAlgorithm = hashAlgorithms[nameHash ?? defaultNameHash];
+export async function writeStoreEntry(kv: Kv, { id, copies }: NewStore, clock: Clock): Promise<StoreEntry> {
   const createdAtMs = Math.floor(clock.wallMs());
-  const entry: StoreEntry = { id, createdAtMs, hashAlgorithm, copies, formatLevel: firstFormatLevel };
+  const entry: StoreEntry = { id, createdAtMs, hashAlgorithm: nameAlgorithm, copies, formatLevel: firstFormatLevel };
   await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(entry) }] });
   return entry;
 }
@@ -146,28 +142,13 @@ function putVolume(entry: VolumeEntry): Put {
   return { key: volumeKey(entry.id), value: volumeCodec.encode(entry) };
 }
 
-function checkSettings(stored: StoreEntry, { copies, nameHash }: StoreSettings): void {
-  requireFormatLevel(stored.formatLevel, 'The catalog', 'store');
-  const hash = nameHashOfStore(stored);
+function checkSettings(stored: StoreEntry, { copies }: StoreSettings): void {
+  requireStoreFormat(stored, 'The catalog', 'store');
   if (copies !== undefined && copies !== stored.copies)
     throw new CopysetError(
       'request.invalid',
       `this store was created with ${stored.copies} copies; this cannot be changed to ${copies}`,
     );
-  if (nameHash !== undefined && nameHash !== hash)
-    throw new CopysetError(
-      'request.invalid',
-      `this store was created with ${hash} for block names; this cannot be changed to ${nameHash}`,
-    );
-}
-
-export function nameHashOfStore({ hashAlgorithm }: StoreEntry): NameHash {
-  const hash = nameHashOf(hashAlgorithm);
-  if (hash !== undefined) return hash;
-  throw new CopysetError(
-    'format.unknown_version',
-    `the store uses an unknown hash function for block names: ${hashAlgorithm}`,
-  );
 }
 
 /** Records the new paths if the data directory was moved. */

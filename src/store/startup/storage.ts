@@ -6,7 +6,6 @@ import type { BlockAddress } from '../../base/block-address.ts';
 import type { BlockMemory } from '../../base/block-memory.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import type { NameHash } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
@@ -66,7 +65,6 @@ export type StorageOptions = {
   readonly blockMemory: BlockMemory;
   readonly keys?: ObjectContext['keys'];
   /** The hash function for the names of new blocks. */
-  readonly hash: NameHash;
   readonly bucketDefaults: BucketOptions;
   /** How long verified data is sent from the page cache without another check; 0 verifies every read. */
   readonly verifiedForMs: number;
@@ -150,7 +148,7 @@ export function assembleStorage(options: StorageOptions): Storage {
   };
   const write = { registry, clock, stragglerMs, onFailure };
   const { cache, blockMemory, readAhead, tiers = [], countRead = () => undefined } = options;
-  const blocks = new CachedBlocks({ layouts, read, write, hash: options.hash, tiers, countRead });
+  const blocks = new CachedBlocks({ layouts, read, write, tiers, countRead });
   const memory = memoryFor(options);
   const { keepDeletedMs: graceMs = 2 * limits.requestDeadlineMs } = options;
   const context: ObjectContext = {

@@ -8,7 +8,7 @@ import { describe, expect, test } from 'vitest';
 import { nameBlock } from '../../base/block-name.ts';
 import { concatBytes, equalBytes } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
-import { type Crc, type NameHash, nameDigest, sha256, wasmCrc32c } from '../../base/hash.ts';
+import { blake3, type Crc, sha256, wasmCrc32c } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MemoryVolume } from './memory/memory-volume.ts';
@@ -21,46 +21,35 @@ const payload = seededRandom(5).bytes(2 * chunkBytes + 300);
 const payloadBytes = payload.byteLength;
 const chunkBounds = [0, chunkBytes, 2 * chunkBytes, payloadBytes];
 
-type Version = { readonly version: number; readonly hash: NameHash; readonly crc: Crc };
+/** The address has class 3, and is that of a whole copy. */
+const address = { name: nameBlock([payload]), classId: 3, fragment: 0 };
 
-const versions: readonly Version[] = [
-  { version: 3, hash: 'sha256', crc: crc32 },
-  { version: 4, hash: 'blake3', crc: crc32 },
-];
-
-/** Class 3, a whole copy. */
-function addressBy(hash: NameHash) {
-  return { name: nameBlock([payload], hash), classId: 3, fragment: 0 };
-}
-
-/** Everything in it is right, but for a table by another checksum than the version's if `crc` is another. */
-function formOf({ version, hash, crc }: Version): Uint8Array {
+/** Builds the stored form with a table of this checksum, which is wrong unless it is CRC-32. */
+function formOf(crc: Crc): Uint8Array {
   const header = Buffer.alloc(128);
   header.write('CSB1', 'latin1');
-  header.writeUInt16LE(version, 4);
-  header.write(`${addressBy(hash).name}000300${volumeId}`, 8, 'hex');
+  header.writeUInt16LE(4, 4);
+  header.write(`${address.name}000300${volumeId}`, 8, 'hex');
   header.writeUInt32LE(payloadBytes, 52);
   header.writeUInt32LE(payloadBytes, 60);
   header.writeUInt32LE(65_536, 68);
   header.writeUInt32LE(crc32c(header.subarray(0, 124)), 124);
   const chunks = chunkBounds.slice(1).map((to, at) => payload.subarray(chunkBounds[at], to));
   const table = new Uint8Array(Uint32Array.from(chunks, (chunk) => crc(chunk)).buffer);
-  return concatBytes(header, payload, table, sha256(header, nameDigest(hash, [payload]), table));
+  return concatBytes(header, payload, table, sha256(header, blake3([payload]), table));
 }
 
-async function volumeWith(stored: Uint8Array, hash: NameHash): Promise<MemoryVolume> {
+async function volumeWith(stored: Uint8Array): Promise<MemoryVolume> {
   const volume = new MemoryVolume({ id: volumeId, clock: systemClock });
-  const block = sealBlock([payload], 3, hash);
+  const block = sealBlock([payload], 3);
   await volume.put(block);
   volume.corrupt(block.address, () => stored);
   return volume;
 }
 
-describe.each(versions)('a block of version $version, named by $hash,', (form) => {
-  const { hash } = form;
-  const address = addressBy(hash);
+describe('a block of version 4', () => {
   const expected = { address, volumeId };
-  const stored = formOf(form);
+  const stored = formOf(crc32);
 
   test('is intact', () => {
     expect(decodeHeader(stored)).toEqual({ address, volumeId, payloadBytes });
@@ -69,7 +58,7 @@ describe.each(versions)('a block of version $version, named by $hash,', (form) =
   });
 
   test('can be read completely and in ranges', async () => {
-    const volume = await volumeWith(stored, hash);
+    const volume = await volumeWith(stored);
     expect(equalBytes(await readWholeBlock(volume, address), payload)).toBe(true);
     expect(equalBytes(await readBlockChunks(volume, address), payload)).toBe(true);
     const end = fc.nat(payloadBytes);
@@ -91,7 +80,7 @@ describe.each(versions)('a block of version $version, named by $hash,', (form) =
         flipped[at] = (flipped[at] as number) ^ (1 << (bit & 7));
         expect(findChunkDamage(flipped, expected)).toContain('its chunks and their checksums');
         const read = readBlockRange(
-          await volumeWith(flipped, hash),
+          await volumeWith(flipped),
           address,
           { from: 0, to: payloadBytes },
           { payloadBytes },
@@ -103,9 +92,9 @@ describe.each(versions)('a block of version $version, named by $hash,', (form) =
   });
 
   test('is damaged if its table uses another checksum, even with a correct digest', async () => {
-    const mixed = formOf({ ...form, crc: crc32c });
+    const mixed = formOf(crc32c);
     expect(findDamage(mixed, expected)).toContain('its chunks and their checksums');
-    const volume = await volumeWith(mixed, hash);
+    const volume = await volumeWith(mixed);
     const readers = [readWholeBlock, readBlockChunks];
     const reads = readers.map((read) => read(volume, address));
     reads.push(readBlockRange(volume, address, { from: 70, to: 80 }, { payloadBytes }));
@@ -113,7 +102,7 @@ describe.each(versions)('a block of version $version, named by $hash,', (form) =
   });
 });
 
-test.each(versions)('new blocks named by $hash are of version $version, byte for byte', (form) => {
-  const written = concatBytes(...toStoredForm(sealBlock([payload], 3, form.hash), volumeId));
-  expect(equalBytes(written, formOf(form))).toBe(true);
+test('new blocks are of version 4, byte for byte', () => {
+  const written = concatBytes(...toStoredForm(sealBlock([payload], 3), volumeId));
+  expect(equalBytes(written, formOf(crc32))).toBe(true);
 });

@@ -9,7 +9,7 @@ import { chunkBytes, sealBlock, sealNamed, storedHeaderBytes, toStoredForm } fro
 
 const payload = seededRandom(1).bytes(4 * chunkBytes + 100);
 const payloadBytes = payload.byteLength;
-const block = sealBlock([payload], 3, 'blake3');
+const block = sealBlock([payload], 3);
 const { address } = block;
 
 async function volumeWithBlock(): Promise<MemoryVolume> {
@@ -41,7 +41,7 @@ describe.each([
 
   test('rejects data of another volume or block', async () => {
     const volume = await volumeWithBlock();
-    const other = sealBlock([payload.slice(1)], 3, 'blake3');
+    const other = sealBlock([payload.slice(1)], 3);
     volume.corrupt(address, () => concatBytes(...toStoredForm(other, volume.id)));
     await expect(read(volume, address)).rejects.toMatchObject(damaged);
   });

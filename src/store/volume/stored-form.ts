@@ -15,19 +15,17 @@
  */
 import { assert } from '../../base/assert.ts';
 import { type BlockAddress, blockAddressBytes, decodeAddress, encodeAddress } from '../../base/block-address.ts';
-import { type BlockName, digestOf, knownNameHash, nameBlock } from '../../base/block-name.ts';
+import { type BlockName, digestOf, nameBlock, requireKnownName } from '../../base/block-name.ts';
 import { asBuffer, equalBytes, hex, shortLivedBuffer, totalBytes, writeHex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { crc32, crc32c, digestBytes, type NameHash, nameDigest, sha256 } from '../../base/hash.ts';
+import { blake3, crc32, crc32c, digestBytes, sha256 } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { takeArrival } from '../rpc/blocks/arrival-checksums.ts';
 
 export const storedHeaderBytes = 128;
 export const chunkBytes = 64 * 1024;
 const magic = 0x43534231; // "CSB1"
-/** Each name hash has its own format versions, for whole copies and for fragments. */
-const copyVersions = { sha256: 3, blake3: 4 } as const satisfies Record<NameHash, number>;
-const fragmentVersions = { sha256: 5, blake3: 6 } as const satisfies Record<NameHash, number>;
+const versions = { copy: 4, fragment: 6 } as const;
 const addressAt = 8;
 const volumeIdAt = 44;
 const payloadBytesAt = 52;
@@ -76,8 +74,8 @@ export function tableBytesOf(payloadBytes: number): number {
 }
 
 /** Computes the name and the checksums of a block. */
-export function sealBlock(payload: readonly Uint8Array[], classId: number, hash: NameHash): SealedBlock {
-  return sealNamed(nameBlock(payload, hash), payload, classId);
+export function sealBlock(payload: readonly Uint8Array[], classId: number): SealedBlock {
+  return sealNamed(nameBlock(payload), payload, classId);
 }
 
 /** Like `sealBlock`, for bytes that were already verified against their name. */
@@ -196,7 +194,8 @@ function finishHeader(bytes: Buffer, volumeId: VolumeId): Buffer {
 }
 
 function versionFor(address: BlockAddress): number {
-  return (isFragment(address) ? fragmentVersions : copyVersions)[knownNameHash(address.name)];
+  requireKnownName(address.name);
+  return isFragment(address) ? versions.fragment : versions.copy;
 }
 
 /** Decodes a header, or returns undefined if it is invalid. Throws `format.unknown_version` for a newer format. */
@@ -232,9 +231,7 @@ export function findDamage(stored: Uint8Array, expected: Expected): string | und
   if (damage !== undefined) return damage;
   const { name } = expected.address;
   const payload = payloadOf(stored);
-  const payloadDigest = isFragment(expected.address)
-    ? Buffer.from(digestOf(name), 'hex')
-    : nameDigest(knownNameHash(name), [payload]);
+  const payloadDigest = isFragment(expected.address) ? Buffer.from(digestOf(name), 'hex') : blake3([payload]);
   if (digestOf(name) !== hex(payloadDigest)) return wrongBytes;
   const digest = sha256(stored.subarray(0, storedHeaderBytes), payloadDigest, tableOf(stored, payload.byteLength));
   return equalBytes(digest, stored.subarray(stored.byteLength - digestBytes))

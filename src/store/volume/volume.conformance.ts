@@ -7,7 +7,6 @@ import { BlockMemory, give } from '../../base/block-memory.ts';
 import { nameOfDigest, partitionOf } from '../../base/block-name.ts';
 import { copyInto, equalBytes } from '../../base/bytes.ts';
 import { afterTurn, systemClock } from '../../base/clock.ts';
-import { hashAlgorithms } from '../../base/hash.ts';
 import { pick, seededRandom } from '../../base/random.ts';
 import { comparingDuplicates } from './compare-duplicates.ts';
 import { DeleteGate, type DeleteToken } from './delete-gate.ts';
@@ -26,7 +25,7 @@ export type OpenedVolume = {
 
 /** Creates a block whose bytes are determined by `number`. */
 function blockOf(number: number, bytes = 100): SealedBlock {
-  return sealBlock([seededRandom(number).bytes(bytes)], 3, 'blake3');
+  return sealBlock([seededRandom(number).bytes(bytes)], 3);
 }
 
 /**
@@ -63,7 +62,7 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
 
     test('accepts a payload in pieces', async () => {
       const whole = seededRandom(1).bytes(100_000);
-      const block = sealBlock([whole.subarray(0, 7), new Uint8Array(0), whole.subarray(7)], 3, 'blake3');
+      const block = sealBlock([whole.subarray(0, 7), new Uint8Array(0), whole.subarray(7)], 3);
       await volume.put(block);
       expect(equalBytes(await readWholeBlock(volume, block.address), whole)).toBe(true);
     });
@@ -416,6 +415,6 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
 
 /** Addresses that sort before and after all other addresses. */
 const ends = {
-  first: { name: nameOfDigest(new Uint8Array(32), hashAlgorithms.sha256), classId: 0, fragment: 0 },
-  last: { name: nameOfDigest(new Uint8Array(32).fill(255), hashAlgorithms.sha256), classId: 9, fragment: 9 },
+  first: { name: nameOfDigest(new Uint8Array(32)), classId: 0, fragment: 0 },
+  last: { name: nameOfDigest(new Uint8Array(32).fill(255)), classId: 9, fragment: 9 },
 };

@@ -136,7 +136,7 @@ function objectsInPartition(partition: number, count: number): TestObject[] {
   for (let key = 0; objects.length < count; key++) {
     const bytes = Buffer.alloc(objectBytes);
     bytes.writeUInt32LE(key);
-    if (partitionOf(nameBlock([bytes], 'blake3')) === partition) objects.push({ key: String(key), bytes });
+    if (partitionOf(nameBlock([bytes])) === partition) objects.push({ key: String(key), bytes });
   }
   return objects;
 }

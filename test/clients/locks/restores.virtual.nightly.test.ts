@@ -53,7 +53,7 @@ test('a restored catalog outranks the lost one', async () => {
   const store = {
     id: '01'.repeat(8) as StoreId,
     createdAtMs: 0,
-    hashAlgorithm: 0x12,
+    hashAlgorithm: 0x1e,
     copies: 1,
     formatLevel: firstFormatLevel,
   };

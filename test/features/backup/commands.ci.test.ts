@@ -49,7 +49,7 @@ test('a deleted prefix and an overwritten one return as they were at an earlier 
 
 test('a trial restore beside the running original changes neither it nor its backups', async () => {
   const { path, flags, manual, url, from } = await backupFolder();
-  await using original = await startDev(path('store'), ...manual, '--name-hash', 'sha256');
+  await using original = await startDev(path('store'), ...manual);
   using client = new S3Client(original.ready);
   await client.createBucket('models');
   await fill(client, ['1', '2']);

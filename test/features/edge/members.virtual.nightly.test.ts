@@ -46,7 +46,7 @@ test('a member that restarts during an outage reads from the others, and counts 
 
 test('a member answers only those who have the token of its edge, and only under its own name', async () => {
   const address = { ...memberListen, port: Number(first.status.fleet?.address.split(':')[1]) };
-  const request = readCall.request.encode({ name: nameBlock([], 'sha256') });
+  const request = readCall.request.encode({ name: nameBlock([]) });
   const codeOf = async (token: string, callee: string) => {
     const connection = connectRpc({ ...memberKeyOf(parseToken(token)), address, caller: 'third', callee });
     return connection

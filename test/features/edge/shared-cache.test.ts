@@ -140,7 +140,7 @@ test('members serve each other during an outage, and blame no seeder for what th
   const wanted = blocks.slice(8);
   await world.read('a', { wanted });
   for (const number of [1, 2, 3, 4]) {
-    const deleted = shared.get({ name: nameBlock([Uint8Array.of(number)], 'sha256'), bytes: 1 });
+    const deleted = shared.get({ name: nameBlock([Uint8Array.of(number)]), bytes: 1 });
     await expect(world.run(deleted)).rejects.toMatchObject({ code: 'block.unavailable' });
   }
   for (const name of 'abcd') world.member(name).upstream.noteFailure(new CopysetError('site.unreachable', 'cut'));

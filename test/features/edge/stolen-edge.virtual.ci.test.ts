@@ -141,7 +141,7 @@ test('records and blocks of other buckets are refused, even by name', async () =
   const call: Peers['call'] = (to, name, ...rest) => peers.call(to, `edge-${name}`, ...rest);
   const downloader = new Downloader({ peers: { call }, site: 'a', clock, onBytes: () => undefined });
   const placeOf = (bucket: BucketId, { key, stamp, site } = ownVersion) => ({ bucket, key, stamp, site, at: 0 });
-  const [name, { classId }] = [foreign.blocks[0]?.name ?? nameBlock([], 'sha256'), foreign];
+  const [name, { classId }] = [foreign.blocks[0]?.name ?? nameBlock([]), foreign];
   for (const at of [undefined, placeOf(own.bucket), placeOf(other.bucket, foreign), placeOf(own.bucket, foreign)]) {
     for (const bytes of [secret.byteLength, undefined])
       await expect(downloader.download({ name, bytes, classId, of: at })).rejects.toMatchObject({

@@ -19,9 +19,9 @@ import type { FuzzTarget } from '../target.ts';
 const bytes = 1001;
 const similar = seededRandom(1).bytes(bytes);
 const content = similar.map((byte, at) => (at % 17 === 0 ? byte + 1 : byte));
-const wanted = { name: nameBlock([content], 'sha256'), bytes, classId: 0 };
+const wanted = { name: nameBlock([content]), bytes, classId: 0 };
 const base = {
-  ranges: [{ name: nameBlock([similar], 'sha256'), bytes, from: 0, to: bytes }],
+  ranges: [{ name: nameBlock([similar]), bytes, from: 0, to: bytes }],
   read: async () => similar,
 };
 const frame = present(await encodeUnit(content, similar), 'a frame');

@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { concatBytes, utf8 } from '../../../src/base/bytes.ts';
 import { firstFormatLevel, supportedFormatLevel } from '../../../src/base/format-level.ts';
+import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
 import { Keys } from '../../../src/features/backup/repository/seal.ts';
 import { encodeLine } from '../../../src/store/volume/identity.ts';
 import { Backups, folders, secret } from '../../features/backup/in-memory.ts';
@@ -53,4 +54,14 @@ test.each([
   await expect(backups.backUp()).rejects.toThrow(text);
   const listings = [...folders, 'owner', 'reserve'].map((folder) => Array.fromAsync(backups.files.list(folder, {})));
   expect((await Promise.all(listings)).flat()).toHaveLength(1);
+});
+
+test('a backup whose blocks are named by another hash is neither read nor continued', async () => {
+  const backups = await Backups.start();
+  const keys = { rootKeyId: 'root', rootSecret: 'secret', dataKey: new Uint8Array(32) };
+  const account = { ...keys, accountId: '1', hashAlgorithm: 0x12 };
+  await createSnapshot(backups.repository, { ...backups.source, account }, { scope: 'store' });
+
+  await expect(backups.open().snapshots()).rejects.toThrow('another hash than BLAKE3');
+  await expect(backups.backUp()).rejects.toThrow('another hash than BLAKE3');
 });

@@ -18,7 +18,7 @@ const blocks: readonly Uint8Array[] = Array.from({ length: blockCount }, (_, ind
   seededRandom(index).bytes(blockBytes),
 );
 
-const blocksByName = new Map<BlockName, Uint8Array>(blocks.map((block) => [nameBlock([block], 'blake3'), block]));
+const blocksByName = new Map<BlockName, Uint8Array>(blocks.map((block) => [nameBlock([block]), block]));
 
 /**
  * Up to five blocks from a small set that changes over time. Blocks that are no longer in the set become garbage, are

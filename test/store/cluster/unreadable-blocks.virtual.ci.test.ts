@@ -28,7 +28,7 @@ test('garbage without a copy leaves the repair queue long before the next collec
 
   // A comparison queues such entries if it lists the holders of a block while the collector deletes it.
   const layout = await layoutAt(site.catalog);
-  const blocks = Array.from({ length: 30 }, (_, at) => sealBlock([Uint8Array.of(at)], 3, 'blake3').address);
+  const blocks = Array.from({ length: 30 }, (_, at) => sealBlock([Uint8Array.of(at)], 3).address);
   const entries = blocks.map((block, at) => ({ ...block, volumes: copysetOf(layout, block.name).slice(at % 3) }));
   await enqueueRepairs(kv, entries, Date.now());
   await vi.waitUntil(async () => {

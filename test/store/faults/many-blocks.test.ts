@@ -49,7 +49,7 @@ async function start() {
   const holders = ({ name }: BlockAddress) =>
     copysetOf(layout, name).map((id) => present(registry.get(id), 'a holder'));
   for (let at = 1; at < objects; at++) {
-    const block = sealBlock([utf8(hex8(at))], 3, 'blake3');
+    const block = sealBlock([utf8(hex8(at))], 3);
     for (const { volume } of holders(block.address)) await volume?.put(block);
     blocks.push(block.address);
   }

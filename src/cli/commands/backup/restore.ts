@@ -19,7 +19,6 @@ const storeOptions = [
   'volumes',
   'catalog',
   'replicas',
-  'nameHash',
   'memoryBytes',
   'nodeName',
   'zone',

@@ -12,7 +12,6 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { nameHashOf } from '../../../base/hash.ts';
 import { SecretBox } from '../../../store/access/credentials.ts';
 import { acceptRootSecret, readDataKey } from '../../../store/access/data-key.ts';
 import { isRefused, listAccessKeys } from '../../../store/catalog/access-keys.ts';
@@ -55,10 +54,6 @@ export async function checkDestination(
   if ((await kv.get(groupKey, options)) !== undefined) throw refuse('This store is in a group of sites', elsewhere);
   if (snapshot.scope !== 'store')
     throw refuse('This is a copy of a catalog, without data', 'Use `copyset catalog restore` for it');
-  const { hashAlgorithm } = (await readStore(kv, options)).record;
-  const wanted = snapshot.account?.hashAlgorithm ?? hashAlgorithm;
-  if (wanted !== hashAlgorithm)
-    throw refuse('This store names blocks with another hash', `Create one with name-hash ${nameHashOf(wanted)}`);
   const begun = await readUnfinishedRestore(kv, options);
   if (force || begun?.snapshot === snapshot.id || !(await hasData(kv, options))) return;
   const problem =

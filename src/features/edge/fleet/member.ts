@@ -23,7 +23,8 @@ export type MemberOptions = {
 };
 
 /** Another member is not trusted, so every call limits the memory that its answer may take. */
-type AskOptions = WaitOptions & Pick<RpcCallOptions, 'chunksFrom' | 'nameHash'> & { readonly maxResponseBytes: number };
+type AskOptions = WaitOptions &
+  Pick<RpcCallOptions, 'chunksFrom' | 'computesName'> & { readonly maxResponseBytes: number };
 
 /** With `isLastResort`, the site is down, so a member that is being skipped is better than none. */
 export type ReadOptions = AskOptions & { readonly isLastResort?: boolean };
@@ -37,7 +38,7 @@ const firstSkipMs = { unreachable: 5_000, failing: 5_000, slow: 60_000, 'wrong-b
 const reportForMs = 60_000;
 const busyPauseMs = 250;
 const idleMs = 60_000;
-const probeRequest = readCall.request.encode({ name: nameBlock([], 'sha256'), from: 0, to: 0 });
+const probeRequest = readCall.request.encode({ name: nameBlock([]), from: 0, to: 0 });
 
 export class Member {
   readonly name: string;
@@ -152,7 +153,7 @@ export class Member {
     using limit = patience.deadlineFor(this.name, options);
     this.#connection ??= connect(this);
     const connection = this.#connection;
-    const { maxResponseBytes, chunksFrom, nameHash } = options;
+    const { maxResponseBytes, chunksFrom, computesName } = options;
     // The callee shares its calls and its memory among the queues.
     const queue = `${operation} ${teamName()}`;
     const call = {
@@ -160,7 +161,7 @@ export class Member {
       queue,
       maxResponseBytes,
       chunksFrom,
-      nameHash,
+      computesName,
       isBlockTransfer: operation === readCall.name,
     };
     this.#stopIdleTimer?.();

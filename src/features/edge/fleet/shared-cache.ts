@@ -16,7 +16,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';
 import { giveAtEnd, moveOut } from '../../../base/block-memory.ts';
-import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
+import { nameBlock, requireKnownName } from '../../../base/block-name.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
@@ -177,15 +177,15 @@ export class SharedCache {
     using _ = await memory.acquire(Math.max(minChargedBytes, bytes), waiting);
     if (cache.touch(name)) return { unstored: undefined };
     const isLastResort = role === 'seeder' && upstream.isDown;
-    const nameHash = knownNameHash(name);
+    requireKnownName(name);
     const content = await member.read(
       { name },
-      { nameHash, chunksFrom: 0, maxResponseBytes: bytes, signal, share, isLastResort },
+      { computesName: true, chunksFrom: 0, maxResponseBytes: bytes, signal, share, isLastResort },
     );
     if (content === undefined) return undefined;
     using _content = giveAtEnd([content]);
     // Small blocks do not arrive on a block connection, so no data thread has hashed them.
-    const { name: found = nameBlock([content], nameHash), checksums } = takeArrival(content, 0);
+    const { name: found = nameBlock([content]), checksums } = takeArrival(content, 0);
     if (found !== name) {
       member.skip('wrong-bytes');
       return undefined;

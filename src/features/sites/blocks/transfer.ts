@@ -2,7 +2,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { currentTeam } from '../../../base/async/current-team.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
+import { hasName } from '../../../base/block-name.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { differenceSize, sizeFieldBytes, unavailableSize, type WantedBlock } from '../protocol/messages.ts';
@@ -67,7 +67,7 @@ export class Transfer {
       return this.result.reject(new CopysetError('block.unavailable', `site ${answer.site} cannot read block ${name}`));
     const content = await (size === differenceSize ? this.#readUnits(answer, options) : this.#readPlain(answer, size));
     if (this.#isRebuilt) {
-      if (nameBlock([content], knownNameHash(name)) !== name) throw answer.malformed(`a wrong difference for ${name}`);
+      if (!hasName([content], name)) throw answer.malformed(`a wrong difference for ${name}`);
       options.onSaved?.(Math.max(0, this.#savedBytes));
     }
     this.result.resolve(content);

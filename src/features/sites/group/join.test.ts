@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { MemorySite } from '../../../../test/support/memory-site.ts';
 import { equalBytes } from '../../../base/bytes.ts';
-import { hashAlgorithms } from '../../../base/hash.ts';
 import { readDataKey } from '../../../store/access/data-key.ts';
 import { removeAccessKey } from '../../../store/catalog/access-keys.ts';
 import { groupKey } from '../../../store/catalog/records/group.ts';
@@ -63,8 +62,8 @@ describe('nothing changes on either side', () => {
     await using a = await MemorySite.start('a');
     await a.addKey('ann');
     const invited = await a.invite('b');
-    await using hash = await MemorySite.start('b', { hashAlgorithm: hashAlgorithms.sha256 });
-    await expectRefusal(a, hash, invited, '--name-hash blake3');
+    await using hash = await MemorySite.start('b', { hashAlgorithm: 0x12 });
+    await expectRefusal(a, hash, invited, 'by another hash');
     await using key = await MemorySite.start('b', { rootKey: { ...a.account.key, secretAccessKey: 'another one' } });
     await expectRefusal(a, key, invited, `root-access-key-id ${a.account.key.accessKeyId}`);
 

@@ -16,7 +16,6 @@ import { hex } from '../../../base/bytes.ts';
 import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { publicKeyOf } from '../../../base/encryption/key-agreement.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { hashAlgorithms } from '../../../base/hash.ts';
 import { idBytes } from '../../../base/ids.ts';
 import { nameBuckets } from '../../../clients/admin/replication-status.ts';
 import { rootKeyIdOf } from '../../../store/access/data-key.ts';
@@ -128,12 +127,8 @@ async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: O
   const refuse = (message: string) => new CopysetError('site.refused', message);
   const { hashAlgorithm, formatLevel = 0 } = (await readStore(kv, options)).record;
   requireSiteSupport(terms.sites, formatLevel);
-  if (hashAlgorithm !== terms.hashAlgorithm) {
-    const own = nameOfHash(hashAlgorithm);
-    const theirs = nameOfHash(terms.hashAlgorithm);
-    const advice = `Create the site again in an empty directory with --name-hash ${theirs}`;
-    throw refuse(`This site names its blocks with ${own}, but the group uses ${theirs}. ${advice}`);
-  }
+  if (terms.hashAlgorithm !== hashAlgorithm)
+    throw refuse('The group names its blocks by another hash than this site. Join it with the program that it runs');
   const buckets = await listBuckets(kv, options);
   // A dropped copy is read-only, and its home can take it back.
   const rivals = buckets.filter(({ name, sites }) => terms.bucketNames?.includes(name) && sites?.dropped === undefined);
@@ -165,10 +160,6 @@ async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: O
     `The account id of this site would change from ${accountId} to ${terms.accountId}, but these policies name the ` +
       `old one: ${subjects.join(', ')}. Write the new account id into them, then join again`,
   );
-}
-
-function nameOfHash(code: number): string {
-  return Object.entries(hashAlgorithms).find(([, each]) => each === code)?.[0] ?? `hash ${code}`;
 }
 
 type Joined = {

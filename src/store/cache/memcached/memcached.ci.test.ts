@@ -44,7 +44,7 @@ describe.skipIf(missing !== undefined)('memcached', () => {
   /** Blocks on both servers. */
   async function fill(cache: CacheTier): Promise<readonly BlockName[]> {
     const blocks = Array.from({ length: 40 }, (_, number) => utf8(`block ${number}`));
-    const names = blocks.map((bytes) => nameBlock([bytes], 'blake3'));
+    const names = blocks.map((bytes) => nameBlock([bytes]));
     for (const [at, name] of names.entries()) await cache.put(name, blocks[at] as Uint8Array);
     return names;
   }
@@ -106,7 +106,7 @@ describe.skipIf(missing !== undefined)('memcached', () => {
     const addresses = [{ host: '127.0.0.1', port: server.port }];
     const cache = open({ servers: new MemcachedServers({ servers: addresses, ttlSeconds: 60 }) });
     const bytes = new Uint8Array(partBytes);
-    const name = nameBlock([bytes], 'blake3');
+    const name = nameBlock([bytes]);
     await cache.put(name, bytes);
     expect(await cache.get(name)).toBeUndefined();
     expect(cache.usage()).toEqual({ hits: 0, misses: 1, failures: 0 });

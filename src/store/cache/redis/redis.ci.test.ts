@@ -17,7 +17,7 @@ const missing = whyNoRedis();
 if (missing !== undefined) test.skip(`redis: skipped: ${missing}`);
 
 const bytes = utf8('a block');
-const name = nameBlock([bytes], 'blake3');
+const name = nameBlock([bytes]);
 const patience = { timeout: 60_000 };
 
 describe.skipIf(missing !== undefined)('redis', () => {
@@ -58,7 +58,7 @@ describe.skipIf(missing !== undefined)('redis', () => {
       const { cache } = await openEmpty();
       const other = utf8('another block');
       await cache.put(name, bytes, { isPinned: true });
-      await cache.put(nameBlock([other], 'blake3'), other);
+      await cache.put(nameBlock([other]), other);
       const info = await withClient(redis.port, (client) => client.info('keyspace'));
       expect(info).toContain('keys=2,expires=1');
     });
@@ -156,7 +156,7 @@ describe.skipIf(missing !== undefined)('redis', () => {
       await reader.check();
       expect(reader.offline).toEqual([]);
       expect(reader.readOnly).toMatchObject([{ reason: expect.stringContaining('This is a replica') as unknown }]);
-      const large = { name: nameBlock([utf8('large')], 'blake3'), bytes: new Uint8Array(2 ** 22) };
+      const large = { name: nameBlock([utf8('large')]), bytes: new Uint8Array(2 ** 22) };
       await writer.put(large.name, large.bytes);
       expect(writer.readOnly).toMatchObject([{ reason: expect.stringContaining('Redis is full') as unknown }]);
       const pinned = writer.put(large.name, large.bytes, { isPinned: true, mustSucceed: true });
@@ -253,7 +253,7 @@ describe.skipIf(missing !== undefined)('redis', () => {
       const blocks = Array.from({ length: 40 }, (_, number) => utf8(`block ${number}`));
       const countCached = async () => {
         const found = blocks.map(async (block) => {
-          const blockName = nameBlock([block], 'blake3');
+          const blockName = nameBlock([block]);
           await cache.put(blockName, block);
           return cache.get(blockName);
         });

@@ -1,4 +1,5 @@
 /** The store: its id, its format level, and the settings that cannot change after its creation. */
+import { requireFormatLevel, requireNameAlgorithm } from '../../../base/format-level.ts';
 import { accountIdOf, type StoreId } from '../../../base/ids.ts';
 import { idField, textField, uintField } from '../codec/fields.ts';
 import { keyOf } from '../codec/keys.ts';
@@ -25,4 +26,10 @@ export const storeKey = keyOf('store');
 
 export function accountIdOfStore({ id, accountId }: StoreEntry): string {
   return accountId ?? accountIdOf(id);
+}
+
+/** Throws `format.unknown_version` unless this program can use the store. `what` is the subject of the message. */
+export function requireStoreFormat(store: StoreEntry, what: string, kind: 'store' | 'backup'): void {
+  requireFormatLevel(store.formatLevel, what, kind);
+  requireNameAlgorithm(store.hashAlgorithm, what, kind);
 }

@@ -8,7 +8,7 @@ import { allVersions } from '../../catalog/records/version.ts';
 import { LiveSet } from './live-set.ts';
 import { Marking } from './mark-phase.ts';
 
-const blocks = Array.from({ length: 40_000 }, (_, at) => ({ name: nameBlock([utf8(`${at}`)], 'blake3'), classId: 3 }));
+const blocks = Array.from({ length: 40_000 }, (_, at) => ({ name: nameBlock([utf8(`${at}`)]), classId: 3 }));
 const marked = blocks.slice(0, 20_000);
 const unmarked = blocks.slice(20_000);
 

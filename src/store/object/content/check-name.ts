@@ -5,7 +5,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { acquireMemory } from '../../../base/async/transfer-permits.ts';
 import { give } from '../../../base/block-memory.ts';
-import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
+import { hasName } from '../../../base/block-name.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { enqueueRepairs } from '../../catalog/repair-queue.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
@@ -18,7 +18,7 @@ export async function checkName(
   bytes: Uint8Array,
   options: CallOptions,
 ): Promise<void> {
-  if (nameBlock([bytes], knownNameHash(name)) === name) return;
+  if (hasName([bytes], name)) return;
   await enqueueRepairs(kv, [{ name, classId, volumes: [] }], stamps.nowMs(), options);
   throw new CopysetError('block.unavailable', `block ${name} does not match its hash; try again after its repair`);
 }

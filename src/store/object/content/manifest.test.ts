@@ -14,7 +14,7 @@ import {
   walkContent,
 } from './manifest.ts';
 
-const nameOf = (at: number): BlockName => nameBlock([utf8(`block ${at}`)], 'blake3');
+const nameOf = (at: number): BlockName => nameBlock([utf8(`block ${at}`)]);
 const refs = (count: number): BlockRef[] =>
   Array.from({ length: count }, (_, at) => ({ name: nameOf(at), bytes: at + 1 }));
 
@@ -62,7 +62,7 @@ test('a tree of any size lists every block in order with its size', async () => 
     fc.asyncProperty(sizes, async ({ count, capacity }) => {
       const nodes = new Map<BlockName, Uint8Array>();
       const store = async (bytes: Uint8Array): Promise<BlockRef> => {
-        const name = nameBlock([bytes], 'blake3');
+        const name = nameBlock([bytes]);
         nodes.set(name, bytes);
         return { name, bytes: bytes.byteLength };
       };
@@ -119,7 +119,7 @@ test('a block that is not a manifest is not cached', async () => {
 async function manifestOf(all: readonly BlockRef[]) {
   const nodes = new Map<BlockName, Uint8Array>();
   const builder = new ManifestBuilder(async (bytes) => {
-    const name = nameBlock([bytes], 'blake3');
+    const name = nameBlock([bytes]);
     nodes.set(name, bytes);
     return { name, bytes: bytes.byteLength };
   }, 300);
@@ -148,7 +148,7 @@ test('a walk lets the thread notice a disconnect, and then stops', async () => {
 
 test('a walk can skip repetitions, but does not take a node for the data that has its name', async () => {
   const leaf = refs(300);
-  const lookalike = { name: nameBlock([encodeNode({ level: 1, entries: leaf })], 'blake3'), bytes: 1 };
+  const lookalike = { name: nameBlock([encodeNode({ level: 1, entries: leaf })]), bytes: 1 };
   const read = await manifestOf([...leaf.map(() => lookalike), ...leaf, ...leaf]);
   let nodes = 0;
   expect(await read({ skipsRepeats: true, onManifest: () => nodes++ })).toEqual([lookalike, ...leaf]);

@@ -7,7 +7,7 @@ import type { Awaitable } from '../../../base/async/promises.ts';
 import type { Permit } from '../../../base/async/semaphore.ts';
 import { acquireMemory, type BodyPermit } from '../../../base/async/transfer-permits.ts';
 import { give, hold, moveOut } from '../../../base/block-memory.ts';
-import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
+import { hasName } from '../../../base/block-name.ts';
 import type { PooledBuffer } from '../../../base/byte-source.ts';
 import { copyOf } from '../../../base/bytes.ts';
 import { isCodedClass } from '../../../base/erasure-code.ts';
@@ -273,7 +273,7 @@ async function readCached(
   }
   const ahead = context.readAhead?.held({ block, range: { from: 0, to: of, of } });
   // Read-ahead reads ranges, so it does not notice a wrong fragment.
-  const isWrong = ahead && isCodedClass(block.classId) && nameBlock([ahead], knownNameHash(block.name)) !== block.name;
+  const isWrong = ahead && isCodedClass(block.classId) && !hasName([ahead], block.name);
   const bytes =
     ahead && !isWrong ? copyOf(ahead) : moveOut(await context.blocks.read({ ...block, bytes: of }, options));
   context.cache.put(block.name, bytes);

@@ -75,10 +75,10 @@ export async function writeContent(
 }
 
 function startFiller(context: ObjectContext, body: AnyBody, classId: ClassId, options: WriteRule): Filler {
-  const { blocks, limits, clock, random } = context;
+  const { limits, clock, random } = context;
   const { md5Etags, hidesMd5, computesCrc64, stream, signal } = options;
   const largeTensorBytes = options.cutsTensors ? limits.largeTensorBytes : undefined;
-  const rule = { nameHash: blocks.nameHash, classId, md5Etags, hidesMd5, computesCrc64, stream, largeTensorBytes };
+  const rule = { classId, md5Etags, hidesMd5, computesCrc64, stream, largeTensorBytes };
   return 'startFiller' in body ? body.startFiller(rule) : new BodyFiller(body, rule, { clock, random, signal });
 }
 

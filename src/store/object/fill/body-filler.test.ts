@@ -62,7 +62,7 @@ function blocksOf(stored: Uint8Array, blockBytes: number, sections: Sections = [
   const blocks: Uint8Array[] = [];
   for (let at = 0; at < stored.byteLength; at = blockEnd(sections, blockBytes, at))
     blocks.push(stored.subarray(at, blockEnd(sections, blockBytes, at)));
-  return blocks.map((block) => ({ name: nameBlock([block], 'blake3'), bytes: block.byteLength }));
+  return blocks.map((block) => ({ name: nameBlock([block]), bytes: block.byteLength }));
 }
 
 function encrypted(plain: Uint8Array): Uint8Array {
@@ -100,7 +100,7 @@ test('a safetensors file is cut at its sections, also if its header fills one bl
   }
 });
 
-const plainRule = { classId: 3, nameHash: 'blake3', md5Etags: true, largeTensorBytes } as const;
+const plainRule = { classId: 3, md5Etags: true, largeTensorBytes } as const;
 const space = { maxBytes: 200 * KiB, memory: undefined };
 const listener = { onSlow: () => undefined, onShortened: () => undefined };
 

@@ -61,7 +61,7 @@ export class BodyFiller implements Filler, ByteSink, WatchedUpload {
 
   async fill(space: BlockSpace, listener: FillListener): Promise<Filled> {
     assert(this.#filling === undefined, 'a body fills one block at a time');
-    const block = new OpenBlock(space, this.#rule.nameHash);
+    const block = new OpenBlock(space);
     const filling: Filling = { block, listener };
     this.#filling = filling;
     try {

@@ -8,12 +8,10 @@ import type { ClassId } from '../../../base/block-address.ts';
 import type { BlockName } from '../../../base/block-name.ts';
 import type { ObjectChecksum } from '../../../base/checksum.ts';
 import type { ChunkStream } from '../../../base/encryption/chunks.ts';
-import type { NameHash } from '../../../base/hash.ts';
 import type { Sections } from '../tensors/boundaries.ts';
 import type { BlockSpace } from './block-space.ts';
 
 export type FillRule = {
-  readonly nameHash: NameHash;
   readonly classId: ClassId;
   /** Whether a large body gets an MD5 as its ETag, too. */
   readonly md5Etags: boolean;

@@ -1,7 +1,7 @@
 /** A block that is being filled. Its memory may have another tenant's bytes, so nothing reads beyond `filledBytes`. */
 import { nameBlock, nameOfDigest } from '../../../base/block-name.ts';
 import { copyInto } from '../../../base/bytes.ts';
-import { hashAlgorithms, type NameHash, startNameHash } from '../../../base/hash.ts';
+import { blake3 } from '../../../base/hash.ts';
 import type { Hasher } from '../../../base/hasher.ts';
 import { checksumTable, chunkBytes, tableBytesOf } from '../../volume/stored-form.ts';
 import type { BlockSpace } from './block-space.ts';
@@ -16,16 +16,14 @@ export class OpenBlock {
   filledBytes = 0;
   readonly #memory: Uint8Array;
   readonly #ownsMemory: boolean;
-  readonly #nameHash: NameHash;
   /** A block of less than a slice needs neither of these. */
   #slices: { readonly hasher: Hasher; readonly table: Uint8Array } | undefined;
   #hashedBytes = 0;
 
-  constructor({ maxBytes, memory }: BlockSpace, nameHash: NameHash) {
+  constructor({ maxBytes, memory }: BlockSpace) {
     this.#ownsMemory = memory === undefined;
     this.#memory = memory ?? Buffer.allocUnsafe(maxBytes);
     this.maxBytes = maxBytes;
-    this.#nameHash = nameHash;
   }
 
   get freeBytes(): number {
@@ -54,7 +52,7 @@ export class OpenBlock {
 
   hashSlice(): void {
     const slice = this.nextSlice();
-    this.#slices ??= { hasher: startNameHash(this.#nameHash), table: new Uint8Array(tableBytesOf(this.maxBytes)) };
+    this.#slices ??= { hasher: blake3.start(), table: new Uint8Array(tableBytesOf(this.maxBytes)) };
     this.#slices.hasher.update(slice);
     this.#slices.table.set(checksumTable([slice]), tableBytesOf(this.#hashedBytes));
     this.#hashedBytes += slice.byteLength;
@@ -66,9 +64,9 @@ export class OpenBlock {
     const filled = this.#memory.subarray(0, bytes);
     const payload = this.#ownsMemory ? filled : undefined;
     if (this.#slices === undefined)
-      return { bytes, name: nameBlock([filled], this.#nameHash), table: checksumTable([filled]), payload };
+      return { bytes, name: nameBlock([filled]), table: checksumTable([filled]), payload };
     while (this.unhashedBytes > 0) this.hashSlice();
-    const name = nameOfDigest(this.#slices.hasher.digest(), hashAlgorithms[this.#nameHash]);
+    const name = nameOfDigest(this.#slices.hasher.digest());
     return { bytes, name, table: this.#slices.table.subarray(0, tableBytesOf(bytes)), payload };
   }
 }

@@ -17,7 +17,7 @@ async function encoded(erasure: string, blockBytes: number) {
   const code = parseCode(erasure);
   const bytes = createHash('shake128', { outputLength: blockBytes }).update('copyset').digest();
   const pieces = [bytes.subarray(0, 7), bytes.subarray(7, 70_001), bytes.subarray(70_001)];
-  const { address, table } = sealNamed(nameBlock([bytes], 'blake3'), pieces, codedClassId(code));
+  const { address, table } = sealNamed(nameBlock([bytes]), pieces, codedClassId(code));
   const memory = new Uint8Array(new SharedArrayBuffer(parityMemoryBytes(address.classId, blockBytes))).fill(0xa5);
   const tables = await inTurns(computeParity(address.classId, { payload: pieces, table }, memory), {});
   const sealed = sealFragments(address, pieces, { memory, tables });

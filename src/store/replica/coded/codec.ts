@@ -1,6 +1,6 @@
 /** Turns a block into its k+m fragments, and any k of them back into the block. Nothing here does I/O. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { type BlockName, knownNameHash, nameBlock } from '../../../base/block-name.ts';
+import { type BlockName, hasName } from '../../../base/block-name.ts';
 import { equalBytes, equalsPieces, totalBytes } from '../../../base/bytes.ts';
 import { type ErasureCode, fragmentCount } from '../../../base/erasure-code.ts';
 import type { SealedBlock } from '../../volume/stored-form.ts';
@@ -53,7 +53,7 @@ export async function decodeBlock(
       );
       await inTurns(computeFragments(known, outputs), options);
       const pieces = dataIndexes.flatMap((index) => known.get(index) ?? [outputs.get(index) as Uint8Array]);
-      if (nameBlock(pieces, knownNameHash(name)) === name) return pieces;
+      if (hasName(pieces, name)) return pieces;
       triedBytes += blockBytes;
       if (triedBytes >= bytesPerTurn) await letOthersRun(options);
       triedBytes %= bytesPerTurn;

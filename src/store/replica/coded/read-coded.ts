@@ -4,7 +4,7 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { give, giveAtEnd } from '../../../base/block-memory.ts';
-import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
+import { hasName } from '../../../base/block-name.ts';
 import type { ByteRange } from '../../../base/byte-range.ts';
 import { copyOf, slicePieces, totalBytes } from '../../../base/bytes.ts';
 import { type ErasureCode, fragmentCount, spaceFactor } from '../../../base/erasure-code.ts';
@@ -128,7 +128,7 @@ async function readFromSlots(
 
 /** Garbage collection trusts a manifest, and caches keep a whole block, so a repair would come too late for those. */
 function ifNameMatches({ name }: BlockLocation, result: RangeResult): RangeResult {
-  return typeof result === 'string' || nameBlock([result], knownNameHash(name)) === name ? result : 'mismatch';
+  return typeof result === 'string' || hasName([result], name) ? result : 'mismatch';
 }
 
 type SlotsRequest = Pick<RangeRequest, 'code' | 'slots' | 'signal'>;

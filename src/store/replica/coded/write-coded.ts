@@ -2,7 +2,7 @@
 import { blockPageOffset } from '../../../base/aligned-memory.ts';
 import { assert } from '../../../base/assert.ts';
 import { giveAtEnd } from '../../../base/block-memory.ts';
-import { knownNameHash, nameBlock } from '../../../base/block-name.ts';
+import { hasName } from '../../../base/block-name.ts';
 import type { ClassLayout } from '../../layout/layout.ts';
 import type { SealedBlock } from '../../volume/stored-form.ts';
 import type { PutOptions } from '../../volume/volume.ts';
@@ -42,7 +42,7 @@ export async function writeCoded(
       code,
       fragmentFor: (id) => fragments[slots.indexOf(id)] as SealedBlock,
       heldBytes: block.payloadBytes + allParityBytes,
-      matchesName: () => (matchesName ??= nameBlock(block.payload, knownNameHash(name)) === name),
+      matchesName: () => (matchesName ??= hasName(block.payload, name)),
     },
   });
   return { ...outcome, ref: { name, bytes: block.payloadBytes }, classId, copyset, slots };

@@ -134,7 +134,7 @@ export class BlockConnection {
       assert(sink === undefined || sink.into.buffer instanceof SharedArrayBuffer, 'a thread fills shared memory');
       this.#command?.({
         kind: 'receive',
-        destination: sink && { into: sink.into, chunksFrom: sink.chunksFrom, nameHash: sink.nameHash },
+        destination: sink && { into: sink.into, chunksFrom: sink.chunksFrom, computesName: sink.computesName },
       });
     } catch (error) {
       this.close(toCopysetError(error));

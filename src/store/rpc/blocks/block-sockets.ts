@@ -7,7 +7,7 @@ import type { MessagePort } from 'node:worker_threads';
 import { nameOfDigest } from '../../../base/block-name.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { CopysetError, toWire } from '../../../base/errors.ts';
-import { crc32, hashAlgorithms, startNameHash } from '../../../base/hash.ts';
+import { blake3, crc32 } from '../../../base/hash.ts';
 import { FramedSocket, type SocketTiming } from '../framed-socket.ts';
 import { type BodySink, encodeFrame, frameKinds, violation } from '../frames.ts';
 import { tlsClient, tlsServer } from '../handshake.ts';
@@ -125,9 +125,9 @@ class BlockSocket {
   }
 
   /** Each chunk's checksum is computed as soon as the chunk is complete, while it is still in the CPU's cache. */
-  #sinkFor({ into, chunksFrom = into.byteLength, nameHash }: Destination): BodySink {
+  #sinkFor({ into, chunksFrom = into.byteLength, computesName }: Destination): BodySink {
     const checksums: number[] = [];
-    const hasher = nameHash && startNameHash(nameHash);
+    const hasher = computesName ? blake3.start() : undefined;
     let from = chunksFrom;
     const onProgress = (filledBytes: number) => {
       for (; from + blockChunkBytes <= filledBytes; from += blockChunkBytes) {
@@ -138,7 +138,7 @@ class BlockSocket {
     };
     const done = () => {
       hasher?.update(into.subarray(from));
-      const name = nameHash && hasher && nameOfDigest(hasher.digest(), hashAlgorithms[nameHash]);
+      const name = hasher && nameOfDigest(hasher.digest());
       this.#report({ kind: 'received', checksums, name });
     };
     return { into, onProgress, done };

@@ -21,7 +21,7 @@ export type Opening = {
   readonly silenceMs: number;
 };
 
-export type Destination = Pick<BodySink, 'into' | 'chunksFrom' | 'nameHash'>;
+export type Destination = Pick<BodySink, 'into' | 'chunksFrom' | 'computesName'>;
 
 export type Command =
   | ({ readonly kind: 'open' } & Opening)

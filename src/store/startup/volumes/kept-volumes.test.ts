@@ -15,7 +15,7 @@ import { sealBlock } from '../../volume/stored-form.ts';
 import { KeptVolumes } from './kept-volumes.ts';
 import { createVolume, isUnlocked, openVolume } from './volumes.ts';
 
-const block = sealBlock([utf8('data')], 1, 'blake3');
+const block = sealBlock([utf8('data')], 1);
 
 /** Returns a volume with one block, which a first run of the store has used and closed. */
 async function afterFirstRun() {

@@ -86,7 +86,7 @@ describe.runIf(libc !== undefined)('data with the same page alignment as in the 
 
   test.each([0, 192, 256, 4032])('is what a block at offset %d gets, and it takes one write', (leadBytes) => {
     const payload = new BlockMemory({ budgetBytes: 0 }).take(2 ** 23, { leadBytes });
-    const jobs = [newJob({ kind: 'put', block: sealBlock([payload], 3, 'blake3') })];
+    const jobs = [newJob({ kind: 'put', block: sealBlock([payload], 3) })];
     const position = pageBytes;
     const frames = placeGroup(jobs, { segment: 1, position, sequence: 1, writtenAtMs: 0 }, pageBytes);
     const pieces = encodeGroup(jobs, frames, { position, seed: 1, volumeId: 'a'.repeat(16) as VolumeId });

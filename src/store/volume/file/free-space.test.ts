@@ -49,7 +49,7 @@ test('with little free space or after a failed write, it is queried every time',
 });
 
 const limits = { reserveBytes: 10_000, headroomBytes: 5000 };
-const block = sealBlock([new Uint8Array(1000)], 3, 'blake3');
+const block = sealBlock([new Uint8Array(1000)], 3);
 const frameBytes = frameBytesOf({ storedBytes: storedBytesOf(1000) });
 
 const contents = {

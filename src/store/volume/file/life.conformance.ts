@@ -49,7 +49,7 @@ const direct = {
 };
 
 const blocks: readonly SealedBlock[] = Array.from({ length: 14 }, (_, number) =>
-  sealBlock([seededRandom(number).bytes(number === 0 ? 0 : 20 + ((number * 1597) % 4400))], 3, 'blake3'),
+  sealBlock([seededRandom(number).bytes(number === 0 ? 0 : 20 + ((number * 1597) % 4400))], 3),
 );
 
 /** Tracks the expected state of one block. */

@@ -38,7 +38,7 @@ const writer = `
     while (next < Number(count)) {
       const payload = Buffer.alloc(4096);
       payload.writeUInt32LE(next++);
-      await volume.put(sealBlock([payload], 3, 'blake3'));
+      await volume.put(sealBlock([payload], 3));
     }
   }));
   const seconds = (performance.now() - startedMs) / 1000;
@@ -49,7 +49,7 @@ const writer = `
 function blockOf(number: number): SealedBlock {
   const payload = Buffer.alloc(4096);
   payload.writeUInt32LE(number);
-  return sealBlock([payload], 3, 'blake3');
+  return sealBlock([payload], 3);
 }
 
 let root: string;
@@ -131,7 +131,7 @@ test('many blocks of 4 KiB need few files, start quickly after a kill, and free 
 /** A volume does not compare a block with its name, so the name can be changed to one of partition 0. */
 function blockInFirstPartition(number: number): SealedBlock {
   const payload = [Buffer.from(String(number))];
-  const name = Buffer.from(sealBlock(payload, 3, 'blake3').address.name, 'hex');
+  const name = Buffer.from(sealBlock(payload, 3).address.name, 'hex');
   name.writeUInt16BE(name.readUInt16BE() & 0x3f);
   return sealNamed(decodeBlockName(name), payload, 3);
 }

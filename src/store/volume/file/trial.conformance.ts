@@ -19,7 +19,7 @@ export const storeId = '00000000000000aa' as StoreId;
 
 /** Creates a block whose bytes are determined by `number`. */
 export function blockOf(number: number, bytes = 1000): SealedBlock {
-  return sealBlock([seededRandom(number).bytes(bytes)], 3, 'blake3');
+  return sealBlock([seededRandom(number).bytes(bytes)], 3);
 }
 
 export function blocksOf(count: number, bytes = 1000): SealedBlock[] {

@@ -267,7 +267,7 @@ describe.skipIf(missing !== undefined)(
 );
 
 function blockOf(number: number, bytes = 1000): SealedBlock {
-  return sealBlock([seededRandom(number).bytes(bytes)], 3, 'blake3');
+  return sealBlock([seededRandom(number).bytes(bytes)], 3);
 }
 
 async function expectWhole(volume: PackedVolume, block: SealedBlock): Promise<void> {

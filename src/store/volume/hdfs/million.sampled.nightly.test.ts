@@ -20,7 +20,7 @@ const skipped = missing === undefined ? '' : `, skipped: ${missing}`;
 function blockOf(number: number): SealedBlock {
   const payload = Buffer.alloc(4096);
   payload.writeUInt32LE(number);
-  return sealBlock([payload], 3, 'blake3');
+  return sealBlock([payload], 3);
 }
 
 async function inParallel(total: number, work: (number: number) => Promise<unknown>): Promise<void> {

@@ -16,7 +16,7 @@ volumeConformance('the memory volume', async () => {
 });
 
 describe('the memory volume', () => {
-  const block = sealBlock([new Uint8Array(100)], 3, 'blake3');
+  const block = sealBlock([new Uint8Array(100)], 3);
 
   test('fails with the configured error until that is reset', async () => {
     const volume = newVolume();

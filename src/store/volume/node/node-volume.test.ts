@@ -42,7 +42,7 @@ for (const encryptsBlocks of [false, true]) {
 
 describe('the volume of another node', () => {
   const id = '00000000000000b1' as VolumeId;
-  const blockOf = (bytes: number) => sealBlock([systemRandom.bytes(bytes)], 3, 'blake3');
+  const blockOf = (bytes: number) => sealBlock([systemRandom.bytes(bytes)], 3);
 
   async function start(volumes: readonly Volume[], options: VolumeHandlerOptions = {}) {
     const handlers = volumeHandlers((wanted) => volumes.find((volume) => volume.id === wanted), options);

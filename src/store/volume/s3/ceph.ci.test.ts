@@ -31,7 +31,7 @@ describeCephVolumes(({ ceph, openNew }) => {
   test('detects a block that was changed inside Ceph, and replaces it', async () => {
     const { place, volume } = await openNew();
     const bytes = seededRandom(1).bytes(2_000_000);
-    const block = sealBlock([bytes], 3, 'blake3');
+    const block = sealBlock([bytes], 3);
     await volume.put(block);
     expect(equalBytes(await readWholeBlock(volume, block.address), bytes)).toBe(true);
     await ceph().corrupt(pathIn(place, blockObject(block.address)).key, 50_000);

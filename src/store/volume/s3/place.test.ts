@@ -2,7 +2,6 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type BlockAddress, compareAddresses } from '../../../base/block-address.ts';
 import { nameOfDigest } from '../../../base/block-name.ts';
-import { hashAlgorithms } from '../../../base/hash.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
 import { addressOfKey, blockObject, pathIn, placeText, placeVolume } from './place.ts';
 
@@ -10,7 +9,7 @@ const unused = {} as S3Client; // nothing here asks it anything
 const place = placeVolume(unused, 'bucket', '/a/b/');
 
 const addresses: fc.Arbitrary<BlockAddress> = fc.record({
-  name: fc.uint8Array({ minLength: 32, maxLength: 32 }).map((digest) => nameOfDigest(digest, hashAlgorithms.sha256)),
+  name: fc.uint8Array({ minLength: 32, maxLength: 32 }).map((digest) => nameOfDigest(digest)),
   classId: fc.integer({ min: 0, max: 65_535 }),
   fragment: fc.integer({ min: 0, max: 255 }),
 });
@@ -33,8 +32,8 @@ test('keys sort like addresses, and can be converted back', () => {
 
 test('keys have the format described in docs/formats/volume-s3.md', () => {
   const digest = new Uint8Array(32).fill(0xff);
-  const address = { name: nameOfDigest(digest, hashAlgorithms.sha256), classId: 3, fragment: 0 };
-  expect(keyOf(address)).toBe(`a/b/blocks/3ff/${'f'.repeat(64)}12000300`);
+  const address = { name: nameOfDigest(digest), classId: 3, fragment: 0 };
+  expect(keyOf(address)).toBe(`a/b/blocks/3ff/${'f'.repeat(64)}1e000300`);
 });
 
 test.each([

@@ -71,7 +71,7 @@ async function newVolume(client = newClient(), limits = {}): Promise<{ volume: S
 }
 
 function blockOf(number: number, bytes = 1000): SealedBlock {
-  return sealBlock([seededRandom(number).bytes(bytes)], 3, 'blake3');
+  return sealBlock([seededRandom(number).bytes(bytes)], 3);
 }
 
 volumeConformance('the S3 volume over an endpoint without conditional writes', async () => {

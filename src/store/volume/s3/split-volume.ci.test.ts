@@ -88,7 +88,7 @@ const paused = pausable(() => true);
 const isLease = ({ target }: Asked) => target.endsWith('/owner.json');
 
 function blockOf(number: number, bytes = 1000): SealedBlock {
-  return sealBlock([seededRandom(number).bytes(bytes)], 3, 'blake3');
+  return sealBlock([seededRandom(number).bytes(bytes)], 3);
 }
 
 const blocks = Array.from({ length: 60 }, (_, number) => blockOf(number));

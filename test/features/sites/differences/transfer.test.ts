@@ -151,7 +151,7 @@ test.each<[string, Faults, Partial<Base>]>([
 test.each([threeCopies, storage.classId])(
   'a base that the sender has collected from class %i raises no alarm',
   async (classId) => {
-    const gone = { ...similar, classId, name: nameBlock([], 'sha256') };
+    const gone = { ...similar, classId, name: nameBlock([]) };
     expect(await connect().fetch({ ranges: [gone] }, await store(after, classId))).toMatchObject({
       offsets: [0],
       saved: 0,

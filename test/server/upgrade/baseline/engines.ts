@@ -24,10 +24,10 @@ import { patternOf } from '../small-store.ts';
 import { scratchFolder } from './examples.ts';
 
 export const blocks = [
-  sealBlock([patternOf({ seed: 1, bytes: 1_000 })], 3, 'sha256'),
-  sealBlock([patternOf({ seed: 2, bytes: 2 * MiB })], 3, 'blake3'),
+  sealBlock([patternOf({ seed: 1, bytes: 1_000 })], 3),
+  sealBlock([patternOf({ seed: 2, bytes: 2 * MiB })], 3),
 ];
-export const deletedBlock = sealBlock([patternOf({ seed: 3, bytes: 1_000 })], 3, 'blake3');
+export const deletedBlock = sealBlock([patternOf({ seed: 3, bytes: 1_000 })], 3);
 export const entry = { key: utf8('kept'), value: utf8('value') };
 
 export const exampleVolume = {

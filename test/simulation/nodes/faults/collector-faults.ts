@@ -30,7 +30,7 @@ class Victim {
   constructor(target: Target) {
     this.#target = target;
     this.#bytes = target.world.random.bytes(blockBytes);
-    this.#name = nameBlock([this.#bytes], 'blake3');
+    this.#name = nameBlock([this.#bytes]);
   }
 
   /** `bodyMs`: how long the client takes to end the body after it has sent the block. */

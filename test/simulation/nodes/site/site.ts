@@ -88,7 +88,7 @@ export class SimulatedSite {
 
   /** Starts all nodes at once, and waits until they serve. */
   async start(): Promise<void> {
-    await writeStoreEntry(this.catalog.kv, { id: this.#storeId, copies: 3, nameHash: undefined }, this.world.clock);
+    await writeStoreEntry(this.catalog.kv, { id: this.#storeId, copies: 3 }, this.world.clock);
     for (const disks of this.plan.disks) await this.addMachine(disks);
     await this.world.until(() => this.findAbsentNode(), startTimeoutMs);
   }
@@ -100,7 +100,7 @@ export class SimulatedSite {
   async install(rackOf: (at: number) => string): Promise<void> {
     const { clock, time } = this.world;
     const kv = this.catalog.connect(new Process(time, { name: 'installer', wallMs: () => clock.wallMs() }));
-    await writeStoreEntry(kv, { id: this.#storeId, copies: 3, nameHash: undefined }, clock);
+    await writeStoreEntry(kv, { id: this.#storeId, copies: 3 }, clock);
     const entries = [];
     for (const [at, disks] of this.plan.disks.entries()) {
       const [name, rack] = [`node${at + 1}`, rackOf(at)];

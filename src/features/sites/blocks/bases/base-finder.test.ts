@@ -46,7 +46,7 @@ class Files {
 
   async add(key: string, ends: readonly Buffer[]): Promise<VersionRecord> {
     const blocks = ends.map((end) => {
-      const name = nameBlock([end], 'sha256');
+      const name = nameBlock([end]);
       this.#ends.set(name, end);
       return { name, bytes: blockBytes };
     });

@@ -14,7 +14,7 @@ const piece = new Uint8Array(MiB);
 const content = new Uint8Array(100);
 const unit = { from: 0, to: 100, of: 100 };
 const base: Base = {
-  ranges: [{ name: nameBlock([], 'sha256'), bytes: 100, from: 0, to: 100 }],
+  ranges: [{ name: nameBlock([]), bytes: 100, from: 0, to: 100 }],
   read: async () => content,
 };
 
