@@ -48,7 +48,6 @@ import { openManagedStore } from '../store/managed-etcd/open-store.ts';
 import { defaultQuorum } from '../store/object/buckets.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../store/startup/cache-tiers.ts';
-import { cutReporter } from '../store/startup/cut-reports.ts';
 import { identifyHolder } from '../store/startup/directory/holder.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
 import { pathsOf, refuseOtherFormat } from '../store/startup/directory/open-directory.ts';
@@ -472,7 +471,6 @@ async function startStorage(
     countRead: readCounter(metrics),
     countLent: lentCounter(metrics),
     countFilled: fillCounter(metrics),
-    onCut: cutReporter(metrics, log),
     memoryBytes: shares.bodyBytes,
     blockMemory: opened.memory,
     keys: await connectKeys({ catalog, directory }, options),

@@ -21,7 +21,6 @@ import './storage.css';
 const storageJobs: readonly JobKind[] = [
   'repair',
   'move',
-  'cut-tensors',
   'quota-count',
   'hub-cleanup',
   'drain',

@@ -4,7 +4,6 @@ import type { ErrorCode } from '../errors.ts';
 export type JobKind =
   | 'repair'
   | 'move'
-  | 'cut-tensors'
   | 'quota-count'
   | 'hub-cleanup'
   | 'drain'

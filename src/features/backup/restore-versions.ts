@@ -21,7 +21,7 @@ import { epochKey } from '../../store/catalog/records/layout-entry.ts';
 import { haveSameBlocks, type VersionRecord, versionCodec, versionKey } from '../../store/catalog/records/version.ts';
 import { requireWriter } from '../../store/catalog/replicated.ts';
 import { maxAttempts, readRecord, type Stored, unchanged } from '../../store/catalog/stored.ts';
-import { changeContent, reloadBucket, removeVersion } from '../../store/catalog/versions.ts';
+import { reloadBucket, removeVersion } from '../../store/catalog/versions.ts';
 import type { Expectation, Put } from '../../store/kv/kv.ts';
 import { walkContent } from '../../store/object/content/manifest.ts';
 import { writeContent } from '../../store/object/content/write-content.ts';
@@ -31,7 +31,6 @@ import { chooseEncryption, wrapContentKey } from '../../store/object/encryption/
 import { encryptionInfo } from '../../store/object/encryption/encryption.ts';
 import { headersOf } from '../../store/object/info.ts';
 import { tryCommitVersion } from '../../store/object/objects.ts';
-import { hasFollowers } from '../../store/object/tensors/cut-new-version.ts';
 import { type FindSaved, joinsOtherSave, keepsDate } from './checkpoint-dates.ts';
 import { KeyCheck } from './needed-keys.ts';
 import { blocksOf, DamageList, type NeededBlock, type ReadBlock } from './records.ts';
@@ -198,7 +197,7 @@ export class Restore {
     // `addAll` has reported why it left this version out.
     if (wasAdded && own === undefined) return 'failed';
     const isLost = own !== undefined && !(await this.#isReadable(own.record));
-    if (isLost && !(await this.#heal(bucket, own, saved))) {
+    if (isLost && !(await this.#heal(bucket.record, own.record, saved))) {
       if (isCurrent)
         return await this.#writeObject(bucket, saved, { ...position, checked: undefined, isCounted: false });
       this.damage.add(saved, this.#names, hasOtherBlocks);
@@ -321,29 +320,18 @@ export class Restore {
     }
   }
 
-  /**
-   * Stores the blocks of a version again. If it was cut at its tensors since, it gets its former blocks back. Resolves
-   * with false if its record cannot be changed, for example because other sites or edges may have it.
-   */
-  async #heal(opened: Stored<BucketRecord>, own: Stored<VersionRecord>, saved: Saved): Promise<boolean> {
-    const { kv } = this.#context;
-    const { blocks, manifest, manifestDepth } = saved.version;
-    const content = { classId: own.record.classId, blocks, manifest, manifestDepth };
-    const wasCut = !haveSameBlocks(own.record, content);
-    const bucket = wasCut ? await reloadBucket(kv, opened, this.#call) : opened;
-    if (wasCut && (await hasFollowers(kv, bucket.record, this.#call))) return false;
-    const session = new WriteSession(this.#context, { classId: content.classId, quorum: bucket.record.writeQuorum });
+  /** Stores the blocks of a version again. Resolves with false if the backup has other blocks for it. */
+  async #heal({ writeQuorum }: BucketRecord, own: VersionRecord, saved: Saved): Promise<boolean> {
+    const { classId } = own;
+    if (!haveSameBlocks(own, { ...saved.version, classId })) return false;
+    const session = new WriteSession(this.#context, { classId, quorum: writeQuorum });
     using _ = { [Symbol.dispose]: session.end };
     // A block that the backup lacks has been reported, and leaves nothing else to try.
     if (!(await this.#copyBlocks(session, saved))) return true;
-    const change = { version: own, content, expect: [unchanged(bucket)] };
-    // Even if no record changes, the session queues the copies that it could not write.
-    const isHealed = await session.commit(
-      async (guard) => !wasCut || (await changeContent(kv, { ...change, guard }, this.#call)),
-      { ...this.#call, contents: [content] },
-    );
-    if (isHealed) this.#count(saved);
-    return isHealed;
+    // No record changes, but the session queues the copies that it could not write.
+    await session.commit(async () => true, { ...this.#call, contents: [own] });
+    this.#count(saved);
+    return true;
   }
 
   async #inSession<T>({ record }: Stored<BucketRecord>, work: (session: WriteSession) => Promise<T>): Promise<T> {

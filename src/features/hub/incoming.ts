@@ -14,6 +14,7 @@ import type { Body, CompletedPart, ObjectHeaders } from '../../store/object/stor
 import { hubError } from './errors.ts';
 import { type HubBucket, orMissing, type Repository } from './hub-bucket.ts';
 import { commitIds } from './listings.ts';
+import { findPlace } from './part-places.ts';
 import type { HubCall } from './route.ts';
 
 /** `sha256` has 64 hex digits in lower case, and `size` is in bytes. */
@@ -56,7 +57,8 @@ export async function storeIncoming(
       // The last part reads the source to its end, at which the hash is checked.
       const isLast = size - from <= partBytes;
       const body = isLast ? streamedBody(source, size - from) : streamedBody(nextBytes(source, partBytes), partBytes);
-      const { number, etag } = await store.putPart(upload, parts.length + 1, body, options);
+      const partPlace = await findPlace(call.bucket, upload, { offset: from, fileBytes: size });
+      const { number, etag } = await store.putPart(upload, parts.length + 1, body, { ...options, place: partPlace });
       parts.push({ number, etag });
     }
     await store.completeUpload(upload, { parts, bytes: size }, options);

@@ -195,6 +195,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
       customerKey: true,
       isInternal: true,
       isScratch: true,
+      place: true,
     },
   },
   copyPart: { args: 2, options: { requester: true, range: true, customerKey: true } },

@@ -21,7 +21,6 @@ import { enqueueBadCopy, type Storage } from '../startup/storage.ts';
 import { type AdoptedVolume, adoptVolume, removeVolume, reopenVolumes } from './adopt.ts';
 import { CatalogScrubber } from './catalog-scrubber.ts';
 import { Collection } from './collection.ts';
-import { cutPauseMs, cutRound } from './cut-tensors.ts';
 import type { Duties } from './duties.ts';
 import { FormerHolders, freeSpaceRound, type Listings } from './free-space.ts';
 import { maintainJournals } from './journal-monitor.ts';
@@ -253,16 +252,8 @@ function checkCompaction({ registry }: Storage): void {
 /** Starts the jobs that a site needs only once. */
 function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): void {
   const { storage, jobs, catalog, duties } = options;
-  // While the catalog is old, no blocks are deleted, so a rewritten object would take twice its space.
-  const rewriting = { on: 'coordinator', withOldCatalog: 'pause', stalledAfterMs: dayMs } as const;
   const expiring = { on: 'coordinator', withOldCatalog: 'run' } as const;
   startMovers(storage, jobs, runner);
-  const cutErrors = new Map<string, CopysetError>();
-  runner.every(
-    'tensor cutter',
-    { ...rewriting, pauseMs: cutPauseMs, advancedAtMs: () => jobs.advancedAtMs('cut-tensors') },
-    ({ signal }, control) => cutRound({ storage, jobs, ...control }, signal, cutErrors),
-  );
   const locks = new LockExpiry(storage.context.kv, storage.repair.clock);
   runner.every('expiry of locks', { ...expiring, pauseMs: LockExpiry.pauseMs, isUrgent: true }, ({ signal }) =>
     locks.round({ signal }),

@@ -42,7 +42,6 @@ import { newObjectInfo } from './info.ts';
 import { ListCosts } from './limits/list-costs.ts';
 import { checkPreconditions, newVersion, toCondition, tryCommitVersion, withSession } from './objects.ts';
 import type { CompletedPart, CompleteOptions, Completion, ObjectHeaders, ObjectInfo, UploadPath } from './store.ts';
-import { cutNewVersion } from './tensors/cut-new-version.ts';
 import { checkWriter, forgetParts, placedAs } from './uploads.ts';
 
 /** A completion of this many parts needs little memory, and therefore no permit. */
@@ -102,8 +101,7 @@ async function tryCompletion(
   if (condition !== undefined) await checkPreconditions(context, bucket.record, write, options);
   const reserveId = options.announce && (await planId(context, bucket.record, path.key, { signal }));
   const upload = await markCompleting(context.kv, open, { signal, reserveId, bucket: bucket.record });
-  const isRepeated = open.record.isCompleting;
-  return commitCompletion(context, { bucket, upload, completion, request, isRepeated }, options);
+  return commitCompletion(context, { bucket, upload, completion, request }, options);
 }
 
 /** Returns the stored parts that the client lists, and what the upload and all its parts count against a quota. */
@@ -211,12 +209,11 @@ type CompletionTask = {
   readonly upload: Stored<UploadRecord>;
   readonly completion: Completion;
   readonly request: Uint8Array;
-  readonly isRepeated: boolean | undefined;
 };
 
 async function commitCompletion(
   context: ObjectContext,
-  { bucket, upload, completion, request, isRepeated }: CompletionTask,
+  { bucket, upload, completion, request }: CompletionTask,
   options: CompleteOptions,
 ): Promise<ObjectInfo | 'lost-race'> {
   const { record } = upload;
@@ -245,17 +242,15 @@ async function commitCompletion(
         partDigests: checksum?.type === 'composite' ? digestsOf(parts) : undefined,
         encryption: record.encryption && { ...record.encryption, partNumbers: parts.map((part) => part.number) },
       };
-      const prepared = await cutNewVersion(context, { session, bucket, version, isRepeated }, call);
-      await options.toStandby?.finish(prepared.version, call);
+      await options.toStandby?.finish(version, call);
       const putWith = (committed: VersionRecord) => [
-        ...(prepared.putWith?.(committed) ?? []),
         finishedUploadPut(toFinishedUpload(context, { record, request, committed })),
       ];
       const condition = toCondition(options.condition, record.fence);
       const commit = {
         session,
         bucket,
-        version: prepared.version,
+        version,
         ...announced,
         condition,
         endedUploadBytes: chargedBytes,

@@ -9,7 +9,6 @@ import type { CheckpointCalls } from '../../base/checkpoints/contract.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { KeyRing } from '../../base/encryption/key-ring.ts';
 import type { Transit } from '../../base/encryption/transit.ts';
-import type { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
 import type { BucketView } from '../catalog/bucket-view.ts';
@@ -25,7 +24,7 @@ import type { ListPermits } from './limits/list-costs.ts';
 import type { TeamLimiter } from './limits/team-limiter.ts';
 import type { ReadAhead } from './read-ahead/read-ahead.ts';
 import type { RunningWrites } from './running-writes.ts';
-import type { BucketOptions, Charged, ObjectPath } from './store.ts';
+import type { BucketOptions, Charged } from './store.ts';
 
 export type ObjectLimits = {
   /** The maximum duration of a write request. The grace period of garbage collection is longer than this. */
@@ -65,11 +64,6 @@ export const defaultObjectLimits: ObjectLimits = {
 
 export type KeySources = { readonly ring?: KeyRing | undefined; readonly service?: Transit | undefined };
 
-/** Called when a safetensors file has been cut at the boundaries of its tensors, or with the reason why that failed. */
-export type OnCut = (
-  cut: ObjectPath & { readonly when: 'upload' | 'commit' | 'background'; readonly error?: CopysetError },
-) => void;
-
 /** The components that all operations use. `assembleStorage` in startup/storage.ts creates them once. */
 export type ObjectContext = {
   /** The catalog. Its commits are tracked by `writes`. */
@@ -87,7 +81,6 @@ export type ObjectContext = {
   readonly countLent?: ((thread: 'main' | 'data', source: 'file' | 'memory', bytes: number) => void) | undefined;
   /** Counts the bytes of bodies by the kind of thread that has put them into blocks. */
   readonly countFilled?: ((thread: 'main' | 'data', bytes: number) => void) | undefined;
-  readonly onCut?: OnCut | undefined;
   /** Keeps background work out of the clients' last space. An edge has no volumes, and therefore none. */
   readonly room?: Pick<Room, 'claimBlock'> | undefined;
   /** The clock for ages and timeouts. Changes to the system clock do not affect it. */

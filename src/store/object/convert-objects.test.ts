@@ -5,7 +5,6 @@ import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { forgeFirstFragment } from '../../../test/support/forged-object.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { preparePurge } from '../../../test/support/replicated-blocks.ts';
-import { safetensorsOf } from '../../../test/support/safetensors.ts';
 import { parseCode } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -21,9 +20,8 @@ import { codedPlacement } from './buckets.ts';
 import { walkContent } from './content/manifest.ts';
 import { type MoveProgress, moveObjects } from './move-objects.ts';
 import { findObject } from './objects.ts';
-import { cutVersion } from './tensors/cut-later.ts';
 
-const body = safetensorsOf([1, 2, 3].map((seed) => ({ name: `t${seed}`, data: seededRandom(seed).bytes(200_000) })));
+const body = Buffer.from(seededRandom(1).bytes(600_000));
 const path = { bucket: 'models', key: 'weights' };
 const threeCopies = 3;
 
@@ -114,13 +112,4 @@ test('a wrong fragment with valid checksums is neither converted nor copied, but
   expect(await move()).toEqual([coded]);
   expect(await Array.fromAsync(scanRepairQueue(storage.kv))).toHaveLength(1);
   await expect(storage.store.copy(path, { ...path, key: 'copy' }, {})).rejects.toThrow('does not match its hash');
-});
-
-test('a file with a wrong fragment is not cut into tensors', async () => {
-  await move();
-  await forgeFirstFragment(storage, path);
-  const context = { ...storage.context, limits: { ...storage.context.limits, largeTensorBytes: 16 * KiB } };
-  const { bucket, version } = await findObject(context, path, {});
-  const name = { ...version.record, ...path, bucketId: bucket.record.id };
-  await expect(cutVersion(context, name, {})).rejects.toThrow('does not match its hash');
 });

@@ -53,7 +53,6 @@ import {
   withSession,
 } from './objects.ts';
 import type { Body, CopyOptions, CopySource, ObjectInfo, ObjectPath, PartInfo, RangeRequest } from './store.ts';
-import { cutNewVersion } from './tensors/cut-new-version.ts';
 import { findOpenUpload, type PartPath, placedAs, recordPart, uploadPart } from './uploads.ts';
 
 /**
@@ -133,10 +132,8 @@ async function tryCopy(
         contentId,
       };
       const event = { name: 'ObjectCreated:Copy', origin: options.origin } as const;
-      // A copy of a file that still waits to be cut would otherwise keep the old blocks.
-      const prepared = await cutNewVersion(context, { session, bucket, version }, call);
-      await options.toStandby?.finish(prepared.version, call);
-      const commit = { session, bucket, ...prepared, ...announced, condition, found, expect, event };
+      await options.toStandby?.finish(version, call);
+      const commit = { session, bucket, version, ...announced, condition, found, expect, event };
       return tryCommitVersion(context, commit, call);
     },
     options,

@@ -61,7 +61,6 @@ import type {
   WriteCondition,
   WriteOptions,
 } from './store.ts';
-import { cutNewVersion } from './tensors/cut-new-version.ts';
 
 /** Runs a write request with a timeout and a write session. The session is ended even if the request fails. */
 export async function withSession<T>(
@@ -124,11 +123,8 @@ export async function putObject(
         await verifyDeclaredHash(context, declared, [{ ...written, cipher }], call);
       }
       const version = { ...newVersion(key, object, written), ...(secret && { encryption: secret.record }) };
-      if (written.tensors === 'cut') context.onCut?.({ when: 'upload', ...path });
-      const isUncut = written.tensors === 'uncut';
-      const prepared = isUncut ? await cutNewVersion(context, { session, bucket, version }, call) : { version };
-      await options.toStandby?.finish(prepared.version, call);
-      const commit = { session, bucket, ...prepared, condition, found: await found, event: putEvent(options.origin) };
+      await options.toStandby?.finish(version, call);
+      const commit = { session, bucket, version, condition, found: await found, event: putEvent(options.origin) };
       const info = await tryCommitVersion(context, commit, call);
       assert(info !== 'lost-race', 'a put has no expectations of its own that could fail');
       return info;

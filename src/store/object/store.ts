@@ -218,8 +218,20 @@ type Digests = { readonly md5Etag?: boolean | undefined; readonly addsChecksum?:
 
 export type PartOptions = CallOptions & Charged & Internal & Digests;
 
+/**
+ * Where a part lies in its file, in bytes. With this, the parts of a safetensors file are cut at its tensors. The store
+ * finds the header in the first part by itself. Later parts need `sections`, the offsets at which the file's sections
+ * end; see tensors/boundaries.ts.
+ */
+export type PartPlace = {
+  readonly offset: number;
+  readonly fileBytes: number;
+  readonly sections?: readonly number[] | undefined;
+};
+
 /** `isScratch` says that the upload will never be completed, so its parts need no MD5 and no copy at a standby. */
-export type PutPartOptions = PartOptions & CustomerKey & { readonly isScratch?: boolean | undefined };
+export type PutPartOptions = PartOptions &
+  CustomerKey & { readonly isScratch?: boolean | undefined; readonly place?: PartPlace | undefined };
 
 export type PutOptions = WriteOptions & PartOptions;
 

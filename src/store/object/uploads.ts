@@ -96,7 +96,8 @@ export function uploadPart(
     const { checksumKind, encryption } = upload.record;
     const computesCrc64 = options.addsChecksum && !checksumKind && allowsDefaultChecksum(bucket.record, encryption);
     const rule = { ...call, ...etags, blockBytes: bucket.record.blockBytes, quota, stream, computesCrc64 };
-    const written = await writeContent(context, session, body, rule);
+    const place = stream === undefined ? options.place : undefined;
+    const written = await writeContent(context, session, body, { ...rule, cutsTensors: place !== undefined, place });
     checkChecksumKind(upload.record, written.checksum);
     return written;
   };

@@ -59,7 +59,6 @@ export type StorageOptions = {
   readonly countRead?: CountRead;
   readonly countLent?: ObjectContext['countLent'];
   readonly countFilled?: ObjectContext['countFilled'];
-  readonly onCut?: ObjectContext['onCut'];
   readonly memoryBytes: number;
   /** The buffers that volumes read into. */
   readonly blockMemory: BlockMemory;
@@ -164,7 +163,6 @@ export function assembleStorage(options: StorageOptions): Storage {
     countRead,
     countLent: options.countLent,
     countFilled: options.countFilled,
-    onCut: options.onCut,
     room,
     memory,
     confirmations: newConfirmationLimit(),

@@ -1,20 +1,15 @@
 /** The work that one team has configured must hold up neither the thread nor the background work of other teams. */
 import { expect, test } from 'vitest';
-import { present } from '../../../src/base/assert.ts';
 import { currentTeam, runForTeam } from '../../../src/base/async/current-team.ts';
 import { type Clock, systemClock } from '../../../src/base/clock.ts';
-import { Jobs } from '../../../src/base/jobs/jobs.ts';
 import { JobRunner } from '../../../src/base/jobs/runner.ts';
 import { silentLog } from '../../../src/base/observe/log.ts';
 import { Notifier } from '../../../src/features/events/notifier.ts';
 import { trimQueue } from '../../../src/features/events/queues.ts';
-import { changeBucket, findBucket, scanBucketPage } from '../../../src/store/catalog/buckets.ts';
-import { findCurrent } from '../../../src/store/catalog/find-version.ts';
+import { changeBucket, scanBucketPage } from '../../../src/store/catalog/buckets.ts';
 import { allEvents, eventCodec } from '../../../src/store/catalog/records/event.ts';
-import { allQueuedCuts, queuedCutCodec, queuedCutPut } from '../../../src/store/catalog/records/queued-cut.ts';
 import { collectRecords } from '../../../src/store/catalog/stored.ts';
 import { type Kv, withCommit } from '../../../src/store/kv/kv.ts';
-import { cutRound } from '../../../src/store/maintenance/cut-tensors.ts';
 import { changeBucket as changeSettings } from '../../../src/store/object/buckets.ts';
 import type { BucketChange } from '../../../src/store/object/store.ts';
 import { checkpointPassesOf } from '../../features/checkpoints/support.ts';
@@ -76,25 +71,6 @@ test.each([
   hanging[Symbol.dispose]();
   await round;
   expect(await keysOf('busy-5')).not.toContain('busy-5/1');
-});
-
-test("a file is cut at its tensors while another team's never finishes", async () => {
-  const { context, kv, addBucket } = await start();
-  const queueCut = async (team: string, name = `${team}-1`) => {
-    await addBucket(name, {}, 1);
-    const bucket = (await findBucket(kv, name)).record;
-    const { record } = present((await findCurrent(kv, bucket, `${name}/1`, {})).current, 'the object');
-    await kv.commit({ put: [runForTeam(team, () => queuedCutPut(bucket, record))] });
-  };
-  await queueCut('busy');
-  using hanging = withHangingDeletes(context.kv);
-  const storage = { context: { ...context, kv: hanging.kv, clock: eager } };
-  const round = cutRound({ storage, jobs: new Jobs(systemClock) }, new AbortController().signal);
-  await expect.poll(() => hanging.charged, patiently).not.toEqual([]);
-  await queueCut('quiet');
-  await expect.poll(() => collectRecords(kv, queuedCutCodec, allQueuedCuts), patiently).toHaveLength(1);
-  hanging[Symbol.dispose]();
-  await round;
 });
 
 test.each(['a/', '*/'])('a pass over 100 rules with 240 times %s pauses, and reads little', async (folder) => {

@@ -170,6 +170,7 @@ const changeCases = [
 
 const lfsFile = `${repository}/lfs/:sha256/:size`;
 const lfsPartBytes = 16 * MiB;
+const largestLfsPartBytes = 4096 * MiB;
 
 function lfsBatch(objects: readonly object[]) {
   return { operation: 'upload', transfers: ['multipart'], objects };
@@ -210,7 +211,7 @@ async function largestShard(world: World): Promise<Details> {
 
 /** Each link of the reply repeats the host. */
 function largestBatch(hostLength: number): Details {
-  const objects = times(pageEntries, (at) => ({ oid: `${at}`.padStart(64, 'e'), size: 30 * lfsPartBytes }));
+  const objects = times(pageEntries, (at) => ({ oid: `${at}`.padStart(64, 'e'), size: 30 * largestLfsPartBytes }));
   return { ...largestJson(lfsBatch(objects)), headers: { host: 'h'.repeat(hostLength) } };
 }
 

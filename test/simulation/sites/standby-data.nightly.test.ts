@@ -162,13 +162,13 @@ test('many copies to one bucket do not hold up the writes to another bucket', ()
     await copies;
   }));
 
-test('a safetensors file crosses the link once, after it was cut, and no request waits for it', () =>
+test('a safetensors file crosses the link once, before its completion', () =>
   tell(async (sites) => {
     sites.network.bytesPerSecond = 15 * KiB;
     await sites.client('a').changeBucket(bucket, { options: { blockBytes: 64 * KiB } });
     const complete = await putParts(sites, model, 1_100 * KiB);
-    await sites.clock.sleep(100_000);
-    await expectNoWaits(sites, complete);
+    await untilTwoParts(sites);
+    await complete();
     await expectInStandby(sites, model);
     expect(sites.network.blockBytes).toBeLessThan(1.1 * model.byteLength);
   }));

@@ -17,7 +17,7 @@ const Bucket = 'coded';
 const sizes = [0, 1, 128 * KiB - 1, 128 * KiB, 17 * MiB + 5];
 const objects = new Map(sizes.map((bytes) => [`size-${bytes}`, randomBytes(bytes)]));
 const [largeKey, large] = [...objects].at(-1) as [string, Buffer];
-/** Background jobs copy, convert or cut many megabytes during these waits, and some pause for 5 s before a retry. */
+/** Background jobs copy or convert many megabytes during these waits, and some pause for 5 s before a retry. */
 const patience = { timeout: 90_000, interval: 200 };
 
 let folder: string;
@@ -121,15 +121,15 @@ test('a replica chooses its own code, and takes part in later writes', async () 
   expect(await run('bucket replicate coded --stop --force')).toEqual(success());
 });
 
-test('models share their equal tensors, also after a multipart upload', async () => {
+test('models share their equal tensors', async () => {
   await site.admin.createBucket({ bucket: 'tensors', erasure: '4+2' });
   const tensors = ['a', 'b'].map((name) => ({ name, data: randomBytes(4 * MiB) }));
   const [first, second] = [safetensorsOf(tensors), safetensorsOf(tensors, 'a longer header')];
   using client = new S3Client({ ...site.server.credentials, endpoint: site.server.endpoint });
   await client.put('tensors', 'first', first);
-  await client.putParts('tensors', 'second', [second.subarray(0, 5 * MiB), second.subarray(5 * MiB)]);
+  await client.put('tensors', 'second', second);
   const tensorBlocks = async (key: string) => (await blocksOf(key, 'tensors')).slice(-2).map(({ block }) => block);
-  await expect.poll(() => tensorBlocks('second'), patience).toEqual(await tensorBlocks('first'));
+  expect(await tensorBlocks('second')).toEqual(await tensorBlocks('first'));
   expect((await client.get('tensors', 'second'))?.body.equals(second)).toBe(true);
 });
 

@@ -85,7 +85,7 @@ class ModelLife {
   static async begin(folder: string, plan: ModelPlan): Promise<ModelLife> {
     const source = join(folder, 'model');
     const files = await writeModel(source, plan.size, 1);
-    const blocks = await blocksOf(source, files, { ...plan, isCut: true });
+    const blocks = await blocksOf(source, files, plan.blockBytes);
     const dev = await startDev(
       join(folder, 'store'),
       '--block-bytes',
@@ -142,18 +142,8 @@ class ModelLife {
     print(`repaired ${((healedAfterMs ?? Number.NaN) / 1000).toFixed(1)} s after the faults`);
   }
 
-  /** Whether the blocks of the cut files exist, and the job that writes them has ended. */
-  async #isCut(): Promise<boolean> {
-    const found = await Promise.all(this.#kept.map((volume) => copiesOn(volume)));
-    const { jobs } = await readStatus(this.#store);
-    const isCutting = jobs.some(({ kind, state }) => kind === 'cut-tensors' && state === 'running');
-    return !isCutting && this.#blocks.keys().every((block) => found.some((each) => each.has(block)));
-  }
-
   /** Checks the result with Copyset's own commands and with the independent code of this test. */
   async inspect(): Promise<void> {
-    // A cut that has failed because of the lost volume is repeated only after a minute.
-    await expect.poll(() => this.#isCut(), { timeout: 150_000, interval: 1_000 }).toBe(true);
     const manifests = await this.#verifyObjects(this.#files.filter((file) => !file.includes('/')));
     expect(manifests.size).toBe(this.#plan.size.shards);
     const blocks = [...this.#blocks.keys(), ...manifests];
@@ -209,9 +199,7 @@ class ModelLife {
   }
 
   async #harm(present: ReadonlySet<string>): Promise<void> {
-    // A file may still have the blocks of its parts.
-    const uploaded = await blocksOf(this.#source, [...present], { ...this.#plan, isCut: false });
-    const blocks = new Map([...this.#blocks, ...uploaded].filter(([, file]) => present.has(file)));
+    const blocks = new Map([...this.#blocks].filter(([, file]) => present.has(file)));
     const volume = await findWithManifest(this.#kept);
     const others = this.#kept.filter((path) => path !== volume);
     const [damaged] = await Promise.all([

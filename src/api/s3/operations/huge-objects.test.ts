@@ -8,8 +8,6 @@ import { GiB, KiB, MiB } from '../../../base/units.ts';
 import { openS3Client } from '../../../clients/s3/open-s3-client.ts';
 import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
 import { createObjectStore } from '../../../store/object/object-store.ts';
-import { findObject, withSession } from '../../../store/object/objects.ts';
-import { cutStored } from '../../../store/object/tensors/cut-stored.ts';
 
 const huge = { bucket: 'bucket', key: 'huge' };
 const copy = { bucket: 'bucket', key: 'copy' };
@@ -93,18 +91,4 @@ test('an upload of too many blocks is refused, and stays open', async () => {
   const parts = await Promise.all([1, 2, 3].map((number) => store.copyPart(huge, { ...upload, number })));
   await expect(store.completeUpload(upload, { parts })).rejects.toMatchObject({ code: 'request.too_large' });
   await store.completeUpload(upload, { parts: parts.slice(1) });
-});
-
-test('a safetensors file of repeated blocks is not cut, because that would multiply its data', async () => {
-  const { api, client } = await start();
-  const dataBytes = 512 * MiB - 208;
-  const first = Buffer.alloc(MiB);
-  first.writeUInt32LE(200);
-  first.write(JSON.stringify({ a: { dtype: 'U8', shape: [dataBytes], data_offsets: [0, dataBytes] } }).padEnd(200), 8);
-  await putHugeObject(client, huge, { seed: first, rounds: [8, 8, 8] });
-  const { context } = api.storage;
-  const { bucket, version } = await findObject(context, huge, {});
-  const rule = { blockBytes: MiB, onBlock: () => expect.unreachable('a block was written') };
-  const cut = withSession(context, bucket.record, (session) => cutStored(context, session, version.record, rule), {});
-  expect(await cut).toBeUndefined();
 });

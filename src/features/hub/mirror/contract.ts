@@ -38,8 +38,8 @@ export type MirroredCommit = { readonly place: RepositoryPlace; readonly commit:
 
 export type MirroredFile = MirroredCommit & { readonly file: HubFile };
 
-/** The first `bytes` of the file are in parts of this upload. They are not verified. */
-export type Progress = { readonly id: UploadId; readonly partBytes: number; readonly bytes: number };
+/** The first `bytes` of the file are in parts of this upload. They are not verified. The parts begin at `starts`. */
+export type Progress = { readonly id: UploadId; readonly starts: readonly number[]; readonly bytes: number };
 
 export type MirrorCalls = {
   /** Asks the upstream about a revision, and stores nothing. */

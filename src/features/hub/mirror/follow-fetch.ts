@@ -71,9 +71,9 @@ class Follower {
 
   async #openPart(): Promise<ObjectReader | undefined> {
     if (this.#progress === undefined || this.#at >= this.#limit) return undefined;
-    const { id, partBytes } = this.#progress;
-    const before = Math.floor(this.#at / partBytes);
-    const offset = before * partBytes;
+    const { id, starts } = this.#progress;
+    const before = starts.findLastIndex((start) => start <= this.#at);
+    const offset = starts[before] ?? 0;
     const range = { kind: 'from', first: this.#at - offset, last: this.#limit - offset - 1 } as const;
     return await openPart(this.#call.bucket, this.#target, { part: { id, number: before + 1 }, range });
   }

@@ -1,6 +1,6 @@
 /**
  * A running fetch keeps the unverified bytes of a file in the parts of an open upload, where every node can read them.
- * All parts but the last have the same size, so the offset of a byte says in which part it is.
+ * A part ends where a block ends, so that a safetensors file gets the same blocks as if it had arrived in one piece.
  */
 import { alignUp } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -8,6 +8,7 @@ import { MiB } from '../../../base/units.ts';
 import { type HubFile, hashOf } from '../../../clients/hub/format/documents.ts';
 import { hashMetadata, revisionPrefix } from '../../../clients/hub/format/layout.ts';
 import type { GetOptions, ObjectReader, UploadInfo } from '../../../store/object/store.ts';
+import { blockEnd, type Sections } from '../../../store/object/tensors/boundaries.ts';
 import { hubError } from '../errors.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { MirroredFile, Progress } from './contract.ts';
@@ -21,9 +22,15 @@ export function keyOf({ place, commit, file }: MirroredFile): string {
   return revisionPrefix(place, commit) + file.path;
 }
 
+/** All parts but the last have at least this size. Those of a safetensors file have up to `minPartBytes` more. */
 export function partBytesOf({ size, path }: HubFile): number {
   if (size > maxFileBytes) throw hubError('TooLarge', `${path} is larger than the ${maxFileBytes} bytes of a mirror`);
   return alignUp(Math.max(minPartBytes, Math.ceil(size / maxParts)), minPartBytes);
+}
+
+/** Returns where the part that begins at `start` ends. `sections` is empty unless the file is cut at its tensors. */
+export function partEnd(file: HubFile, sections: Sections, start: number): number {
+  return Math.min(file.size, blockEnd(sections, minPartBytes, start + partBytesOf(file) - 1));
 }
 
 /** Resolves with undefined if the part does not exist yet, or if its upload has ended. */
@@ -54,14 +61,18 @@ export async function findProgress(bucket: HubBucket, target: MirroredFile, know
   for (const { id, isInternal } of await findUploads(bucket, target)) {
     // An S3 client can begin an upload with any metadata, and readers must not get its parts.
     if (isInternal !== true) continue;
-    let bytes = known?.id === id ? known.bytes - (known.bytes % partBytes) : 0;
-    while (bytes % partBytes === 0 && bytes < file.size) {
-      const { info } = (await openPart(bucket, target, { part: { id, number: bytes / partBytes + 1 } })) ?? {};
+    const earlier = known?.id === id && known.bytes >= partBytes ? known : { starts: [], bytes: 0 };
+    const starts = [...earlier.starts];
+    let { bytes } = earlier;
+    // A fetch may store the beginning of its first part early, and then no further part follows.
+    while (bytes < file.size && (bytes === 0 || bytes >= partBytes)) {
+      const { info } = (await openPart(bucket, target, { part: { id, number: starts.length + 1 } })) ?? {};
       const isOwn = info?.headers.metadata[hashMetadata] === hashOf(file);
-      if (!info || !isOwn || info.bytes === 0 || info.bytes > Math.min(partBytes, file.size - bytes)) break;
+      if (!info || !isOwn || info.bytes === 0 || info.bytes > file.size - bytes) break;
+      starts.push(bytes);
       bytes += info.bytes;
     }
-    if (bytes > 0) return { id, partBytes, bytes } satisfies Progress;
+    if (bytes > 0) return { id, starts, bytes } satisfies Progress;
   }
   return undefined;
 }

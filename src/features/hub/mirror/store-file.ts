@@ -8,12 +8,23 @@ import { commitsPrefix, hashMetadata, isCommitId } from '../../../clients/hub/fo
 import { verified } from '../../../clients/hub/verify.ts';
 import type { Fence } from '../../../store/object/app-lock-contract.ts';
 import type { CompletedPart, ObjectHeaders, UploadPath } from '../../../store/object/store.ts';
+import type { Sections } from '../../../store/object/tensors/boundaries.ts';
 import { bodyOf, type HubBucket, orMissing } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
+import { watchHeader } from '../part-places.ts';
 import { holdsFile } from '../routes/download.ts';
 import type { MirrorContext } from './context.ts';
 import { fetchMetadata, isMirror, type MirroredFile, type Progress } from './contract.ts';
-import { fetchReplaced, findProgress, findUploads, keyOf, openPart, partBytesOf } from './parts.ts';
+import {
+  fetchReplaced,
+  findProgress,
+  findUploads,
+  keyOf,
+  minPartBytes,
+  openPart,
+  partBytesOf,
+  partEnd,
+} from './parts.ts';
 
 /** A file up to this size is verified before any client gets a byte of it. */
 export const maxSmallBytes = MiB;
@@ -121,7 +132,7 @@ async function fetchInParts(context: MirrorContext, bucket: HubBucket, task: Sto
     if (earlier.bytes > 0 && task.isHeadStart) return;
     await storeParts(context, bucket, task, { upload, earlier, parts, chunks: verified(task.file, chunks()) });
     if (task.isHeadStart) return;
-    await store.completeUpload(upload, { parts }, writeOptions(bucket, task));
+    await store.completeUpload(upload, { parts, bytes: task.file.size }, writeOptions(bucket, task));
   } catch (error) {
     if (isCopysetError(error, 'request.digest_mismatch')) await task.onMismatch();
     const isEmpty = earlier.bytes === 0 && parts.length === 0;
@@ -156,7 +167,7 @@ async function continueUpload(bucket: HubBucket, task: Storing): Promise<Progres
     headers: headersOf(task),
     isInternal: true,
   });
-  return { id, partBytes: partBytesOf(task.file), bytes: 0 };
+  return { id, starts: [], bytes: 0 };
 }
 
 type Parts = {
@@ -166,10 +177,11 @@ type Parts = {
 };
 
 async function* readStored(bucket: HubBucket, task: Storing, { earlier, parts }: Parts): AsyncGenerator<Uint8Array> {
-  const { id, partBytes, bytes } = earlier;
-  for (let number = 1; (number - 1) * partBytes < bytes; number++) {
+  const { id, starts, bytes } = earlier;
+  for (const [at, start] of starts.entries()) {
+    const number = at + 1;
     const reader = await openPart(bucket, task, { part: { id, number } });
-    if (reader?.info.bytes !== Math.min(partBytes, bytes - (number - 1) * partBytes)) throw fetchReplaced(task);
+    if (reader?.info.bytes !== (starts[number] ?? bytes) - start) throw fetchReplaced(task);
     parts[number - 1] = { number, etag: reader.info.etag };
     for await (const buffer of reader.buffers) {
       const copy = new Uint8Array(buffer.bytes);
@@ -192,30 +204,35 @@ async function storeParts(
   writing: PartWriting,
 ): Promise<void> {
   const { upload, earlier, parts, chunks } = writing;
-  const { partBytes } = earlier;
-  let [part, filled, bytes, storedBytes] = [new Uint8Array(0), 0, 0, earlier.bytes];
+  const { file } = task;
+  const partBytes = partBytesOf(file);
+  const header = watchHeader(file.size);
+  let sections: Sections | undefined;
+  const starts: number[] = [];
+  let [part, offset, end, bytes, storedBytes] = [new Uint8Array(0), 0, 0, 0, earlier.bytes];
   for await (const chunk of chunks) {
+    // A header is shorter than the first part, so the sections are known before that part ends.
+    sections ??= header?.watch(chunk);
     for (let rest = chunk; rest.byteLength > 0; ) {
-      if (filled === part.byteLength) {
-        part = new Uint8Array(Math.min(partBytes, task.file.size - bytes));
-        filled = 0;
+      if (bytes === end) {
+        offset = bytes;
+        starts.push(offset);
+        part = new Uint8Array(Math.min(partBytes + minPartBytes, file.size - offset));
       }
-      const piece = rest.subarray(0, part.byteLength - filled);
-      part.set(piece, filled);
+      end = partEnd(file, sections ?? [], offset);
+      const piece = rest.subarray(0, end - bytes);
+      part.set(piece, bytes - offset);
       rest = rest.subarray(piece.byteLength);
-      filled = filled + piece.byteLength;
-      bytes = bytes + piece.byteLength;
-      const isDue = filled === part.byteLength || (storedBytes === 0 && bytes >= earlyBytes);
+      bytes += piece.byteLength;
+      const isDue = bytes === end || (storedBytes === 0 && bytes >= earlyBytes && bytes < partBytes);
       if (!isDue || bytes <= storedBytes) continue;
-      const number = Math.ceil(bytes / partBytes);
+      const number = starts.length;
       await context.requireRoom(options);
-      const { etag } = await store.putPart(upload, number, bodyOf(part.subarray(0, filled)), {
-        ...options,
-        isInternal: true,
-      });
+      const call = { ...options, isInternal: true, place: { offset, fileBytes: file.size, sections } };
+      const { etag } = await store.putPart(upload, number, bodyOf(part.subarray(0, bytes - offset)), call);
       parts[number - 1] = { number, etag };
       storedBytes = bytes;
-      task.onProgress({ ...earlier, bytes });
+      task.onProgress({ id: upload.id, starts: [...starts], bytes });
       if (task.isHeadStart) return;
     }
   }

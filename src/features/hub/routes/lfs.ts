@@ -27,6 +27,7 @@ import {
   streamedBody,
   wrongContent,
 } from '../incoming.ts';
+import { findPlace } from '../part-places.ts';
 import { jsonReply, longJsonReply } from '../replies.ts';
 import { checked, readJson } from '../request-body.ts';
 import type { HubCall, Route } from '../route.ts';
@@ -38,9 +39,9 @@ const maxPartBytes = 4096 * MiB;
 /** The reply to a batch has a URL for each part. */
 const maxPartsPerBatch = 30_000;
 
-/** A file has about 100 parts at most, unless they would be too large. */
+/** A file has at most ten parts, unless they would be too large. The end of each may keep a block from being shared. */
 function partsOf(size: number) {
-  const partBytes = Math.min(maxPartBytes, Math.max(16, Math.ceil(size / 100 / MiB)) * MiB);
+  const partBytes = Math.min(maxPartBytes, Math.max(16, Math.ceil(size / 10 / MiB)) * MiB);
   return { partBytes, count: Math.ceil(size / partBytes) };
 }
 
@@ -120,8 +121,10 @@ async function findUpload(call: HubCall) {
 async function receivePart(call: HubCall): Promise<Reply> {
   const { file, upload, partBytes, count } = await findUpload(call);
   const number = checked(v.pipe(digits, v.minValue(1), v.maxValue(count)), call.params.part);
-  const body = streamedBody(call.source, Math.min(partBytes, file.size - (number - 1) * partBytes));
-  const { etag } = await call.bucket.store.putPart(upload, number, body, call.bucket.options);
+  const offset = (number - 1) * partBytes;
+  const place = await findPlace(call.bucket, upload, { offset, fileBytes: file.size });
+  const body = streamedBody(call.source, Math.min(partBytes, file.size - offset));
+  const { etag } = await call.bucket.store.putPart(upload, number, body, { ...call.bucket.options, place });
   return jsonReply({}, { etag: `"${etag}"` });
 }
 

@@ -55,7 +55,6 @@ export const keyPrefixes = {
   undo: 'u',
   verification: 'v',
   target: 't',
-  queuedCut: 'w',
   appLock: 'x',
   lockLedger: 'y',
 } as const;

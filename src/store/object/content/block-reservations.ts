@@ -47,6 +47,8 @@ type BodySizes = CallOptions & {
   readonly blockBytes: number;
   /** All blocks together have at most this size. */
   readonly maxStoredBytes: number;
+  /** The sections of a safetensors file that began before this body, as offsets from the beginning of the body. */
+  readonly sections?: Sections | undefined;
 };
 
 export class BlockReservations {
@@ -57,19 +59,13 @@ export class BlockReservations {
   #offset = 0;
   /** Blocks are short up to this offset, because the client was slow. It stays 0 if no block was shortened. */
   #slowUntil = 0;
-  #sections: Sections = [];
-  #hasLongHeader = false;
+  #sections: Sections;
 
   constructor(context: ObjectContext, filler: Filler, options: BodySizes) {
     this.#context = context;
     this.#filler = filler;
     this.#options = options;
-  }
-
-  /** Set if the body was cut at the boundaries of its tensors, or if it may be a file for which that remains to do. */
-  get tensors(): 'cut' | 'uncut' | undefined {
-    if (this.#sections.length === 0) return this.#hasLongHeader ? 'uncut' : undefined;
-    return this.#slowUntil > 0 ? 'uncut' : 'cut';
+    this.#sections = options.sections ?? [];
   }
 
   /** Reserves the next block and has it filled. The caller must release it. Only the first call can be `busy`. */
@@ -110,10 +106,8 @@ export class BlockReservations {
   }
 
   #follow(sections: Filled['sections']): void {
-    if (sections === 'unknown') this.#hasLongHeader = true;
-    else if (sections !== undefined) {
-      this.#sections = sections;
-      this.#slowUntil = Math.min(this.#slowUntil, this.#offset);
-    }
+    if (sections === undefined) return;
+    this.#sections = sections;
+    this.#slowUntil = Math.min(this.#slowUntil, this.#offset);
   }
 }

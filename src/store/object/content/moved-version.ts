@@ -1,4 +1,4 @@
-/** A version gets other blocks when it is moved or cut at its tensors, and a long download can outlast the old ones. */
+/** A version gets other blocks when it is moved, and a long download can outlast the old ones. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { haveSameBlocks, type VersionRecord, versionCodec } from '../../catalog/records/version.ts';

@@ -19,7 +19,7 @@ import { parityIn } from '../fill/block-space.ts';
 import { BodyFiller } from '../fill/body-filler.ts';
 import type { BodyEnd, Filled, Filler, FillRule } from '../fill/contract.ts';
 import type { WithStandby } from '../standby-transfer.ts';
-import type { AnyBody } from '../store.ts';
+import type { AnyBody, PartPlace } from '../store.ts';
 import { BlockReservations, type ReservedBlock } from './block-reservations.ts';
 import { minFileRangeBytes } from './block-sizes.ts';
 import { ManifestBuilder } from './manifest.ts';
@@ -28,15 +28,16 @@ import type { WriteSession } from './write-session.ts';
 export type WrittenContent = BodyEnd & {
   readonly content: Content;
   readonly bytes: number;
-  readonly tensors?: BlockReservations['tensors'];
 };
 
 type WriteRule = CallOptions &
   WithStandby &
   Pick<FillRule, 'md5Etags' | 'hidesMd5' | 'computesCrc64' | 'stream'> & {
     readonly blockBytes: number;
-    /** Whether a safetensors file is cut at the boundaries of its tensors. The body must be a whole, plain object. */
+    /** Whether a safetensors file is cut at the boundaries of its tensors. The body must be plain. */
     readonly cutsTensors?: boolean | undefined;
+    /** Set if the body is only a part of that file. */
+    readonly place?: PartPlace | undefined;
     readonly quota?: SizeLimit | undefined;
   };
 
@@ -50,14 +51,16 @@ export async function writeContent(
   const { maxBodyBytes } = context.limits;
   const { declaredBytes } = body;
   if (declaredBytes !== undefined && declaredBytes > maxBodyBytes) throw tooLarge(maxBodyBytes);
-  const { stream, quota, signal } = options;
+  const { stream, quota, place, signal } = options;
   const { classId } = session;
   const blockBytes = stream === undefined ? options.blockBytes : encryptedBlockBytes(context, options.blockBytes);
   // The last block of a body that is too large ends right after the limit, so that the body is refused at once.
   const maxBytes = declaredBytes ?? Math.min(maxBodyBytes, quota?.maxBytes ?? Infinity) + 1;
   const maxStoredBytes = stream === undefined ? maxBytes : encryptedBytes(maxBytes);
   const filler = startFiller(context, body, classId, options);
-  const reservations = new BlockReservations(context, filler, { signal, classId, blockBytes, maxStoredBytes });
+  const sections = place?.sections?.map((end) => end - place.offset);
+  const sizes = { signal, classId, blockBytes, maxStoredBytes, sections };
+  const reservations = new BlockReservations(context, filler, sizes);
   const builder = new ContentBuilder(context, session, options);
   let bytes = 0;
   const onFilled = ({ receivedBytes }: Filled) => {
@@ -68,7 +71,7 @@ export async function writeContent(
   };
   try {
     const end = await writeBlocks({ context, session, reservations, builder, blockBytes, onFilled }, options);
-    return { ...end, content: await builder.finish(), bytes, tensors: reservations.tensors };
+    return { ...end, content: await builder.finish(), bytes };
   } finally {
     await filler.close?.();
   }
@@ -76,9 +79,9 @@ export async function writeContent(
 
 function startFiller(context: ObjectContext, body: AnyBody, classId: ClassId, options: WriteRule): Filler {
   const { limits, clock, random } = context;
-  const { md5Etags, hidesMd5, computesCrc64, stream, signal } = options;
-  const largeTensorBytes = options.cutsTensors ? limits.largeTensorBytes : undefined;
-  const rule = { classId, md5Etags, hidesMd5, computesCrc64, stream, largeTensorBytes };
+  const { md5Etags, hidesMd5, computesCrc64, stream, cutsTensors, place, signal } = options;
+  const largeTensorBytes = cutsTensors && !place?.offset ? limits.largeTensorBytes : undefined;
+  const rule = { classId, md5Etags, hidesMd5, computesCrc64, stream, largeTensorBytes, fileBytes: place?.fileBytes };
   return 'startFiller' in body ? body.startFiller(rule) : new BodyFiller(body, rule, { clock, random, signal });
 }
 

@@ -95,7 +95,7 @@ test('a safetensors file is cut at its sections, also if its header fills one bl
   for (const blockBytes of [KiB, header.byteLength, 300 * KiB]) {
     for (const isDeclared of [true, false]) {
       const written = await write(inPieces(file, isDeclared), { blockBytes, cutsTensors: true });
-      expect([written.tensors, written.content.blocks]).toEqual(['cut', blocksOf(file, blockBytes, sections)]);
+      expect(written.content.blocks).toEqual(blocksOf(file, blockBytes, sections));
     }
   }
 });
@@ -104,14 +104,14 @@ const plainRule = { classId: 3, md5Etags: true, largeTensorBytes } as const;
 const space = { maxBytes: 200 * KiB, memory: undefined };
 const listener = { onSlow: () => undefined, onShortened: () => undefined };
 
-test('an upload whose block was shortened keeps no copy of a long header', async () => {
-  const header = Buffer.alloc(600 * KiB, '{');
-  header.writeBigUInt64LE(500_000n);
-  const filler = new BodyFiller(inPieces(header, false), plainRule, { clock: systemClock, random });
+test.each([false, true])('an upload keeps a copy of a long header unless it is shortened: %s', async (isShortened) => {
+  const file = safetensorsOf([{ name: 'a', data: content }], 'x'.repeat(100 * KiB));
+  const filler = new BodyFiller(inPieces(file, false), plainRule, { clock: systemClock, random });
   const filling = filler.fill(space, listener);
   filler.noteSlow(16 * KiB);
-  filler.shorten();
-  expect((await filling).sections).toBe('unknown');
+  if (isShortened) filler.shorten();
+  const sections = (await filling).sections ?? (await filler.fill(space, listener)).sections;
+  expect(sections?.at(-1)).toBe(isShortened ? undefined : file.byteLength);
 });
 
 test('the team pays for the hashes at the end of a block', async () => {

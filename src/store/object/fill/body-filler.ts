@@ -48,7 +48,7 @@ export class BodyFiller implements Filler, ByteSink, WatchedUpload {
   #hasEnded = false;
 
   constructor(body: Body, rule: FillRule, options: FillerOptions) {
-    const { stream, largeTensorBytes } = rule;
+    const { stream, largeTensorBytes, fileBytes = body.declaredBytes } = rule;
     this.#declaredBytes = body.declaredBytes;
     this.#source = byteSourceOf(body.buffers);
     this.#rule = rule;
@@ -56,7 +56,7 @@ export class BodyFiller implements Filler, ByteSink, WatchedUpload {
     this.#digests = new BodyDigests(body, rule);
     this.#encryptor =
       stream && new BlockEncryptor(new ChunkEncryptor(stream, options.random), (plain) => this.#digests.update(plain));
-    if (largeTensorBytes !== undefined) this.#header = HeaderWatcher.start(largeTensorBytes, body.declaredBytes);
+    if (largeTensorBytes !== undefined) this.#header = HeaderWatcher.start(largeTensorBytes, fileBytes);
   }
 
   async fill(space: BlockSpace, listener: FillListener): Promise<Filled> {
@@ -159,7 +159,7 @@ export class BodyFiller implements Filler, ByteSink, WatchedUpload {
     if (this.#header?.wantedBytes === undefined) return;
     const sections = this.#header.watch(bytes);
     if (sections !== undefined) filling.block.maxBytes = filling.block.filledBytes;
-    filling.sections = this.#header.hasGivenUp ? 'unknown' : sections;
+    filling.sections = sections;
   }
 }
 

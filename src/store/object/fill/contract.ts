@@ -20,8 +20,10 @@ export type FillRule = {
   readonly computesCrc64?: boolean | undefined;
   /** The body is encrypted as this stream. */
   readonly stream?: ChunkStream | undefined;
-  /** Set if the filler looks for the header of a safetensors file. The body must be a whole, plain object. */
+  /** Set if the filler looks for the header of a safetensors file. The body must be its plain beginning. */
   readonly largeTensorBytes?: number | undefined;
+  /** The size of that file, if the body is only its first part. */
+  readonly fileBytes?: number | undefined;
 };
 
 export type FilledBlock = {
@@ -49,8 +51,8 @@ export type Filled = {
   readonly fragmentTables: Uint8Array | undefined;
   /** The size of the body so far, before encryption. */
   readonly receivedBytes: number;
-  /** Set if the block ends with the header of a safetensors file. `unknown` means that the header is too long. */
-  readonly sections: Sections | 'unknown' | undefined;
+  /** Set if the block ends with the header of a safetensors file. */
+  readonly sections: Sections | undefined;
   /** Set if no block follows. */
   readonly end: BodyEnd | undefined;
 };

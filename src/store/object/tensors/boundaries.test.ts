@@ -4,7 +4,7 @@ import { seededRandom } from '../../../base/random.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 import { blockEnd, sectionsOf } from './boundaries.ts';
 import { HeaderWatcher } from './header-watcher.ts';
-import { headerBytesOf, parseHeader, parseLongHeader } from './safetensors.ts';
+import { headerBytesOf, parseHeader } from './safetensors.ts';
 
 const large = 256 * KiB;
 type Sizes = readonly (readonly [string, number])[];
@@ -39,8 +39,8 @@ test('each section is cut into blocks from its own start', () => {
   expect(blockEnd([7, 32], 10, 18)).toBe(27);
 });
 
-test('100,000 tiny tensors do not get tiny blocks', () => {
-  const sizes = [...groupsOf(Array.from({ length: 100_000 }, (_, index) => [`t.${index}`, 400])).values()];
+test('10,000 small tensors do not get tiny blocks', () => {
+  const sizes = [...groupsOf(Array.from({ length: 10_000 }, (_, index) => [`t.${index}`, 4_000])).values()];
   expect(Math.min(...sizes.slice(0, -1))).toBeGreaterThanOrEqual(64 * KiB);
   expect(sizes.length).toBeGreaterThan(100);
   expect(sizes.length).toBeLessThan(160);
@@ -102,17 +102,9 @@ describe('a header', () => {
     expect(parseHeader(header)?.tensors.map(({ name }) => name)).toEqual(names);
   });
 
-  test('that is long lets other work run while it is parsed, and can be given up', async () => {
-    const header = headerFor(Array.from({ length: 3_000 }, (_, index) => [`t.${index}`, 1]));
-    expect((await parseLongHeader(header, {}))?.tensors).toHaveLength(3_000);
-    const stop = new AbortController();
-    setImmediate(() => stop.abort());
-    await expect(parseLongHeader(header, stop)).rejects.toMatchObject({ code: 'request.aborted' });
-  });
-
-  test('of more than 16 MiB is not read', () => {
+  test('of more than 1 MiB is not read', () => {
     const beginning = encodeHeader({});
-    for (const length of [16n * 2n ** 20n, 2n ** 64n - 1n, 0n]) {
+    for (const length of [2n ** 20n, 2n ** 64n - 1n, 0n]) {
       beginning.writeBigUInt64LE(length);
       expect(headerBytesOf(beginning)).toBeUndefined();
     }

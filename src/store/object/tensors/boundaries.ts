@@ -9,7 +9,6 @@
  * Files share blocks only if they were cut by the same rule, so changing this file wastes space in existing stores.
  * docs/decisions/tensors.md gives the reasons for the sizes.
  */
-import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { Tensor, TensorFile } from './safetensors.ts';
 
 /** The offsets at which the sections of a file end, in ascending order. The last one is the size of the file. */
@@ -57,14 +56,4 @@ export function blockEnd(sections: Sections, blockBytes: number, offset: number)
   }
   const start = sections[low - 1] ?? 0;
   return Math.min(offset + blockBytes - ((offset - start) % blockBytes), sections[low] ?? Number.POSITIVE_INFINITY);
-}
-
-/** Whether these are the blocks that the rule gives for this block size. */
-export function isCut(refs: readonly Pick<BlockRef, 'bytes'>[], sections: Sections, blockBytes: number): boolean {
-  let at = 0;
-  return refs.every(({ bytes }) => {
-    const end = blockEnd(sections, blockBytes, at);
-    at += bytes;
-    return at === end;
-  });
 }

@@ -1,31 +1,22 @@
-/** Recognizes a safetensors file while it is being received, so that its blocks are cut right the first time. */
-import { MiB } from '../../../base/units.ts';
+/** Recognizes a safetensors file while it is being received, so that its blocks can end with its tensors. */
 import { minCutBytes, type Sections, sectionsOf } from './boundaries.ts';
-import { headerBytesOf, parseHeader, signatureBytes } from './safetensors.ts';
-
-/**
- * The copy of a header is outside the memory budget, because an upload that held a part of the budget while it waits
- * for more could deadlock. This is enough for about 9,000 tensors. A file with a longer header is cut afterwards.
- */
-const maxWatchedBytes = MiB;
+import { headerBytesOf, maxHeaderBytes, parseHeader, signatureBytes } from './safetensors.ts';
 
 export class HeaderWatcher {
-  /** Whether the body may be a safetensors file whose header is too long to be watched. */
-  hasGivenUp = false;
   readonly #largeTensorBytes: number;
   readonly #declaredBytes: number | undefined;
   /** The first bytes of the body. The buffer grows as they arrive, and is undefined once the outcome is known. */
   #buffer: Uint8Array | undefined = new Uint8Array(signatureBytes);
   #filledBytes = 0;
   #wantedBytes = signatureBytes;
-  #maxBytes = maxWatchedBytes;
+  #maxBytes = maxHeaderBytes;
 
   private constructor(largeTensorBytes: number, declaredBytes: number | undefined) {
     this.#largeTensorBytes = largeTensorBytes;
     this.#declaredBytes = declaredBytes;
   }
 
-  /** Returns undefined if the body is too small to be cut. */
+  /** Returns undefined if the file is too small to be cut. `declaredBytes` is the size of the whole file. */
   static start(largeTensorBytes: number, declaredBytes: number | undefined): HeaderWatcher | undefined {
     const isSmall = declaredBytes !== undefined && declaredBytes < minCutBytes(largeTensorBytes);
     return isSmall ? undefined : new HeaderWatcher(largeTensorBytes, declaredBytes);
@@ -44,8 +35,7 @@ export class HeaderWatcher {
   /** Call this with every piece of the body, in order. Returns the sections if the piece completes a valid header. */
   watch(piece: Uint8Array): Sections | undefined {
     if (this.#buffer === undefined) return undefined;
-    this.hasGivenUp = this.#wantedBytes > this.#maxBytes;
-    if (this.hasGivenUp) {
+    if (this.#wantedBytes > this.#maxBytes) {
       this.#buffer = undefined;
       return undefined;
     }

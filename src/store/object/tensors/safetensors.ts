@@ -8,21 +8,19 @@
  * Any client can send any header, so everything is checked, and the work is limited. We do not use a library, because
  * those for JavaScript fetch the header themselves and do not check its ranges.
  */
-import type { CallOptions } from '../../../base/async/abort.ts';
-import { Steps } from '../../../base/async/steps.ts';
 import { asBuffer } from '../../../base/bytes.ts';
-import { computeAtOnce } from '../../../base/computation.ts';
 import { KiB, MiB } from '../../../base/units.ts';
 
 const lengthFieldBytes = 8;
 /** This many bytes show whether a file may be a safetensors file. */
 export const signatureBytes = lengthFieldBytes + 1;
-/** This is enough for about 150,000 tensors. The format itself allows 100 MB. */
-const maxHeaderBytes = 16 * MiB;
+/**
+ * This is enough for about 9,000 tensors, although the format allows 100 MB. An upload keeps its copy of a header
+ * outside the memory budget, because it could deadlock if it held a part of the budget while it waits for more.
+ */
+export const maxHeaderBytes = MiB;
 /** The limit for a name, and for the description of a tensor. The metadata may be longer, because it is not parsed. */
 const maxValueBytes = 4 * KiB;
-/** Parsing this much text takes a few milliseconds at most. */
-const stepBytes = 64 * KiB;
 const [quote, comma, colon, backslash] = [0x22, 0x2c, 0x3a, 0x5c];
 const [openingBracket, closingBracket, openingBrace, closingBrace] = [0x5b, 0x5d, 0x7b, 0x7d];
 const decoder = new TextDecoder('utf-8', { fatal: true });
@@ -48,24 +46,11 @@ export function headerBytesOf(beginning: Uint8Array): number | undefined {
 
 /** Returns undefined unless this is a header with valid tensors. The caller must compare the size of the file. */
 export function parseHeader(header: Uint8Array): TensorFile | undefined {
-  return computeAtOnce(parseInSteps(header));
-}
-
-/** Like `parseHeader`, but lets other requests run in between. */
-export async function parseLongHeader(header: Uint8Array, { signal }: CallOptions): Promise<TensorFile | undefined> {
-  const steps = parseInSteps(header);
-  for (let step = steps.next(); ; step = steps.next()) {
-    if (step.done) return step.value;
-    await new Steps().pause({ signal });
-  }
-}
-
-/** Each entry is parsed on its own, because one `JSON.parse` of a hostile header blocks the thread for a second. */
-function* parseInSteps(header: Uint8Array): Generator<undefined, TensorFile | undefined> {
   const headerBytes = header.byteLength;
   if (headerBytesOf(header) !== headerBytes) return undefined;
   const tensors: Tensor[] = [];
-  let [at, pausesAt] = [lengthFieldBytes, stepBytes];
+  let at = lengthFieldBytes;
+  // Each entry is parsed on its own, because one `JSON.parse` of a hostile header would block the thread for long.
   do {
     const nameEnd = endOfValue(header, at + 1);
     if (header[nameEnd] !== colon) return undefined;
@@ -75,10 +60,6 @@ function* parseInSteps(header: Uint8Array): Generator<undefined, TensorFile | un
     const range = name === '__metadata__' ? { from: 0, to: 0 } : rangeOf(parseValue(header.subarray(nameEnd + 1, at)));
     if (range === undefined) return undefined;
     if (range.to > range.from) tensors.push({ name, from: headerBytes + range.from, to: headerBytes + range.to });
-    if (at >= pausesAt) {
-      pausesAt = at + stepBytes;
-      yield;
-    }
   } while (header[at] === comma);
   if (header[at] !== closingBrace) return undefined;
   tensors.sort((left, right) => left.from - right.from);

@@ -54,7 +54,6 @@ import { lifecyclePassKey } from '../../../../src/store/catalog/records/lifecycl
 import { linkKey, linkReportKey, stagedBlockKey } from '../../../../src/store/catalog/records/link.ts';
 import { moveKey } from '../../../../src/store/catalog/records/move.ts';
 import { partKey } from '../../../../src/store/catalog/records/part.ts';
-import { queuedCutsOf } from '../../../../src/store/catalog/records/queued-cut.ts';
 import { quotaNoteKey } from '../../../../src/store/catalog/records/quota-count.ts';
 import { quotaShareKeys } from '../../../../src/store/catalog/records/quota-share.ts';
 import { repairKey } from '../../../../src/store/catalog/records/repair-entry.ts';
@@ -144,7 +143,6 @@ const keys: Readonly<Record<RecordKind, readonly Uint8Array[]>> = {
   undo: [keptOf(bucket, 'a').from, tallyKey(bucket)],
   verification: [verificationKey(bucket, 'a')],
   target: [targetKey('a'), targetRunKey(id), targetProgressKey(id), copyKey(id, 'a'), retryKey(id, 'a')],
-  queuedCut: [queuedCutsOf('a').from],
   appLock: [appLockKey(bucket, 'a')],
   lockLedger: [lockLedgerKey],
 };

@@ -13,7 +13,6 @@ import { type PartRecord, partCodec, partKey } from '../../../../store/catalog/r
 import { type UploadRecord, uploadCodec, uploadKey } from '../../../../store/catalog/records/upload.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';
 import type { PartInfo, UploadPath } from '../../../../store/object/store.ts';
-import { mayBeCut, readHeaderBytes } from '../../../../store/object/tensors/cut-stored.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import type { DataSender } from './data-sender.ts';
 import { windowBytes } from './messages.ts';
@@ -47,7 +46,7 @@ export class PartSender {
       const part = (await readRecord(context.kv, partCodec, partKey(path.id, number), call))?.record;
       const upload = part && (await this.#readUpload(part, call));
       if (part === undefined || upload === undefined || upload.isCompleting === true) return;
-      if (!(await this.#willBeCut(upload, call))) await this.#sendWhileOpen(path.bucket, part, call);
+      await this.#sendWhileOpen(path.bucket, part, call);
     });
   }
 
@@ -73,13 +72,5 @@ export class PartSender {
 
   async #readUpload({ bucketId, key, uploadId }: PartRecord, call: CallOptions): Promise<UploadRecord | undefined> {
     return (await readRecord(this.#parts.context.kv, uploadCodec, uploadKey(bucketId, key, uploadId), call))?.record;
-  }
-
-  /** The completion cuts a safetensors file into other blocks, so sending its parts would double the traffic. */
-  async #willBeCut({ id, encryption }: UploadRecord, call: CallOptions): Promise<boolean> {
-    const { context } = this.#parts;
-    const first = (await readRecord(context.kv, partCodec, partKey(id, 1), call))?.record;
-    if (first === undefined || !mayBeCut(context, { bytes: first.bytes, encryption })) return false;
-    return (await readHeaderBytes(context, first, call)) !== undefined;
   }
 }

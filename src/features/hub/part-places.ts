@@ -1,0 +1,39 @@
+/**
+ * The hub knows where each part lies in its file, which the store does not know for the parts of an S3 client. So the
+ * store can cut the parts of a safetensors file at its tensors while they arrive. See docs/decisions/tensors.md.
+ */
+import { Steps } from '../../base/async/steps.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import { defaultObjectLimits } from '../../store/object/context.ts';
+import type { PartPlace, UploadPath } from '../../store/object/store.ts';
+import { HeaderWatcher } from '../../store/object/tensors/header-watcher.ts';
+import { maxHeaderBytes } from '../../store/object/tensors/safetensors.ts';
+import { type HubBucket, readBytes } from './hub-bucket.ts';
+
+/** Returns undefined if a file of this size is not cut. */
+export function watchHeader(fileBytes: number): HeaderWatcher | undefined {
+  return HeaderWatcher.start(defaultObjectLimits.largeTensorBytes, fileBytes);
+}
+
+/**
+ * Returns the place of the part that begins at `offset`. For any part but the first, this reads the header from the
+ * first one. If that is not stored yet, the part is cut like other data.
+ */
+export async function findPlace(
+  { store, options }: HubBucket,
+  { bucket, key, id }: UploadPath,
+  { offset, fileBytes }: Omit<PartPlace, 'sections'>,
+): Promise<PartPlace> {
+  const header = watchHeader(fileBytes);
+  if (offset === 0 || header === undefined) return { offset, fileBytes };
+  const range = { kind: 'from', first: 0, last: maxHeaderBytes - 1 } as const;
+  const first = await store
+    .get(bucket, key, { ...options, part: { id, number: 1 }, range })
+    .catch((error: unknown) => (isCopysetError(error, 'not_found') ? undefined : Promise.reject(error)));
+  if (first === undefined) return { offset, fileBytes };
+  const beginning = await readBytes(first.buffers, maxHeaderBytes, key);
+  // This step makes the sender's team pay for the parsing.
+  const steps = new Steps();
+  if (steps.isPauseDue()) await steps.pause(options);
+  return { offset, fileBytes, sections: header.watch(beginning) };
+}
