@@ -2,14 +2,11 @@
 import { installIfPossible } from '../tools/engines/debian.ts';
 import { build, goPackage, installPeer } from './peers/packages.ts';
 import type { Role } from './run/participant.ts';
-import { pinnedTo } from './run/private-network.ts';
-import { copyset, verifyingFlags } from './targets/copyset.ts';
+import { copyset } from './targets/copyset.ts';
 import { fio } from './targets/fio.ts';
 import { garage } from './targets/garage.ts';
 import { minio, rclone, versitygw } from './targets/go-peers.ts';
-import { directWrites, hashing } from './targets/limits.ts';
 import { nginx, nginxProgram, nginxWithTls } from './targets/nginx.ts';
-import { copysetReceiver, nodeReceiver } from './targets/receivers.ts';
 import { seaweedfs } from './targets/seaweedfs.ts';
 import type { Target } from './targets/target.ts';
 
@@ -26,30 +23,12 @@ type Prepared = { readonly target: Target } | { readonly missing: string };
 /** versitygw is neither in conda-forge nor in Debian. */
 const versitygwPackage = goPackage('versitygw', 'github.com/versity/versitygw/cmd/versitygw', 'v1.8.0');
 
-/** The physical limits that these contenders are compared with do not include MD5. */
-const noMd5 = { apart: 'no MD5', withoutMd5: true } as const;
-/** The load generator still runs on its own core, so the server gets what is left of that core. */
-const wide = { copies: 3, under: pinnedTo([0, 1]) };
-
 export const contenders: readonly Contender[] = [
   { name: 'copyset-1', role: 'ours', prepare: ready(copyset({ copies: 1 })) },
   { name: 'copyset-3', role: 'ours', prepare: ready(copyset({ copies: 3 })) },
-  { name: 'copyset-no-md5-1', role: 'ours', prepare: ready(copyset({ copies: 1, ...noMd5 })) },
-  { name: 'copyset-no-md5-3', role: 'ours', prepare: ready(copyset({ copies: 3, ...noMd5 })) },
-  { name: 'copyset-verifying', role: 'ours', prepare: prepareVerifying },
-  { name: 'copyset-tls', role: 'ours', prepare: ready(copyset({ copies: 1, apart: 'TLS', isTls: true })) },
-  { name: 'copyset-wide', role: 'ours', prepare: ready(copyset({ ...wide, apart: 'both cores' })) },
-  {
-    name: 'copyset-wide-no-md5',
-    role: 'ours',
-    prepare: ready(copyset({ ...wide, apart: 'both cores, no MD5', withoutMd5: true })),
-  },
+  { name: 'copyset-tls', role: 'ours', prepare: ready(copyset({ copies: 1, isTls: true })) },
   { name: 'nginx', role: 'limit', prepare: () => prepareNginx(nginx) },
   { name: 'nginx-tls', role: 'limit', prepare: () => prepareNginx(nginxWithTls) },
-  { name: 'direct-writes', role: 'limit', prepare: ready(directWrites) },
-  { name: 'hashing', role: 'limit', prepare: ready(hashing) },
-  { name: 'copyset-receiver', role: 'limit', prepare: ready(copysetReceiver) },
-  { name: 'node-receiver', role: 'limit', prepare: ready(nodeReceiver) },
   { name: 'fio', role: 'limit', prepare: () => fromDebian(fio, { program: 'fio', debianPackage: 'fio' }) },
   { name: 'minio', role: 'peer', prepare: fromConda('minio', minio) },
   { name: 'minio-tls', role: 'peer', prepare: fromConda('minio', withTls(minio)) },
@@ -95,10 +74,4 @@ function prepareNginx(target: Target): Promise<Prepared> {
 async function prepareVersitygw(target: MakeTarget): Promise<Prepared> {
   const built = await build(versitygwPackage);
   return 'missing' in built ? built : { target: target(built.program, versitygwPackage.version) };
-}
-
-async function prepareVerifying(): Promise<Prepared> {
-  const flags = verifyingFlags();
-  if (flags === undefined) return { missing: 'this version of Copyset has no option to verify every read' };
-  return { target: copyset({ copies: 1, apart: 'verifying every read', flags }) };
 }

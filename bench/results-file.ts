@@ -8,40 +8,21 @@ import { basename, dirname } from 'node:path';
 const resultsFile = new URL('../docs/benchmarks.md', import.meta.url);
 
 export type ResultSection =
-  | 'data-plane'
   | 'peers'
   | 'transfers'
-  | 'curves'
-  | 'large-disks'
-  | 'large-threads'
   | `large-store-${string}`
-  | 'catalog'
-  | 'checksums'
-  | 'cache'
-  | 'databases'
-  | 'engines'
-  | 'nodes'
-  | 'crowd'
   | 'scaling'
   | 'scale'
   | 'scale-real'
   | 'clusters'
-  | 'repair'
-  | 'erasure'
   | 'sites'
   | 'steps'
   | 'failover'
   | 'edge'
   | 'fleet'
   | 'fleet-simulation'
-  | 'backup'
-  | 'lifecycle'
-  | 'shards'
-  | 'hub'
-  | 'locks'
   | 'teams'
   | 'team-attacks'
-  | 'limits'
   | 'overview';
 
 /** Writes the result below the day and the command of this run. */

@@ -12,7 +12,7 @@ export const maxServersInSite = 256;
 /** The largest site whose work `npm run bench -- scale` has counted. */
 export const maxSimulatedServers = 100;
 
-/** CPU time in microseconds, as measured by `npm run bench -- limits`. */
+/** CPU time in microseconds, as measured on two cores on 2026-12-27. */
 const costsUs = {
   /** In the database: finding an object, storing one, and reading the lease and heartbeat of one node. */
   database: {
@@ -27,7 +27,7 @@ const costsUs = {
   collection: 9.2,
 } as const;
 
-/** `npm run bench -- catalog --databases` measured this time for each commit of a large batch in PostgreSQL. */
+/** The time for each commit of a large batch in PostgreSQL, as measured on the same day. */
 const batchedCommitUs = 40;
 /** `npm run bench -- scale` has counted these for each node. The last two are for each of the other nodes. */
 const heartbeatsPerSec = 1.25;

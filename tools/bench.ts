@@ -3,35 +3,15 @@ import { readFileSync } from 'node:fs';
 import { root } from './process.ts';
 
 const benchmarks = {
-  backup: 'Compares backups and restores with restic.',
-  cache: 'Measures the cache tiers with Redis and Memcached.',
-  catalog: 'Measures a catalog that grows, or compares its databases.',
-  checksums: "Measures what the catalog's checksums cost small requests.",
   cluster: 'Measures how a site scales, and compares it with other clusters.',
-  crowd: 'Starts a thousand clients at the same moment on three nodes.',
-  curves: 'Measures the throughput with 1 to 256 clients.',
-  'data-plane': 'Compares Copyset with nginx and the disk, or with another version.',
-  'direct-writes': 'Compares direct and buffered writes to a volume.',
-  engines: 'Compares a bucket in a storage engine with the engine alone.',
-  erasure: "Compares erasure coding with MinIO's.",
   fleet: 'Measures how long many edges need to load one model.',
-  hub: 'Compares downloads through the Hub API and over S3.',
-  large: 'Shows how a server uses many disks and cores.',
   'large-store': 'Compares the costs in a store of millions of objects with those in a small one.',
-  lifecycle: 'Measures lifecycle passes over a large bucket.',
-  limits: 'Measures the CPU times behind the limits of a site.',
-  locks: "Compares the time to acquire a lock with etcd's.",
-  nodes: 'Kills and stops the nodes of a site under load.',
   overview: 'Draws the first chart of docs/benchmarks.md from saved results.',
   peers: 'Compares Copyset with other object stores.',
-  repair: 'Measures how a site heals after it has lost a node.',
   scale: 'Counts the work of the nodes of a large site.',
-  shards: 'Measures how files are assigned to workers.',
   sites: 'Measures replication, failover and an edge over a slow link.',
-  'team-limits': 'Measures the rates that boto3 reaches under the limits of a team.',
   teams: 'Measures how teams share one node, and what a hostile team can do to a quiet one.',
   transfers: 'Compares the CPU time of saving and loading checkpoints with MinIO.',
-  weights: 'Counts the bytes that new versions of a real model cost.',
 };
 
 const usage = 'Run a benchmark with `npm run bench -- NAME`. Add `--help` to see its options.';

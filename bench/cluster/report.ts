@@ -1,7 +1,7 @@
 /** The tables of the cluster benchmark. */
 import { MiB } from '../../src/base/units.ts';
+import { formatFixed, formatWhole, median, medianOf } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
-import { formatFixed, formatWhole, median, medianOf } from '../statistics.ts';
 import type { ClusterSample } from './compare.ts';
 import type { IdleRow } from './idle.ts';
 import type { CatalogWork } from './meters.ts';

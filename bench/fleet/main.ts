@@ -5,12 +5,12 @@
 import { parseArgs } from 'node:util';
 import { MiB } from '../../src/base/units.ts';
 import { whyNoNetwork } from '../../test/store/cluster/machines/network.ts';
+import { formatFixed, formatWhole } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { installIfPossible } from '../../tools/engines/debian.ts';
 import { commonOptions, optionsOrExit, wholeNumber } from '../command-line.ts';
 import { loadText, machine } from '../machine.ts';
 import { type ResultSection, writeResult } from '../results-file.ts';
-import { formatFixed, formatWhole } from '../statistics.ts';
 import { loadOnMachines } from './machines.ts';
 import type { Load, Scenario } from './scenario.ts';
 import { simulateLoad } from './simulation.ts';

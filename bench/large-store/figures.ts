@@ -1,6 +1,7 @@
 /** The figures of one store, and the table that compares two stores. */
+
+import { formatWhole } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
-import { formatWhole } from '../statistics.ts';
 import type { Meter } from './meter.ts';
 import type { Store } from './store.ts';
 

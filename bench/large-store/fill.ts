@@ -1,13 +1,10 @@
 /** Uploads a few thousand objects, and multiplies their records through the catalog's codecs. */
 import { randomBytes } from 'node:crypto';
-import { setTimeout as wait } from 'node:timers/promises';
 import { present } from '../../src/base/assert.ts';
-import { allDone, mapBounded } from '../../src/base/async/promises.ts';
+import { mapBounded } from '../../src/base/async/promises.ts';
 import type { BucketId } from '../../src/base/ids.ts';
 import { findBucket } from '../../src/store/catalog/buckets.ts';
-import { trimChanges } from '../../src/store/catalog/cursors.ts';
-import { undefinedIfAway } from '../../src/store/catalog/lease.ts';
-import { versionCodec, versionKey, versionsIn } from '../../src/store/catalog/records/version.ts';
+import { versionCodec, versionsIn } from '../../src/store/catalog/records/version.ts';
 import {
   allVolumePositions,
   volumePositionCodec,
@@ -15,21 +12,17 @@ import {
 } from '../../src/store/catalog/records/volume-position.ts';
 import { collectRecords, firstRecord } from '../../src/store/catalog/stored.ts';
 import { trashBlocks } from '../../src/store/catalog/trash.ts';
-import type { Kv, Put } from '../../src/store/kv/kv.ts';
+import type { Kv } from '../../src/store/kv/kv.ts';
+import { commitAll, fillCatalog, keptCommits, multiplier } from '../../test/support/fill-catalog.ts';
+import { formatWhole } from '../../test/support/statistics.ts';
 import { until } from '../../test/support/until.ts';
-import { keyAt } from '../catalog/keys.ts';
 import { bucket } from '../load/endpoint.ts';
-import { formatWhole } from '../statistics.ts';
 import { bulkLoad } from './bulk-load.ts';
 import type { Store } from './store.ts';
 
 export const objectBytes = 4096;
 const realObjects = 2_000;
 const writers = 16;
-const trimEveryObjects = 250_000;
-/** Each of these commits has a hundred objects, so the log is about as long as that of a running store. */
-const keptCommits = 1_000;
-const maxAttempts = 30;
 
 /** Fills a running store, and leaves it stopped. */
 export async function fill(store: Store, objects: number, signal: AbortSignal): Promise<void> {
@@ -41,7 +34,7 @@ export async function fill(store: Store, objects: number, signal: AbortSignal): 
   try {
     const { id } = (await findBucket(catalog.kv, bucket)).record;
     if (store.kind === 'postgres') await multiplyInPostgres(store, catalog.kv, { bucketId: id, objects }, signal);
-    else await multiply(catalog.kv, id, objects, signal);
+    else await fillCatalog(catalog.kv, { bucket, objects }, signal);
     if (store.kind === 'etcd') await untilCatalogIsCopied(store, signal);
     else await advanceVolumePositions(catalog.kv);
     await leaveGarbage(catalog.kv, id);
@@ -49,11 +42,6 @@ export async function fill(store: Store, objects: number, signal: AbortSignal): 
     await catalog.close();
   }
   await store.stop();
-}
-
-/** Adds objects that share the blocks of those below `real/`. */
-export async function multiply(kv: Kv, bucketId: BucketId, objects: number, signal: AbortSignal): Promise<void> {
-  await commitAll(kv, await multiplier(kv, bucketId), objects, signal);
 }
 
 /** Only the objects that the change log would still have go through the driver. */
@@ -69,35 +57,6 @@ async function multiplyInPostgres(
   console.error(`Loading ${formatWhole(loaded)} objects in bulk.`);
   await bulkLoad(await store.postgresUrl(), loaded, putOf, signal);
   await commitAll(kv, (number) => putOf(loaded + number), objects - loaded, signal);
-}
-
-async function multiplier(kv: Kv, bucketId: BucketId): Promise<(number: number) => Put> {
-  const models = await collectRecords(kv, versionCodec, versionsIn(bucketId, 'real/'));
-  return (number) => {
-    const version = { ...present(models[number % models.length], 'a real object'), key: keyAt(number) };
-    return { key: versionKey(bucketId, version), value: versionCodec.encode(version) };
-  };
-}
-
-async function commitAll(kv: Kv, putOf: (number: number) => Put, objects: number, signal: AbortSignal): Promise<void> {
-  let next = 0;
-  const writeUpTo = async (end: number) => {
-    while (next < end) {
-      const put = Array.from({ length: Math.min(kv.limits.maxOpsPerCommit, end - next) }, () => putOf(next++));
-      for (let attempt = 1; !(await kv.commit({ put }, { signal }).catch(undefinedIfAway)); attempt++) {
-        if (attempt === maxAttempts) throw new Error('the catalog has stopped answering');
-        await wait(1_000, undefined, { signal });
-      }
-    }
-  };
-  const startedMs = performance.now();
-  while (next < objects) {
-    const end = Math.min(objects, next + trimEveryObjects);
-    await allDone(Array.from({ length: writers }, () => writeUpTo(end)));
-    await trimChanges(kv, keptCommits, { signal }).catch(undefinedIfAway);
-    const rate = formatWhole((1000 * next) / (performance.now() - startedMs));
-    console.error(`${formatWhole(next)} of ${formatWhole(objects)} objects, ${rate}/s`);
-  }
 }
 
 /** A store that has grown slowly has a current copy of its catalog. Writing that copy must not count for other jobs. */

@@ -6,7 +6,7 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { raceAbort } from '../../src/base/async/abort.ts';
 import { mapBounded } from '../../src/base/async/promises.ts';
 import { CopysetProgram, copyset } from '../../test/support/dev-process.ts';
-import { keyAt } from '../catalog/keys.ts';
+import { keyAt } from '../../test/support/fill-catalog.ts';
 import { bucket } from '../load/endpoint.ts';
 import type { Trial } from './figures.ts';
 import { objectBytes } from './fill.ts';

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { randomBytes, randomInt } from 'node:crypto';
 import { mapBounded } from '../../src/base/async/promises.ts';
 import { findText, type S3Client } from '../../test/support/client.ts';
-import { keyAt, topFolder } from '../catalog/keys.ts';
+import { keyAt, topFolder } from '../../test/support/fill-catalog.ts';
+import { median } from '../../test/support/statistics.ts';
 import { bucket } from '../load/endpoint.ts';
-import { median } from '../statistics.ts';
 import type { Trial } from './figures.ts';
 import { objectBytes } from './fill.ts';
 

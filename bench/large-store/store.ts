@@ -10,9 +10,9 @@ import { type LocalPostgres, startLocalPostgres } from '../../src/store/startup/
 import { openDatabase } from '../../src/store/startup/catalog/shared-catalog.ts';
 import { S3Client } from '../../test/support/client.ts';
 import { CopysetProgram, copyset, type Ready, whenReady } from '../../test/support/dev-process.ts';
+import { openStoppedCatalog } from '../../test/support/fill-catalog.ts';
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
-import { openStoppedCatalog } from '../catalog/fill.ts';
 
 export type CatalogKind = 'sqlite' | 'etcd' | 'postgres';
 

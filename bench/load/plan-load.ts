@@ -4,7 +4,7 @@
  */
 import { type FileHandle, open } from 'node:fs/promises';
 import { setTimeout as wait } from 'node:timers/promises';
-import { percentile } from '../statistics.ts';
+import { percentile } from '../../test/support/statistics.ts';
 import { BodyMaker } from './bodies.ts';
 import { HttpConnection } from './http-connection.ts';
 import { type Row, readAt, readRows } from './plan.ts';

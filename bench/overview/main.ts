@@ -5,11 +5,11 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import * as Plot from '@observablehq/plot';
 import { parseHTML } from 'linkedom';
+import { formatFixed, formatWhole } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import type { PeerRow, SummaryRow } from '../peers/report.ts';
 import { replaceSection } from '../results-file.ts';
 import { tlsPrefix } from '../run/workload.ts';
-import { formatFixed, formatWhole } from '../statistics.ts';
 
 /** The workloads to show, by the beginning of their names. The others are variants of these. */
 const workloads = {

@@ -68,7 +68,6 @@ async function main({ only, workloads, json, write, repeats, cellMs, dir }: Opti
     repeats,
     cellMs,
     dir,
-    fresh: false,
   });
   const rows = peerRows(
     samples,

@@ -1,9 +1,10 @@
 /** Compares each server with the fastest peer of each workload. Ratios are computed within a repeat. */
+
+import { formatFixed, formatWhole, median, medianOf } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { type CellRow, cellRow, cellsIn, cellTable } from '../run/cell-rows.ts';
 import type { Sample } from '../run/cells.ts';
 import { rateOf } from '../run/figures.ts';
-import { formatFixed, formatWhole, median, medianOf } from '../statistics.ts';
 
 export type PeerRow = CellRow & {
   /** Throughput as a fraction of the fastest peer's; undefined without peers. */

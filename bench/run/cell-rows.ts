@@ -1,6 +1,7 @@
 /** The table of all measurements. Every value is the median of the repeats. */
+
+import { formatFixed, formatWhole, median, medianOf } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
-import { formatFixed, formatWhole, median, medianOf } from '../statistics.ts';
 import type { Sample } from './cells.ts';
 import { type CpuUnit, cpuOf, cpuUnitOf, type RateUnit, rateOf, rateUnitOf, toMB } from './figures.ts';
 

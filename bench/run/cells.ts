@@ -23,11 +23,7 @@ export type Sample = WorkOutcome & {
   readonly repeat: number;
 };
 
-export type CellOptions = LoadOptions & {
-  readonly cellMs: number;
-  /** How often each contender is measured in one repeat; once by default. */
-  readonly turns?: { readonly reading: number; readonly writing: number } | undefined;
-};
+export type CellOptions = LoadOptions & { readonly cellMs: number };
 
 const execute = promisify(execFile);
 const warmUpShare = 0.5;
@@ -41,8 +37,7 @@ export async function runRepeat(
   const samples: Sample[] = [];
   for (const { workload, of } of asked) {
     const able = all.filter((participant) => of.includes(participant.name) && isAble(participant, workload));
-    const turns = options.turns?.[workload.kind.startsWith('get') ? 'reading' : 'writing'] ?? 1;
-    for (const participant of backAndForth(turned(able, repeat), turns)) {
+    for (const participant of turned(able, repeat)) {
       options.signal.throwIfAborted();
       const measured = await measure(participant, workload, options).catch((error: Error) => {
         if (participant.role === 'ours' || options.signal.aborted) throw error;
@@ -59,11 +54,6 @@ export async function runRepeat(
 function turned<T>(list: readonly T[], by: number): readonly T[] {
   const at = list.length === 0 ? 0 : by % list.length;
   return [...list.slice(at), ...list.slice(0, at)];
-}
-
-/** Reverses the order each time, so that a machine that gets slower affects all contenders alike. */
-function backAndForth<T>(list: readonly T[], times: number): readonly T[] {
-  return Array.from({ length: times }, (_, at) => (at % 2 === 0 ? list : list.toReversed())).flat();
 }
 
 async function measure(participant: Participant, workload: Workload, options: CellOptions): Promise<WorkOutcome> {
@@ -98,6 +88,6 @@ async function measureServer(
 
 /** Objects for warm reads are read once, because direct writes leave nothing in the page cache. */
 function warmUp({ kind }: Workload, { requests }: Requests, { cellMs }: CellOptions): Partial<PlanRun> | undefined {
-  if (kind === 'get' || kind === 'get-range') return { limit: requests.length, milliseconds: noTimeLimitMs };
+  if (kind === 'get') return { limit: requests.length, milliseconds: noTimeLimitMs };
   return kind === 'put' ? { milliseconds: cellMs * warmUpShare } : undefined;
 }

@@ -5,14 +5,9 @@ import { pageKeys, type Workload } from './workload.ts';
 export type RateUnit = 'MB/s' | 'requests/s' | 'keys/s';
 export type CpuUnit = 's/GB' | 'us/request' | 'us/page';
 
-/** The bytes that one request transfers. */
-function movedBytes({ bytes, rangeBytes }: Workload): number {
-  return rangeBytes ?? bytes;
-}
-
 /** Throughput is measured in bytes for large objects, and in requests for small ones and mixed workloads. */
 function isInBytes(workload: Workload): boolean {
-  return workload.kind !== 'mixed' && movedBytes(workload) >= 100_000;
+  return workload.kind !== 'mixed' && workload.bytes >= 100_000;
 }
 
 export function rateUnitOf(workload: Workload): RateUnit {
@@ -27,13 +22,13 @@ export function cpuUnitOf(workload: Workload): CpuUnit {
 
 export function rateOf({ workload, outcome: { requests, seconds } }: Sample): number {
   if (workload.kind === 'list') return (requests * pageKeys) / seconds;
-  return isInBytes(workload) ? (requests * movedBytes(workload)) / 1e6 / seconds : requests / seconds;
+  return isInBytes(workload) ? (requests * workload.bytes) / 1e6 / seconds : requests / seconds;
 }
 
 /** Undefined if no request succeeded. */
 export function cpuOf({ workload, outcome: { requests }, cpuSeconds }: Sample): number | undefined {
   if (requests === 0) return undefined;
-  return isInBytes(workload) ? cpuSeconds / ((requests * movedBytes(workload)) / 1e9) : (cpuSeconds / requests) * 1e6;
+  return isInBytes(workload) ? cpuSeconds / ((requests * workload.bytes) / 1e9) : (cpuSeconds / requests) * 1e6;
 }
 
 export function toMB(mebibytes: number): number {

@@ -10,33 +10,23 @@ import { type Contender, contenders } from '../contenders.ts';
 import { loadProgram } from '../load/program.ts';
 import { loadText } from '../machine.ts';
 import { cacheFolder } from '../peers/packages.ts';
-import { withBaselines } from './baseline.ts';
 import { type CellOptions, runRepeat, type Sample } from './cells.ts';
 import { isServer, type Participant } from './participant.ts';
 import { preload } from './preload.ts';
 import { loadCore, pinnedTo } from './private-network.ts';
-import { measureStreams, type StreamPeak, type Streams } from './streams.ts';
 import type { Asked } from './workload.ts';
 
 export type MeasureJob = {
   /** The contenders to measure; they must be installed. */
   readonly names: readonly string[];
   readonly asked: readonly Asked[];
-  /** Measures peak memory as well. */
-  readonly streams?: Streams | undefined;
   readonly repeats: number;
   readonly cellMs: number;
-  readonly turns?: CellOptions['turns'];
-  /** Creates new stores for every repeat, so that written data does not accumulate. */
-  readonly fresh: boolean;
   readonly dir: string;
-  /** The directory of another version of Copyset, which runs beside each contender. */
-  readonly baseline?: string | undefined;
 };
 
 export type Measured = {
   readonly samples: readonly Sample[];
-  readonly peaks: readonly StreamPeak[];
   /** The contenders that ran, in order. */
   readonly ran: readonly { readonly contender: string; readonly server: string; readonly durable: string }[];
   /** By the name of the contender: why it did not run, or which workloads it does not support. */
@@ -66,19 +56,15 @@ class Bench {
 
   async run(): Promise<Measured> {
     const loadBefore = loadText();
-    const { repeats, asked, fresh, streams } = this.#job;
-    const [samples, peaks]: [Sample[], StreamPeak[]] = [[], []];
-    for (let repeat = 1; repeat <= repeats; repeat++) {
-      if (repeat === 1 || fresh) await this.#startAll();
+    const { repeats, asked } = this.#job;
+    const samples: Sample[] = [];
+    await this.#startAll();
+    for (let repeat = 1; repeat <= repeats; repeat++)
       samples.push(...(await runRepeat(this.#participant, asked, { ...this.#options, repeat })));
-      if (fresh) await this.end();
-      if (streams !== undefined) peaks.push(...(await this.#peaks(streams, repeat)));
-    }
     await this.end();
     const { program, under } = this.#options;
     return {
       samples,
-      peaks,
       ran: this.#ran,
       missing: this.#missing,
       loadBefore,
@@ -88,25 +74,10 @@ class Bench {
     };
   }
 
-  /** Returns nothing if the peaks cannot be measured, and records the reason. */
-  async #peaks(streams: Streams, repeat: number): Promise<readonly StreamPeak[]> {
-    const options = { ...this.#options, folder: this.#folder, repeat };
-    try {
-      if (!options.program.isNative) throw new Error('this many streams need the load generator in C');
-      return await measureStreams(streams, options);
-    } catch (error) {
-      options.signal.throwIfAborted();
-      this.#missing.streams = (error as Error).message;
-      return [];
-    }
-  }
-
   async #startAll(): Promise<void> {
-    const { names, baseline } = this.#job;
-    const chosen = contenders.filter(({ name }) => names.includes(name));
-    for (const contender of baseline === undefined ? chosen : withBaselines(chosen, baseline)) {
+    for (const contender of contenders.filter(({ name }) => this.#job.names.includes(name))) {
       this.#options.signal.throwIfAborted();
-      if (this.#missing[contender.name] === undefined) await this.#start(contender);
+      await this.#start(contender);
     }
     this.#ran = this.#participant.map(({ name, target }) => {
       return { contender: name, server: target.name, durable: target.durable };
@@ -167,7 +138,6 @@ async function main(job: MeasureJob): Promise<void> {
     under: pinnedTo([loadCore]),
     planFolder,
     cellMs: job.cellMs,
-    turns: job.turns,
     signal: ending.signal,
     print: (line) => console.error(line),
   });

@@ -1,15 +1,14 @@
 /**
  * Creates the signed requests of a workload. A signature covers only the head, so a request can be sent again with
- * another body. Only bodies in signed chunks, and bodies whose hash is signed, can be sent just once.
+ * another body. Only bodies in signed chunks can be sent just once.
  */
-import { createHash, randomFillSync } from 'node:crypto';
+import { randomFillSync } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { amzDate } from '../../src/clients/s3/sigv4/canonical.ts';
 import { type Signed, sign, signedChunks } from '../../test/support/s3-signer.ts';
 import { bucket, type HttpEndpoint } from '../load/endpoint.ts';
 import type { PlannedRequest } from '../load/plan.ts';
 import { headOf, hostOf, signedHead } from '../load/signed-head.ts';
-import { quasiRandom } from '../quasi-random.ts';
 import { chunkBytes, mix, pageKeys, type Workload } from './workload.ts';
 
 export type Requests = {
@@ -43,13 +42,8 @@ export function requestsOf(endpoint: HttpEndpoint, workload: Workload): Requests
       return { requests: keys.map((key) => getOf(endpoint, key, bytes)) };
     case 'get-cold':
       return { requests: keys.map((key) => getOf(endpoint, key, bytes)), once: true };
-    case 'get-range':
-      return { requests: rangesOf(endpoint, workload) };
     case 'put':
       return { requests: keys.map((key) => putOf(endpoint, key, bytes)) };
-    case 'put-made':
-    case 'put-hashed':
-      return { requests: keys.map((key) => madeOf(endpoint, key, workload)), once: true };
     case 'put-signed-chunks':
       return { requests: inSignedChunks(endpoint, keys, bytes), once: true };
     case 'list':
@@ -89,31 +83,6 @@ function temporaryKeyOf(workload: Workload, at: number): string {
 
 function getOf(endpoint: HttpEndpoint, key: string, answerBytes: number): PlannedRequest {
   return { head: signedHead(endpoint, { method: 'GET', target: `/${bucket}/${key}` }), body: 0, answerBytes };
-}
-
-function rangesOf(endpoint: HttpEndpoint, workload: Workload): readonly PlannedRequest[] {
-  const { bytes, rangeBytes = bytes } = workload;
-  const ranges = keysOf(workload).flatMap((key) =>
-    upTo(Math.floor(bytes / rangeBytes)).map((at) => ({ target: `/${bucket}/${key}`, from: at * rangeBytes })),
-  );
-  return scattered(ranges).map(({ target, from }) => {
-    const headers = [['range', `bytes=${from}-${from + rangeBytes - 1}`]] as const;
-    return { head: signedHead(endpoint, { method: 'GET', target, headers }), body: 0, answerBytes: rangeBytes };
-  });
-}
-
-/** In no order, but the same in every run. */
-function scattered<T>(list: readonly T[]): readonly T[] {
-  const placed = list.map((value, at) => ({ value, place: quasiRandom(at) }));
-  return placed.toSorted((left, right) => left.place - right.place).map(({ value }) => value);
-}
-
-/** A request with a new random body, which is stored with the request. */
-function madeOf(endpoint: HttpEndpoint, key: string, { kind, bytes }: Workload): PlannedRequest {
-  const content = randomFillSync(Buffer.allocUnsafe(bytes));
-  const payload = kind === 'put-hashed' ? { payloadHash: createHash('sha256').update(content).digest('hex') } : {};
-  const head = signedHead(endpoint, { method: 'PUT', target: `/${bucket}/${key}`, bodyBytes: bytes, ...payload });
-  return { head, body: () => content };
 }
 
 function pageOf(endpoint: HttpEndpoint, workload: Workload, page: number): PlannedRequest {

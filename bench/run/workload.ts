@@ -9,12 +9,7 @@ export type Workload = {
     | 'get-cold'
     /** Reads objects that were written just before, without reading them once first. */
     | 'get-new'
-    /** Reads all ranges of `rangeBytes` in no order. */
-    | 'get-range'
     | 'put'
-    /** Sends prepared bodies, each once: without and with a signed SHA-256. */
-    | 'put-made'
-    | 'put-hashed'
     | 'put-signed-chunks'
     | 'list'
     | 'mixed';
@@ -23,7 +18,6 @@ export type Workload = {
   readonly connections: number;
   /** The number of different keys that the requests use; for `list`, the number of listed keys. */
   readonly objects: number;
-  readonly rangeBytes?: number;
 };
 
 /** A workload and the names of its contenders. */

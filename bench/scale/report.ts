@@ -2,8 +2,8 @@
 import * as Plot from '@observablehq/plot';
 import { parseHTML } from 'linkedom';
 import { type Channel, type Count, sumOf } from '../../test/simulation/nodes/meter.ts';
+import { formatFixed, formatWhole } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
-import { formatFixed, formatWhole } from '../statistics.ts';
 import { type Counts, type Result, type Results, type Scenario, scenarios } from './results.ts';
 
 type Measure = {

@@ -9,8 +9,8 @@ import { S3Client, type S3Target } from '../../test/support/client.ts';
 import { CopysetProgram, copyset, startDev, whenReady } from '../../test/support/dev-process.ts';
 import { bytesOf } from '../../test/support/load/content.ts';
 import { sha256Hex, sign } from '../../test/support/s3-signer.ts';
+import { median } from '../../test/support/statistics.ts';
 import { bucket } from '../load/endpoint.ts';
-import { median } from '../statistics.ts';
 import { oneCopy, type Place } from './replicators.ts';
 
 /** The rates are in bytes per second. */

@@ -5,9 +5,9 @@ import { S3Client } from '../../test/support/client.ts';
 import { copyset } from '../../test/support/dev-process.ts';
 import { command, type LinkedSite, startLinkedSites } from '../../test/support/linked-sites.ts';
 import { bytesOf } from '../../test/support/load/content.ts';
+import { median } from '../../test/support/statistics.ts';
 import { SteadyWrites } from '../../test/support/steady-writes.ts';
 import { startEtcd, whyNoEtcd } from '../../tools/engines/etcd.ts';
-import { median } from '../statistics.ts';
 import { oneCopy, type Place } from './replicators.ts';
 import { smallBytes } from './workloads.ts';
 

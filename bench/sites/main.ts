@@ -9,15 +9,15 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { KiB, MiB } from '../../src/base/units.ts';
 import { SlowLink } from '../../test/support/slow-link.ts';
+import { formatFixed, formatWhole, median } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { loadText, machine } from '../machine.ts';
 import { type ResultSection, writeResult } from '../results-file.ts';
-import { formatFixed, formatWhole, median } from '../statistics.ts';
-import { train } from '../weights/training.ts';
 import { measureEdge } from './edge.ts';
 import { type FailoverTimes, measureFailover } from './failover.ts';
 import { type Place, type Replicator, replicators } from './replicators.ts';
 import { type MeasuredSteps, measureSteps } from './steps.ts';
+import { train } from './training.ts';
 import { largeBytes, type Measured, measure, smallBytes } from './workloads.ts';
 
 const parts = [...Object.keys(replicators), 'steps', 'failover', 'edge'];

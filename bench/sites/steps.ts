@@ -1,10 +1,12 @@
 /** Measures how soon the weights of a training step are readable in the other site, from the end of their save. */
 
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { S3Client } from '../../test/support/client.ts';
 import type { SlowLink } from '../../test/support/slow-link.ts';
 import { bucket } from '../load/endpoint.ts';
-import { filesOf, partsOf, type Training } from '../weights/training.ts';
 import type { Replicator } from './replicators.ts';
+import { partsOf, type Training } from './training.ts';
 import { arrivalOf } from './workloads.ts';
 
 /** All fields but `firstMs` are means of the second and the third step. */
@@ -21,9 +23,8 @@ export async function measureSteps(replicator: Replicator, link: SlowLink, train
   using target = new S3Client(replicator.target);
   const traffic = () => link.arrived.near + link.arrived.far;
   const save = async (step: number) => {
-    const [file] = await filesOf(training, 'safetensors', step);
-    if (file === undefined) throw new Error(`step ${step} is missing; delete ${training.folder} and try again`);
-    const { key, body } = file;
+    const key = `step-${step}.safetensors`;
+    const body = await readFile(join(training.folder, key));
     const [before, startedMs] = [traffic(), performance.now()];
     await source.putParts(bucket, key, partsOf(body));
     const savedMs = performance.now();

@@ -8,8 +8,8 @@ export type Target = {
   /** Whether acknowledged writes survive a power failure. */
   readonly durable: string;
   readonly lists: boolean;
-  /** `folder` is empty and used only by this target. `clone` is the directory of another version of Copyset. */
-  start(folder: string, clone?: string): Promise<RunningTarget | { readonly missing: string }>;
+  /** `folder` is empty and used only by this target. */
+  start(folder: string): Promise<RunningTarget | { readonly missing: string }>;
 };
 
 export type RunningTarget = RunningServer | RunningWork;

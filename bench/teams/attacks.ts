@@ -24,7 +24,7 @@ import {
 import { type SharedSite, sumOfMetric } from '../../test/support/costly/site.ts';
 import { asDifference, StolenEdge } from '../../test/support/costly/stolen-edge.ts';
 import { type Request, Tenant, textOf } from '../../test/support/costly/tenant.ts';
-import { formatFixed, formatWhole } from '../statistics.ts';
+import { formatFixed, formatWhole } from '../../test/support/statistics.ts';
 
 /** Attacks until the signal aborts, and says what it has achieved. */
 type Run = (signal: AbortSignal) => Promise<string>;

@@ -5,8 +5,8 @@ import { Worker } from 'node:worker_threads';
 import { KiB } from '../../src/base/units.ts';
 import { startSharedSite } from '../../test/support/costly/site.ts';
 import { Tenant } from '../../test/support/costly/tenant.ts';
+import { formatFixed, formatWhole, percentile } from '../../test/support/statistics.ts';
 import { resetPeak, usageOf } from '../process-usage.ts';
-import { formatFixed, formatWhole, percentile } from '../statistics.ts';
 import type { Attack } from './attacks.ts';
 import type { QuietReads } from './quiet-client.ts';
 

@@ -7,11 +7,11 @@ import { join } from 'node:path';
 import { KiB, MiB } from '../../src/base/units.ts';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
 import { startDev } from '../../test/support/dev-process.ts';
+import { formatFixed, percentile } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { bucket, type HttpEndpoint } from '../load/endpoint.ts';
 import { HttpConnection } from '../load/http-connection.ts';
 import { signedHead } from '../load/signed-head.ts';
-import { formatFixed, percentile } from '../statistics.ts';
 
 async function newTeam(folder: string, endpoint: string, name: string): Promise<HttpEndpoint> {
   const Statement = [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }];

@@ -17,6 +17,7 @@
  *
  * A run needs about 12 GB in `--dir`, and 7 GB more for each baseline.
  */
+import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -28,7 +29,6 @@ import { loadProgram } from '../load/program.ts';
 import { loadText, machine } from '../machine.ts';
 import { cacheFolder, installPeer } from '../peers/packages.ts';
 import { writeResult } from '../results-file.ts';
-import { readBaseline } from '../run/baseline.ts';
 import { inPrivateNetwork, whyNoPrivateNetwork } from '../run/private-network.ts';
 import { measure, type Sample, waitForIdleMachine } from './measure.ts';
 import { profile, profilingEnvironment } from './profile.ts';
@@ -64,7 +64,7 @@ function readOptions(args: readonly string[]) {
     ...readCommon(values, { repeats: 3, seconds: 1.5, quickSeconds: 0.3 }),
     chosen,
     cellBytes: wholeNumber('--mib', Number(values.mib ?? (values.quick ? 64 : 512))) * MiB,
-    clones: values.baseline.map((path) => `${readBaseline(path)}/`),
+    clones: values.baseline.map(readBaseline),
   };
 }
 
@@ -77,6 +77,12 @@ function restartInIsolation(): void {
   const isolated = whyNoPrivateNetwork() === undefined ? inPrivateNetwork(command, minioAddress) : command;
   const kept = Object.entries(process.env).filter(([name]) => !/^(MALLOC|UV)_/.test(name));
   process.execve?.('/usr/bin/env', ['env', 'BENCH_IS_ISOLATED=1', ...isolated], Object.fromEntries(kept));
+}
+
+/** Returns the absolute path, with a slash at its end. Throws if Copyset cannot run there. */
+function readBaseline(clone: string): string {
+  if (existsSync(`${clone}/bin/copyset.mjs`) && existsSync(`${clone}/node_modules`)) return `${resolve(clone)}/`;
+  throw new Error(`--baseline ${clone} must be a clone of Copyset in which \`npm ci\` has run`);
 }
 
 /** Every row gets new stores. They take turns, so that a change of the machine's speed affects them alike. */

@@ -1,6 +1,7 @@
 /** Prints the results: one table for large transfers, and one for small requests. */
+
+import { formatFixed, formatRatios, formatWhole, median, medianOf } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
-import { formatFixed, formatRatios, formatWhole, median, medianOf } from '../statistics.ts';
 import type { Sample } from './measure.ts';
 import type { Row } from './rows.ts';
 

@@ -1,12 +1,12 @@
 /** The rows of the table: how each sets up a store, and what it sends. */
 import { randomUUID } from 'node:crypto';
 import { KiB, MiB } from '../../src/base/units.ts';
-import { send, upload } from '../large/load.ts';
 import type { HttpEndpoint } from '../load/endpoint.ts';
 import type { LoadOptions } from '../run/preload.ts';
 import { named, untilCompiled } from '../run/workload.ts';
 import { type Checkpoint, connections, load, save } from './client.ts';
 import { type Crc, partBytes } from './parts.ts';
+import { send, upload } from './small-requests.ts';
 import type { Setup, Store } from './stores.ts';
 
 /** What a store has completed in one cell. Without `seconds`, the whole time of the cell counts. */

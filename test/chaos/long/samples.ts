@@ -2,8 +2,8 @@
 import { appendFile, statfs, writeFile } from 'node:fs/promises';
 import { cpus } from 'node:os';
 import { join } from 'node:path';
-import { percentile } from '../../../bench/statistics.ts';
 import { MiB } from '../../../src/base/units.ts';
+import { percentile } from '../../support/statistics.ts';
 import { systemDisk } from '../backends/backend.ts';
 import type { Node } from '../deployment/node.ts';
 import { now } from '../timeline.ts';

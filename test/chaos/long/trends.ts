@@ -1,5 +1,5 @@
 /** Decides whether a measure keeps getting worse in the second half of the long run. It does no I/O. */
-import { percentile } from '../../../bench/statistics.ts';
+import { percentile } from '../../support/statistics.ts';
 
 type Measure = {
   readonly title: string;

@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import pg from 'pg';
 import { expect, test } from 'vitest';
-import { fillCatalog } from '../../../bench/catalog/fill.ts';
 import { bucket } from '../../../bench/load/endpoint.ts';
 import { startCopyset } from '../../../bench/targets/copyset.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { S3Client } from '../../support/client.ts';
 import { CopysetProgram, copyset } from '../../support/dev-process.ts';
+import { fillCatalog } from '../../support/fill-catalog.ts';
 import { sized } from '../../support/size.ts';
 
 const missing = whyNoPostgres();

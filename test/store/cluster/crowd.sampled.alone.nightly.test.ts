@@ -1,9 +1,9 @@
 /** Crowds of clients are delayed, but neither fail nor cost a node its lease. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { listPage, runCrowd } from '../../../bench/crowd/clients.ts';
-import { type CrowdSite, startSite } from '../../../bench/crowd/site.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
+import { listPage, runCrowd } from '../../support/crowd/clients.ts';
+import { type CrowdSite, startSite } from '../../support/crowd/site.ts';
 import { sized } from '../../support/size.ts';
 
 const timeout = 600_000;
@@ -43,8 +43,7 @@ for (const catalog of ['etcd', 'postgres'] as const) {
     });
 
     test('clients that start at the same moment list, read and write', async () => {
-      const outcomes = await runCrowd(site, sized({ sample: 100, full: 1_000 }));
-      expect(outcomes.flatMap(({ failure }) => failure ?? [])).toEqual([]);
+      expect(await runCrowd(site, sized({ sample: 100, full: 1_000 }))).toEqual([]);
     });
   });
 }

@@ -4,9 +4,8 @@ import { mkdtempDisposable, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { fillCatalog } from '../../../../bench/catalog/fill.ts';
-import { bucket } from '../../../../bench/load/endpoint.ts';
 import { MiB } from '../../../../src/base/units.ts';
+import { fillStoppedCatalog } from '../../../support/fill-catalog.ts';
 import { startJoinedSites, TestSite } from '../../../support/joined-sites.ts';
 import { sized } from '../../../support/size.ts';
 import { awsEnvironment, type PythonTool, pythonTool } from '../../s3/stock-clients/python-tool.ts';
@@ -73,15 +72,14 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
   });
 
   test('a large bucket opens with one listing, and loads more on scrolling', async () => {
-    const count = sized({ sample: 2_000, full: 100_000 });
+    const [bucket, count] = ['large', sized({ sample: 2_000, full: 100_000 })];
     await using site = await TestSite.start('alone');
     await site.client().createBucket({ Bucket: bucket });
-    await site.client().putObject({ Bucket: bucket, Key: 'first', Body: 'This creates the layout.' });
-    await site.client().deleteObject({ Bucket: bucket, Key: 'first' });
+    await site.client().putObject({ Bucket: bucket, Key: 'real/0', Body: 'All objects have this content.' });
     await site.stop();
-    const filling = { from: 0, to: count, copies: 1, isBatched: true, keyOf: keyAt };
-    await fillCatalog(site.directory, { ...filling, print: () => undefined, signal: AbortSignal.timeout(timeout) });
+    await fillStoppedCatalog(site.directory, { bucket, objects: count, keyOf: keyAt }, AbortSignal.timeout(timeout));
     await site.start();
+    await site.client().deleteObject({ Bucket: bucket, Key: 'real/0' });
     await using visit = await open('/objects', site);
     await browseLargeBucket(visit, bucket, count);
     await visit.page.getByText(`about ${count.toLocaleString('en-US')} objects`).waitFor({ timeout });
