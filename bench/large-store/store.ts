@@ -6,12 +6,12 @@ import { raceAbort } from '../../src/base/async/abort.ts';
 import { managedCatalog } from '../../src/base/config/value.ts';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
 import type { Kv } from '../../src/store/kv/kv.ts';
-import { type LocalPostgres, startLocalPostgres } from '../../src/store/startup/catalog/local-postgres.ts';
 import { openDatabase } from '../../src/store/startup/catalog/shared-catalog.ts';
 import { S3Client } from '../../test/support/client.ts';
 import { CopysetProgram, copyset, type Ready, whenReady } from '../../test/support/dev-process.ts';
 import { openStoppedCatalog } from '../../test/support/fill-catalog.ts';
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
+import { type LocalPostgres, startLocalPostgres } from '../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
 
 export type CatalogKind = 'sqlite' | 'etcd' | 'postgres';

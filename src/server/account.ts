@@ -17,8 +17,7 @@ export function openAccount({ key, store, directory, log }: Parts, options: Sett
   const path = rootKeyDirectoryOf(options);
   if (path === undefined) return new ServerAccount(account, undefined);
   return new ServerAccount(account, (next) => {
-    const isAlone = options.catalog === undefined || options.catalog === 'postgres';
-    const volumes = options.rootKey === undefined && isAlone ? directory.local : [];
+    const volumes = options.rootKey === undefined ? directory.local : [];
     return replaceRootKey({ home: openOsDisk(path), volumes, log }, next);
   });
 }

@@ -42,10 +42,7 @@ export type SiteTls = { readonly path: string; readonly names: readonly string[]
 type OwnOptions = {
   /** Absolute path of the data directory. */
   readonly directory: string;
-  /**
-   * The URL of PostgreSQL or etcd. The word `postgres` starts a PostgreSQL server in the data directory. If undefined,
-   * the catalog is in SQLite with journals.
-   */
+  /** The URL of PostgreSQL or etcd. If undefined, the catalog is in SQLite with journals. */
   readonly catalog: string | undefined;
   /** Set if `catalog` is `managed`. It comes from start-managed.ts, and outlives this server. */
   readonly managed?: ManagedNode | undefined;

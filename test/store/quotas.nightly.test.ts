@@ -9,8 +9,8 @@ import { quotaConformance } from '../../src/store/catalog/quotas.conformance.ts'
 import { openEtcdKv } from '../../src/store/kv/etcd/etcd-kv.ts';
 import { openPostgresKv } from '../../src/store/kv/postgres/postgres-kv.ts';
 import { openSqliteKv } from '../../src/store/kv/sqlite/sqlite-kv.ts';
-import { type LocalPostgres, startLocalPostgres } from '../../src/store/startup/catalog/local-postgres.ts';
 import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../tools/engines/etcd.ts';
+import { type LocalPostgres, startLocalPostgres } from '../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
 
 let directory: string;

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { findPostgres, startLocalPostgres } from '../../src/store/startup/catalog/local-postgres.ts';
+import { findPostgres, startLocalPostgres } from '../../tools/engines/local-postgres.ts';
 
 /** Creates a database for `startLocalPostgres` without checksums of pages, which is the default before version 18. */
 export async function createWithoutChecksums(directory: string): Promise<void> {

@@ -3,15 +3,10 @@ import { appendFile, cp, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import pg from 'pg';
-import {
-  findPostgres,
-  howToInstallPostgres,
-  type LocalPostgres,
-  startLocalPostgres,
-} from '../../src/store/startup/catalog/local-postgres.ts';
 import { freePort } from './child.ts';
 import { installIfPossible } from './debian.ts';
 import type { Engine } from './engine.ts';
+import { findPostgres, howToInstallPostgres, type LocalPostgres, startLocalPostgres } from './local-postgres.ts';
 
 const isInstalled = () => findPostgres() !== undefined;
 

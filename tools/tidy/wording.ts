@@ -15,7 +15,6 @@ const foreignMessages: Readonly<Record<string, string>> = {
   'store/kv/etcd/endpoint.ts': 'etcd has one gRPC code for several failures.',
   'store/managed-etcd/open-store.ts': 'gRPC has no code for a rejected certificate.',
   'store/managed-etcd/site-calls.ts': 'Node.js reports some errors of OpenSSL only as EPROTO.',
-  'store/startup/catalog/local-postgres.ts': '`unshare` has no exit code of its own.',
 };
 
 const messageName = /(message|reason|problem|details?|summary|advice|hint|warning|failure|errors?|stderr)$/i;

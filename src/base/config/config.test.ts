@@ -56,12 +56,12 @@ describe('values', () => {
     ['text', anyText('METRIC'), 'x<=1', 'x<=1'],
     ['text', anyText('METRIC'), '', undefined],
     ...[
-      'postgres',
       'postgresql://localhost',
       'postgres://copyset:a%2Fb@db1:5432,[::1]:5432/copyset?sslmode=verify-full&sslrootcert=/a@b',
       'postgres://copyset:p@ss@db1/copyset',
       'etcd://copyset:a?b@host1:2379,host2/copyset?ca=/etc/ca.pem',
     ].map((url) => ['catalog', catalogUrl, url, url] as [string, ValueType<unknown>, string, unknown]),
+    ['catalog', catalogUrl, 'postgres', undefined],
     ['catalog', catalogUrl, 'mysql://db1/copyset', undefined],
     ['list', list(oneOf('a', 'b')), 'b,a', ['b', 'a']],
     ['list', list(oneOf('a', 'b')), '', []],

@@ -124,13 +124,10 @@ const databaseUrl = new RegExp(
   String.raw`^(postgres(ql)?://([^/?#]*@)?|etcd://([^@/]*@)?)${host}(,${host})*(/[^@?#]*)?(\?.*)?$`,
 );
 
-/**
- * The URL of the catalog's database. The plain word `postgres` starts a PostgreSQL server in the data directory. The
- * user name and password are never printed.
- */
+/** The URL of the catalog's database. The user name and password are never printed. */
 export const catalogUrl: ValueType<string> = {
-  form: 'postgres://…|etcd://…|postgres|managed',
-  read: (text) => (text === 'postgres' || text === managedCatalog || databaseUrl.test(text) ? text : undefined),
+  form: 'postgres://…|etcd://…|managed',
+  read: (text) => (text === managedCatalog || databaseUrl.test(text) ? text : undefined),
   print: (url) => url.replace(/:\/\/[^/]*@/, '://'),
 };
 

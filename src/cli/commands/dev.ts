@@ -77,7 +77,7 @@ export const dev = defineCommand({
 
 function singleStore(options: ServerOptions): ServerOptions {
   // A node that joins a site needs the master key of the other nodes.
-  return { ...options, createsMasterKey: options.catalog === undefined || options.catalog === 'postgres' };
+  return { ...options, createsMasterKey: options.catalog === undefined };
 }
 
 type SiteSettings = { readonly nodeCount: number; readonly restartAfterMs: number; readonly json: boolean };

@@ -30,7 +30,7 @@ export async function checkCatalog(
   { catalog }: Pick<ServerOptions, 'catalog'>,
   status?: Pick<StoreStatus, 'problems'>,
 ): Promise<readonly Diagnosis[]> {
-  if (catalog === undefined || catalog === 'postgres') return [];
+  if (catalog === undefined) return [];
   const found = await (/^postgres(ql)?:/.test(catalog) ? checkPostgres(catalog) : checkEtcd(catalog, 'catalog'));
   // A server that reports its status has accepted the format.
   const needsFormat = status === undefined && found.every(({ state }) => state !== 'problem');

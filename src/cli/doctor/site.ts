@@ -9,9 +9,9 @@ import type { Diagnosis } from './diagnosis.ts';
 
 type Options = Pick<ServerOptions, 'catalog' | 'rootKey'>;
 
-/** Whether other servers can share the catalog. The word `postgres` stands for a database in the data directory. */
+/** Whether other servers can share the catalog. */
 export function isNode({ catalog }: Pick<ServerOptions, 'catalog'>): boolean {
-  return catalog !== undefined && catalog !== 'postgres';
+  return catalog !== undefined;
 }
 
 /** `status` is undefined if the server is stopped or starting. */

@@ -19,7 +19,7 @@ type Settings = BackupSettings & {
 export async function startBackups(host: Host<Settings>, call: CallOptions): Promise<Feature<BackupService>> {
   const { options, stack, account, dataKey, jobs, cluster, log } = host;
   // Each node of a site stores the root key itself, and a restore could replace it on only one of them.
-  const isAlone = options.catalog === undefined || options.catalog === 'postgres';
+  const isAlone = options.catalog === undefined;
   const parts: BackupParts = {
     settings: options,
     context: host.storage.context,

@@ -42,15 +42,11 @@ export async function startForRestore(request: Location & SnapshotChoice, values
   await refuseOtherFileOwner(options.directory);
   await refuseOtherStores(options, snapshot.storeId);
   const { account } = snapshot;
-  if (options.rootKey !== undefined || !isShared(options.catalog) || account === undefined)
+  if (options.rootKey !== undefined || options.catalog === undefined || account === undefined)
     return { server: await startServer(options), keyFlags: [] };
   const rootKey = { accessKeyId: account.rootKeyId, secretAccessKey: account.rootSecret };
   const keyFlags = await saveForNodes(options.directory, rootKey);
   return { server: await startServer({ ...options, rootKey }), keyFlags };
-}
-
-function isShared(catalog: string | undefined): catalog is string {
-  return catalog !== undefined && catalog !== 'postgres';
 }
 
 /** The nodes of a site read the root key only from their configuration, so its secret needs a file of its own. */
@@ -72,7 +68,7 @@ async function refuseOtherStores({ directory, volumes, catalog }: ServerOptions,
     const storeId = (await identify(path))?.storeId;
     if (storeId !== undefined && storeId !== own) throw refuse(`The volume ${path}`, storeId, '--volumes');
   }
-  if (!isShared(catalog)) return;
+  if (catalog === undefined) return;
   const kv = await openCatalogAt(catalog);
   try {
     const storeId = (await readRecord(kv, storeCodec, storeKey))?.record.id;

@@ -8,14 +8,13 @@ import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
 import { type Address, address as addressType, managedCatalog } from '../../base/config/value.ts';
-import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { supportedFormatLevel } from '../../base/format-level.ts';
 import { newId, type ProcessId } from '../../base/ids.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Counter } from '../../base/observe/metrics/metrics.ts';
 import type { AccessKey } from '../access/credentials.ts';
-import { isReplacedKey, rootKeyIdOf } from '../access/data-key.ts';
+import { rootKeyIdOf } from '../access/data-key.ts';
 import { defaultLeaseMs as leaseMs } from '../catalog/lease.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { Kv } from '../kv/kv.ts';
@@ -26,7 +25,6 @@ import type { RpcHandler, RpcHandlers } from '../rpc/rpc.ts';
 import { withoutSecrets } from '../startup/catalog/catalog-url.ts';
 import { type Database, openDatabase, withoutJournals } from '../startup/catalog/shared-catalog.ts';
 import { type DirectoryOptions, readOwnFile } from '../startup/directory/open-directory.ts';
-import { loadRootKey } from '../startup/directory/root-key.ts';
 import type { NodeLabels } from '../startup/failure-domain.ts';
 import { addFirstVolumes, openOrCreateStore, prepareDirectory } from '../startup/prepare-node.ts';
 import { type OpenStore, recordMoves, type StoreSettings } from '../startup/prepare-store.ts';
@@ -56,7 +54,7 @@ export type NodeSettings = NodeLabels & {
 
 export type NodeOptions = NodeSettings &
   StoreSettings & {
-    /** The catalog's URL, or the word `postgres`. */
+    /** The catalog's URL, or the word `managed`. */
     readonly url: string;
     readonly own: DirectoryOptions;
     readonly runner: JobRunner;
@@ -105,10 +103,9 @@ export async function openNode(
   const options = { ...given, ...environment };
   const own = { ...options.own, isShared: true };
   const { clock, random, log, memory } = own;
-  requireRootKey(options);
+  const key = requireRootKey(options);
   const { kv: database, close } = await waitForDatabase(options, call);
   stack.defer(close);
-  const key = options.rootKey ?? (await storedRootKey(options, database, call));
   const process = newId<ProcessId>(random);
   const encryptsBlocks = options.encryptBlocks === 'on' || options.tls !== undefined;
   const transport = { encryptsBlocks, memory, threads: options.blockThreads, silenceMs: leaseMs };
@@ -173,16 +170,10 @@ function counted(handlers: RpcHandlers, calls: Counter): RpcHandlers {
   return Object.fromEntries(entries);
 }
 
-/** A PostgreSQL server in the data directory has only this node, so the key can be in the data directory too. */
-function requireRootKey({ rootKey, url }: NodeOptions): void {
-  if (rootKey !== undefined || url === 'postgres') return;
+function requireRootKey({ rootKey }: NodeOptions): AccessKey {
+  if (rootKey !== undefined) return rootKey;
   const advice = 'set root-access-key-id and root-secret-key-file';
   throw new CopysetError('request.invalid', `the nodes of a site need the same root key: ${advice}`);
-}
-
-async function storedRootKey({ own }: NodeOptions, kv: Kv, call: CallOptions): Promise<AccessKey> {
-  const volumes = (await readOwnFile(own.home, own.log))?.volumes.filter(({ path }) => !isUrl(path)) ?? [];
-  return loadRootKey({ ...own, volumes, isReplaced: (key) => isReplacedKey(kv, key.secretAccessKey, call) });
 }
 
 async function waitForDatabase(options: Starting, call: CallOptions): Promise<Database> {
@@ -238,7 +229,7 @@ async function join(
   const name = options.nodeName ?? (await readOwnFile(own.home, log))?.node;
   let prepared: Prepared | undefined;
   const whileLocked = async (kv: Kv, node: string) => {
-    const preparation = { ...options, node, catalog: withoutSecrets(url), expectsNodes: url !== 'postgres' };
+    const preparation = { ...options, node, catalog: withoutSecrets(url) };
     const store = await openOrCreateStore(kv, preparation, call);
     const keys = await openClusterKeys({ kv, clock, random, process, durationMs: leaseMs, rootSecret }, call);
     prepared = { ...keys, store, directory: await prepareDirectory(kv, store, preparation, call) };

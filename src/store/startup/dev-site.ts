@@ -15,7 +15,6 @@ import { openOsDisk } from '../disk/os/os-disk.ts';
 import { serveKv } from '../kv/socket/serve-kv.ts';
 import { openSqliteKv } from '../kv/sqlite/sqlite-kv.ts';
 import { socketScheme } from './catalog/catalog-url.ts';
-import { startLocalPostgres } from './catalog/local-postgres.ts';
 import { makeDirectory } from './directory/make-directory.ts';
 import { readOwnFile } from './directory/open-directory.ts';
 import { loadRootKey } from './directory/root-key.ts';
@@ -42,7 +41,7 @@ export async function openDevSite(stack: AsyncDisposableStack, options: DevSiteO
   const lock = await home.lock('lock');
   stack.defer(() => lock.release());
   await refuseOtherCatalog(options);
-  const catalog = await openCatalog(stack, options);
+  const catalog = options.catalog ?? (await serveSqlite(stack, directory));
   for (const name of devNodeNames(nodeCount)) await makeDirectory(devNodeDirectory(directory, name));
   const rootKey = options.rootKey ?? (await loadRootKey({ home, volumes: [], random: systemRandom, log: silentLog }));
   return { catalog, rootKey };
@@ -73,20 +72,10 @@ async function refuseOtherCatalog({ directory, nodeCount, catalog }: DevSiteOpti
   for (const name of devNodeNames(nodeCount)) {
     const recorded = (await readOwnFile(openOsDisk(devNodeDirectory(directory, name)), silentLog))?.catalog;
     if (recorded === undefined || recorded.startsWith(socketScheme) === (catalog === undefined)) continue;
-    const url = existsSync(join(directory, 'postgres')) ? 'postgres' : recorded;
     const advice =
-      catalog === undefined ? `is at ${url}; start it with --catalog` : 'is in SQLite; leave out --catalog';
+      catalog === undefined ? `is at ${recorded}; start it with --catalog` : 'is in SQLite; leave out --catalog';
     throw new CopysetError('precondition_failed', `the catalog of ${directory} ${advice}`);
   }
-}
-
-/** Returns the URL at which the nodes reach the catalog. */
-async function openCatalog(stack: AsyncDisposableStack, { directory, catalog }: DevSiteOptions): Promise<string> {
-  if (catalog === undefined) return serveSqlite(stack, directory);
-  if (catalog !== 'postgres') return catalog;
-  const server = await startLocalPostgres({ directory: join(directory, 'postgres') });
-  stack.defer(() => server.stop());
-  return server.url;
 }
 
 export function devCatalogPath(directory: string): string {

@@ -45,8 +45,6 @@ export type NodePreparation = StoreSettings & {
   /** The catalog's URL, without secrets. */
   readonly catalog: string;
   readonly node: string;
-  /** Whether other machines can reach the catalog. If so, more nodes with disks are expected. */
-  readonly expectsNodes: boolean;
 };
 
 /** When many nodes start for the first time together, only one of them at a time succeeds in changing the layouts. */
@@ -78,7 +76,7 @@ export async function prepareDirectory(
 }
 
 async function createStore(kv: Kv, preparation: NodePreparation): Promise<StoreEntry> {
-  const { own, catalog, expectsNodes } = preparation;
+  const { own, catalog } = preparation;
   const directory = await readStoreDirectory(own, pathsOf(own.initialVolumes));
   // A new store would collect the blocks of the old one as garbage.
   if (directory.initialised || directory.known.length > 0) {
@@ -89,7 +87,8 @@ async function createStore(kv: Kv, preparation: NodePreparation): Promise<StoreE
     throw new CopysetError('precondition_failed', `${problem}. ${advice}`);
   }
   const planned = firstEntries(plannedVolumes(own.initialVolumes), placesOf(own.initialVolumes), own.clock);
-  const isComplete = planned.length > 0 && (!expectsNodes || planned.every(({ path }) => isUrl(path)));
+  // A node with disks of its own expects more nodes with disks.
+  const isComplete = planned.length > 0 && planned.every(({ path }) => isUrl(path));
   const copies = preparation.copies ?? (isComplete ? copiesFor(planned) : defaultCopies);
   if (isComplete) refuseUnbalanced(copies, planned);
   return writeStoreEntry(kv, { id: directory.storeId, copies }, own.clock);

@@ -11,7 +11,7 @@ import { put, putOne } from '../../../src/store/kv/conformance/support.conforman
 import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
 import { openPostgresKv } from '../../../src/store/kv/postgres/postgres-kv.ts';
 import { openSqliteKv } from '../../../src/store/kv/sqlite/sqlite-kv.ts';
-import { startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
+import { startLocalPostgres } from '../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 
 const timeout = 300_000;

@@ -5,7 +5,7 @@ import pg from 'pg';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { allLeaseRecords } from '../../../src/store/catalog/records/lease.ts';
-import { type LocalPostgres, startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
+import { type LocalPostgres, startLocalPostgres } from '../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { S3Client } from '../../support/client.ts';
 import { copyset, startDev } from '../../support/dev-process.ts';

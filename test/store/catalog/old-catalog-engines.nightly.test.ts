@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import { startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
 import { startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { startLocalPostgres } from '../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { type ServedNode, ServedSite } from '../cluster/served-site.ts';
 import { countCopies, dumpPostgres, eagerCollection, expectObjects, put, run } from './old-catalog.ts';

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { newId } from '../../../src/base/ids.ts';
 import { systemRandom } from '../../../src/base/random.ts';
 import { readStore } from '../../../src/store/startup/catalog/accepted-loss.ts';
-import { startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
+import { startLocalPostgres } from '../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { locksAt, putFenced } from '../../clients/locks/support.ts';
 import { backupFlags } from '../../features/backup/support.ts';

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import { type LocalPostgres, startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
+import { type LocalPostgres, startLocalPostgres } from '../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { expectDiagnosis, followAdvice, followDiagnosis, untilReported } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';

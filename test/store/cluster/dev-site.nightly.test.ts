@@ -6,6 +6,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { startLocalPostgres } from '../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { copyset, startDev } from '../../support/dev-process.ts';
 import { openDevSite, patiently } from '../../support/dev-site.ts';
@@ -109,14 +110,16 @@ const skipped = missing === undefined ? '' : `, skipped: ${missing}`;
 
 test.skipIf(missing !== undefined)(`a site in PostgreSQL does not start without its catalog${skipped}`, async () => {
   directory = join(folder, 'site');
-  await using site = await openDevSite(directory, ['--nodes', '2', '--catalog', 'postgres']);
+  const postgres = await startLocalPostgres({ directory: join(folder, 'postgres'), settings: ['fsync=off'] });
+  await using _ = { [Symbol.asyncDispose]: () => postgres.stop() };
+  await using site = await openDevSite(directory, ['--nodes', '2', '--catalog', postgres.url]);
   try {
     await site.nodes[0].s3.createBucket('models');
     expect(await site.nodes[1].s3.list('models')).toEqual([]);
   } finally {
-    site.program.signal('SIGTERM'); // A killed parent would leave PostgreSQL running.
+    site.program.signal('SIGTERM');
     await site.program.ended;
   }
-  expect(await dev()).toMatchObject(refusal('is at postgres; start it with --catalog'));
+  expect(await dev()).toMatchObject(refusal(`:${postgres.port}/postgres; start it with --catalog`));
   expect(existsSync(join(directory, 'site.sqlite'))).toBe(false);
 });

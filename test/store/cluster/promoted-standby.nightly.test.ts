@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import pg from 'pg';
 import { expect, onTestFailed, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
-import { findPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
+import { findPostgres } from '../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { asUser, launchSinglePostgres } from './machines/databases.ts';
 import type { AnyMachine } from './machines/machine.ts';

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
-import { startLocalPostgres } from '../../../src/store/startup/catalog/local-postgres.ts';
+import { startLocalPostgres } from '../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { followAdvice } from '../../support/advice.ts';
 import { countCopies, dumpPostgres, eagerCollection, expectObjects, put } from '../catalog/old-catalog.ts';

@@ -198,6 +198,6 @@ async function createStore(kv: Kv, plan: Plan & { readonly node: string }, call:
     random: systemRandom,
     log: silentLog,
   };
-  const { id } = await openOrCreateStore(kv, { ...plan, own, catalog: managedCatalog, expectsNodes: true }, call);
+  const { id } = await openOrCreateStore(kv, { ...plan, own, catalog: managedCatalog }, call);
   await writeStoreFile(own.home, { storeId: id, initialised: false, volumes: [], catalog: managedCatalog });
 }

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePort } from '../../../../tools/engines/child.ts';
 import { startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
+import { startLocalPostgres } from '../../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
@@ -11,7 +12,6 @@ import { JobRunner } from '../../../base/jobs/runner.ts';
 import { createLog } from '../../../base/observe/log.ts';
 import { Arbiter, openArbiterAt } from './arbiter.ts';
 import { openCatalogAt } from './catalog-url.ts';
-import { startLocalPostgres } from './local-postgres.ts';
 
 const key = utf8('heartbeat');
 const patiently = { timeout: 20_000 };

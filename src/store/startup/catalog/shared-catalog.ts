@@ -1,6 +1,5 @@
 /** The catalog in PostgreSQL or etcd, which the nodes of a site share. */
 
-import { join } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
@@ -18,7 +17,6 @@ import { findRunningNodes } from '../../catalog/nodes.ts';
 import { roomIn, type SpaceUsage, warnAt } from '../../kv/etcd/space.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { openCatalogAt, type SharedKv } from './catalog-url.ts';
-import { startLocalPostgres } from './local-postgres.ts';
 import type { OpenCatalog } from './open-catalog.ts';
 
 const checkSpaceEveryMs = 60_000;
@@ -39,26 +37,18 @@ export const fullPostgres = issue(
     'volumes does not help.',
 );
 
-/** An open database. `close` also stops the local PostgreSQL server, if one was started for the database. */
 export type Database = { readonly kv: SharedKv; readonly close: () => Promise<void> };
 
 /**
- * `url` is the URL of PostgreSQL or etcd, or the word `postgres` to start a PostgreSQL server in the data directory.
- * The word `managed` stands for the etcd of the site to which the data directory belongs; its nodes must be running.
+ * `url` is the URL of PostgreSQL or etcd. The word `managed` stands for the etcd of the site to which the data
+ * directory belongs; its nodes must be running.
  */
 export async function openDatabase(url: string, directory: string): Promise<Database> {
-  if (url === managedCatalog) {
-    const { openCatalogOfNode } = await import('../site/site-catalog.ts');
-    const kv = await openCatalogOfNode(directory);
-    return { kv, close: () => kv.close() };
-  }
-  await using stack = new AsyncDisposableStack();
-  const server = url === 'postgres' ? await startLocalPostgres({ directory: join(directory, 'postgres') }) : undefined;
-  stack.defer(async () => server?.stop());
-  const kv = await openCatalogAt(server?.url ?? url);
-  stack.defer(() => kv.close());
-  const opened = stack.move();
-  return { kv, close: () => opened.disposeAsync() };
+  const kv =
+    url === managedCatalog
+      ? await (await import('../site/site-catalog.ts')).openCatalogOfNode(directory)
+      : await openCatalogAt(url);
+  return { kv, close: () => kv.close() };
 }
 
 /** A catalog that no other process can use. */

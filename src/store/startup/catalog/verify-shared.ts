@@ -1,6 +1,5 @@
 /** Verifies a shared catalog directly, for a node that is stopped or that the damage keeps from starting. */
 import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -28,7 +27,6 @@ export async function findSharedCatalog(
 ): Promise<string | undefined> {
   if (!existsSync(directory)) return configured;
   const isDevSite = countDevNodes(directory) > 0;
-  if (isDevSite && existsSync(join(directory, 'postgres'))) return 'postgres';
   const file = await readOwnFile(openOsDisk(isDevSite ? devNodeDirectory(directory, 'node1') : directory), silentLog);
   if (file === undefined) return configured;
   return file.catalog === undefined ? undefined : (configured ?? file.catalog);
@@ -46,10 +44,9 @@ export function verifyShared(directory: string, url: string, call: CallOptions =
 }
 
 async function open(stack: AsyncDisposableStack, directory: string, url: string): Promise<Kv> {
-  const isSqlite = url.startsWith(socketScheme);
-  if (isSqlite || url === 'postgres') stack.adopt(await openOsDisk(directory).lock('lock'), (lock) => lock.release());
-  if (!isSqlite)
+  if (!url.startsWith(socketScheme))
     return stack.adopt(await openDatabase(url, directory).catch(withAdvice), (database) => database.close()).kv;
+  stack.adopt(await openOsDisk(directory).lock('lock'), (lock) => lock.release());
   const path = devCatalogPath(directory);
   if (!existsSync(path)) throw new CopysetError('catalog.damaged', `the database ${path} is missing`);
   return stack.adopt(await openSqliteKv({ path, random: systemRandom, synchronous: 'full' }), (kv) => kv.close());

@@ -8,7 +8,7 @@ import { once } from 'node:events';
 import { closeSync, fstatSync, openSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { findPostgres } from '../../../../src/store/startup/catalog/local-postgres.ts';
+import { findPostgres } from '../../../../tools/engines/local-postgres.ts';
 import { root } from '../../../../tools/process.ts';
 import { asUser } from '../../../store/cluster/machines/databases.ts';
 import { type Machine, run } from '../../../store/cluster/machines/machine.ts';

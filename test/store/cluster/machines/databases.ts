@@ -5,9 +5,9 @@
 import { realpathSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { findPostgres } from '../../../../src/store/startup/catalog/local-postgres.ts';
 import { installIfPossible } from '../../../../tools/engines/debian.ts';
 import { whyNoEtcd } from '../../../../tools/engines/etcd.ts';
+import { findPostgres } from '../../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { pythonToolOnDebian } from '../../../api/s3/stock-clients/python-tool.ts';
 import { until } from '../../../support/until.ts';

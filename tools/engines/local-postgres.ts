@@ -1,7 +1,4 @@
-/**
- * Runs an installed PostgreSQL on the loopback address: for `copyset dev` and for tests. Production uses a separately
- * managed server.
- */
+/** Runs an installed PostgreSQL on the loopback address, for tests and benchmarks. */
 
 import { type ChildProcess, type SpawnOptions, spawn, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -10,10 +7,9 @@ import { existsSync, globSync } from 'node:fs';
 import { mkdir, readFile, readlink, realpath, writeFile } from 'node:fs/promises';
 import { type AddressInfo, createServer } from 'node:net';
 import { delimiter, join, resolve } from 'node:path';
-import { raceAbort } from '../../../base/async/abort.ts';
-import { deadline, systemClock } from '../../../base/clock.ts';
-import { CopysetError } from '../../../base/errors.ts';
-import { stopWithThisProcess } from '../watchdog.ts';
+import { raceAbort } from '../../src/base/async/abort.ts';
+import { deadline, systemClock } from '../../src/base/clock.ts';
+import { stopWithThisProcess } from '../../src/store/startup/watchdog.ts';
 
 export type LocalPostgres = {
   readonly url: string;
@@ -48,10 +44,7 @@ export const howToInstallPostgres =
   'install it with "apt-get install postgresql" on Debian or Ubuntu, "brew install postgresql@17" on macOS, ' +
   'or anywhere with "conda install -c conda-forge postgresql"';
 
-/**
- * Starts PostgreSQL, and creates the database at the first start. Rejects with `request.invalid` if PostgreSQL is not
- * installed.
- */
+/** Starts PostgreSQL, and creates the database at the first start. Rejects if PostgreSQL is not installed. */
 export async function startLocalPostgres(options: LocalPostgresOptions): Promise<LocalPostgres> {
   const directory = resolve(options.directory);
   const data = join(directory, 'data');
@@ -79,7 +72,7 @@ async function programsFor(data: string): Promise<Programs> {
     version === undefined
       ? 'PostgreSQL 15 or newer is not installed'
       : `${data} needs PostgreSQL ${version}, which is not installed`;
-  throw new CopysetError('request.invalid', `${problem}; ${howToInstallPostgres}`);
+  throw new Error(`${problem}; ${howToInstallPostgres}`);
 }
 
 /** Finds the newest supported installation of PostgreSQL, or an installation of exactly the given major version. */
@@ -124,8 +117,7 @@ function createDatabase({ initdb }: Programs, data: string, passwordFile: string
   const { status, stderr, error } = spawnSync(program, args, { ...options, encoding: 'utf8' });
   if (status === 0) return;
   const reason = String(error ?? stderr).trim();
-  const advice = reason.includes('unshare') ? '. PostgreSQL does not run as root: start Copyset as another user' : '';
-  throw new CopysetError('request.invalid', `PostgreSQL cannot create a database: ${reason}${advice}`);
+  throw new Error(`PostgreSQL cannot create a database: ${reason}`);
 }
 
 /**
@@ -145,8 +137,7 @@ async function launch({ postgres }: Programs, data: string, settings: readonly s
   stopWithThisProcess(child, 'INT');
   let log = '';
   const ready = new Promise<void>((accept, reject) => {
-    const fail = (reason: string) =>
-      reject(new CopysetError('request.invalid', `PostgreSQL did not start: ${reason}\n${log}`));
+    const fail = (reason: string) => reject(new Error(`PostgreSQL did not start: ${reason}\n${log}`));
     child.stderr?.on('data', (text) => {
       log = `${log}${text}`.slice(-4000);
       if (/ready to accept (read-only )?connections/.test(log)) accept();
@@ -165,7 +156,7 @@ async function launch({ postgres }: Programs, data: string, settings: readonly s
 }
 
 /**
- * Stops a PostgreSQL server that has survived Copyset and its watchdog. The first line of its lock file is its
+ * Stops a PostgreSQL server that has survived its parent and its watchdog. The first line of its lock file is its
  * process id. After a reboot, that id may belong to any other process.
  */
 async function stopLeftover(data: string): Promise<void> {

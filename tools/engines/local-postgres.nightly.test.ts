@@ -3,9 +3,9 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { hasEnded, isFree, kill } from '../../../../tools/engines/child.ts';
-import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
+import { hasEnded, isFree, kill } from './child.ts';
 import { startLocalPostgres } from './local-postgres.ts';
+import { whyNoPostgres } from './postgres.ts';
 
 const missing = whyNoPostgres();
 if (missing !== undefined) test.skip(`a local PostgreSQL: skipped: ${missing}`);
