@@ -1,10 +1,7 @@
 /** The writes that a rejoin has set aside in this site. The section is hidden if there are none. */
-import { Checkbox, Group, Text } from '@mantine/core';
-import { useQuery } from '@tanstack/react-query';
-import { useState } from 'react';
+import { Code, Text } from '@mantine/core';
 import { counted } from '../../../src/base/counted.ts';
 import type { UnreplicatedWrites } from '../../../src/clients/admin/replication-status.ts';
-import type { UnreplicatedRequest } from '../../../src/clients/admin/unreplicated-service.ts';
 import { UnreplicatedSums } from '../../../src/clients/terminal/describe-unreplicated.ts';
 import { streamAdmin } from '../../api/admin.ts';
 import { useNewSignal } from '../../api/signal.ts';
@@ -12,7 +9,6 @@ import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';
 import { sh } from '../../ui/command.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
-import { ErrorNotice, Notice } from '../../ui/notice.tsx';
 import { Section } from '../../ui/page.tsx';
 import { useShowResult } from '../../ui/result.tsx';
 
@@ -35,93 +31,49 @@ export function Unreplicated({ unreplicated }: { readonly unreplicated: readonly
 const columns: readonly Column<UnreplicatedWrites>[] = [
   { head: 'Held in bucket', cell: ({ bucket }) => bucket },
   { head: 'Waiting', cell: (row) => amountOf(row) },
-  { head: 'Actions', isHeadHidden: true, right: true, cell: (row) => <Actions {...row} /> },
+  {
+    head: 'To keep the objects',
+    cell: ({ bucket, copyTo }) => <Code>{sh`copyset unreplicated ${`s3://${bucket}`} --copy-to ${copyTo}`}</Code>,
+  },
+  { head: 'Actions', isHeadHidden: true, right: true, cell: (row) => <DiscardButton {...row} /> },
 ];
 
 function amountOf({ versions, isAll }: UnreplicatedWrites): string {
   return `${isAll ? '' : 'more than '}${counted(versions, 'write')}`;
 }
 
-function Actions(row: UnreplicatedWrites) {
+function DiscardButton(row: UnreplicatedWrites) {
   const { bucket } = row;
-  const needs = { action: 'admin:handleUnreplicated', bucket, administrator: true } as const;
   return (
-    <Group gap="xs" justify="flex-end" wrap="nowrap">
-      <ActionButton
-        id={`discard-writes:${bucket}`}
-        label="Discard"
-        look="small"
-        needs={needs}
-        dialog={(onClose) => <DiscardDialog {...row} onClose={onClose} />}
-      />
-      <ActionButton
-        id={`restore-writes:${bucket}`}
-        label="Restore"
-        look="small"
-        needs={needs}
-        dialog={(onClose) => <RestoreDialog {...row} onClose={onClose} />}
-      />
-    </Group>
+    <ActionButton
+      id={`discard-writes:${bucket}`}
+      label="Discard"
+      look="small"
+      needs={{ action: 'admin:handleUnreplicated', bucket, administrator: true }}
+      dialog={(onClose) => <DiscardDialog {...row} onClose={onClose} />}
+    />
   );
 }
 
 /** Resolves with the sums, and with the reasons for the first writes that were left out. */
-async function handle(request: UnreplicatedRequest, signal: AbortSignal): Promise<string> {
+async function discard(bucket: string, signal: AbortSignal): Promise<string> {
   const sums = new UnreplicatedSums();
   const reasons: string[] = [];
-  for await (const write of streamAdmin('handleUnreplicated', request, signal)) {
+  for await (const write of streamAdmin('handleUnreplicated', { bucket, action: 'discard', force: true }, signal)) {
     sums.add(write);
     if (write.reason !== undefined && reasons.length < maxReasons) reasons.push(`${write.key}: ${write.reason}.`);
   }
-  return [sums.describe({ isListing: request.action === 'list' }), ...reasons].join(' ');
-}
-
-/** The action is aborted when the component disappears. */
-function useAction(title: string, request: UnreplicatedRequest) {
-  const newSignal = useNewSignal();
-  const showResult = useShowResult();
-  return async () => showResult({ title, body: <Text>{await handle(request, newSignal())}</Text> });
+  return [sums.describe(), ...reasons].join(' ');
 }
 
 type DialogProps = UnreplicatedWrites & { readonly onClose: () => void };
 
-function RestoreDialog({ bucket, onClose }: DialogProps) {
-  const [force, setForce] = useState(false);
-  const title = `Restore the writes in ${bucket}`;
-  const preview = useQuery({
-    queryKey: ['unreplicated', bucket, force],
-    queryFn: ({ signal }) => handle({ bucket, action: 'list', force }, signal),
-    gcTime: 0,
-  });
-  const run = useAction(title, { bucket, action: 'restore', force });
-  const command = sh`copyset unreplicated ${`s3://${bucket}`} --restore`;
-  return (
-    <ActionDialog
-      title={title}
-      label="Restore"
-      command={force ? `${command} --force` : command}
-      run={run}
-      onClose={onClose}
-    >
-      <Text>
-        They are written again through the home of their bucket, in their original order. Closing this dialog stops the
-        restore, and another one continues it.
-      </Text>
-      <Checkbox
-        label="Also replace later writes, and repeat deletes that cannot be undone"
-        checked={force}
-        onChange={(event) => setForce(event.currentTarget.checked)}
-      />
-      <ErrorNotice error={preview.error} />
-      {preview.data && <Notice>{preview.data}</Notice>}
-    </ActionDialog>
-  );
-}
-
 function DiscardDialog({ onClose, ...row }: DialogProps) {
   const { bucket } = row;
   const title = `Discard the writes in ${bucket}`;
-  const run = useAction(title, { bucket, action: 'discard', force: true });
+  const newSignal = useNewSignal();
+  const showResult = useShowResult();
+  const run = async () => showResult({ title, body: <Text>{await discard(bucket, newSignal())}</Text> });
   const command = sh`copyset unreplicated ${`s3://${bucket}`} --discard --force`;
   return (
     <ActionDialog title={title} label="Discard" command={command} confirmName={bucket} run={run} onClose={onClose}>

@@ -16,13 +16,10 @@ export const undoOptions = {
   ),
   since: optional(anyText('TIME'), 'undo the deletes since a time such as `2026-12-24T18:00Z` or `1h` ago'),
   accept: option(switchValue, false, 'undo nothing, and end the report of a mass deletion that was intended'),
-  restoreWrites: {
-    ...option(switchValue, false, 'write them again, through the home of their bucket'),
-    flag: 'restore',
-  },
+  copyTo: optional(anyText('s3://BUCKET/PREFIX/'), 'copy the objects to this empty prefix, and change nothing else'),
   discard: option(switchValue, false, 'delete them for good'),
   forceWrites: {
-    ...option(switchValue, false, 'let --restore replace later writes and delete for good, or confirm --discard'),
+    ...option(switchValue, false, 'confirm --discard'),
     flag: 'force',
   },
   forget: option(switchValue, false, 'undo nothing, and give up the deleted versions that this site keeps'),

@@ -1,42 +1,49 @@
-/** Lists, restores or discards the writes that a rejoin has set aside. */
+/** Lists, copies or discards the writes that a rejoin has set aside. */
 
 import { CopysetError } from '../../base/errors.ts';
 import type { UnreplicatedWrite } from '../../clients/admin/unreplicated-service.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { UnreplicatedSums } from '../../clients/terminal/describe-unreplicated.ts';
 import { printBytes, printCount, printLine } from '../../clients/terminal/print.ts';
+import { endpointOptionNames } from '../connect-s3.ts';
+import { copySetAside } from '../import/copy-set-aside.ts';
 import { parseS3Location, printS3Location } from '../s3-location.ts';
 
 export const unreplicated = defineCommand({
   name: 'unreplicated',
-  text: 'list, restore or discard the writes that this site has set aside after a failover',
+  text: 'list, copy or discard the writes that this site has set aside after a failover',
   arguments: [{ name: 'prefix', text: 's3://BUCKET or s3://BUCKET/PREFIX; by default all buckets', optional: true }],
-  options: ['restoreWrites', 'discard', 'forceWrites', 'dir', 'json'],
-  question: ({ args: [where = 'all buckets'], options: { forceWrites, discard, restoreWrites } }) => {
-    if (!forceWrites) return false;
-    if (discard) return `Delete the writes to ${where} that were set aside, for good?`;
-    return restoreWrites && `Restore the writes to ${where}, even where that replaces or deletes later ones?`;
-  },
+  options: ['copyTo', 'discard', 'forceWrites', ...endpointOptionNames],
+  question: ({ args: [where = 'all buckets'], options: { forceWrites, discard } }) =>
+    discard && forceWrites && `Delete the writes to ${where} that were set aside, for good?`,
   atStake: ({ args: [where], options: { dir } }, { connect }) =>
     connect(dir).handleUnreplicated({ ...selectionOf(where), action: 'list' }),
-  run: async ({ args: [where], options }, { output, connect }) => {
-    const { restoreWrites: restores, discard: discards, forceWrites: force } = options;
-    if (restores && discards) throw new CopysetError('request.invalid', 'give only one of --restore and --discard');
-    const action = restores ? 'restore' : discards ? 'discard' : 'list';
+  run: async (call, context) => {
+    const { args, options } = call;
+    const { output, connect } = context;
+    const [where] = args;
+    const { copyTo, discard, forceWrites: force } = options;
+    if (copyTo !== undefined) {
+      if (discard) throw new CopysetError('request.invalid', 'give only one of --copy-to and --discard');
+      if (where === undefined)
+        throw new CopysetError('request.invalid', '--copy-to copies from one bucket; name it as s3://BUCKET');
+      return await copySetAside(call, context, { from: parseS3Location(where), to: parseS3Location(copyTo) });
+    }
+    const action = discard ? 'discard' : 'list';
     const sums = new UnreplicatedSums();
     const { counts } = sums;
     for await (const write of connect(options.dir).handleUnreplicated({ ...selectionOf(where), action, force })) {
       sums.add(write);
       if (output.lines || action === 'list' || write.reason !== undefined) {
         output.progress('');
-        output.value(write, () => describeWrite(write, action));
+        output.value(write, () => describeWrite(write));
       } else output.progress(`${write.outcome}: ${printCount(counts[write.outcome])}`);
     }
     output.progress('');
-    output.value({ isDone: true, ...counts }, () => `${sums.describe({ isListing: action === 'list' })}\n`);
-    const isLeft = counts.waiting + counts.skipped + counts.failed > 0;
-    if (isLeft && action !== 'discard') output.note(nextSteps[action]);
-    return isLeft && action !== 'list' ? exitCodes.notMet : exitCodes.ok;
+    output.value({ isDone: true, ...counts }, () => `${sums.describe()}\n`);
+    if (counts.waiting > 0)
+      output.note('To keep the objects, name their bucket and add --copy-to with an empty prefix. Then use --discard.');
+    return counts.skipped > 0 ? exitCodes.notMet : exitCodes.ok;
   },
 });
 
@@ -45,17 +52,9 @@ function selectionOf(where: string | undefined) {
   return { bucket, prefix };
 }
 
-const nextSteps = {
-  list: 'Add --restore to write them again, or --discard to delete them.',
-  restore:
-    'These writes stay set aside. Decide with their owners whether to add --force, for all or for one prefix. ' +
-    'Then delete the rest with --discard in place of --restore.',
-};
-
-function describeWrite(write: UnreplicatedWrite, action: string): string {
+function describeWrite(write: UnreplicatedWrite): string {
   const { isDelete, bytes, modifiedAtMs, outcome, reason } = write;
   const time = `${new Date(modifiedAtMs).toISOString().slice(0, 19)}Z`;
-  const verb = action === 'list' ? 'would be skipped' : outcome;
   const what = `${time}  ${(isDelete ? 'delete' : printBytes(bytes)).padStart(9)}  ${printS3Location(write)}`;
-  return `${printLine(reason === undefined ? what : `${what}  (${verb}: ${reason})`)}\n`;
+  return `${printLine(reason === undefined ? what : `${what}  (${outcome}: ${reason})`)}\n`;
 }

@@ -417,7 +417,7 @@ export const issueCodes = {
   }),
   'replication.set_aside': warning(
     'A rejoin has set writes aside.',
-    'Run `copyset unreplicated --restore`. Check what it skips before you discard that.',
+    'Copy the objects to an empty prefix with `copyset unreplicated --copy-to`, and then discard the writes.',
     { after: '5m', see: 'sites.md#writes-that-were-set-aside' },
   ),
   'replication.conflicts': warning(

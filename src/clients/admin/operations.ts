@@ -252,11 +252,11 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   rejoinBucket: { ...job, summary: "Make this site's replica equal to the home's bucket", input: { bucket } },
   handleUnreplicated: {
     ...job,
-    summary: 'List, restore or discard the writes that a rejoin has set aside',
+    summary: 'List or discard the writes that a rejoin has set aside',
     input: {
       bucket: v.optional(bucket),
       prefix: maybeText,
-      action: v.picklist(['list', 'restore', 'discard']),
+      action: v.picklist(['list', 'discard']),
       force: flag,
     },
     // Only the root key may read these writes.

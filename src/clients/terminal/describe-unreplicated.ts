@@ -7,7 +7,7 @@ import { printBytes } from './print.ts';
 type Outcome = UnreplicatedWrite['outcome'];
 
 export class UnreplicatedSums {
-  readonly counts: Record<Outcome, number> = { waiting: 0, restored: 0, discarded: 0, skipped: 0, failed: 0 };
+  readonly counts: Record<Outcome, number> = { waiting: 0, discarded: 0, skipped: 0 };
   readonly #bytes = { ...this.counts };
 
   add({ outcome, bytes }: UnreplicatedWrite): void {
@@ -15,14 +15,8 @@ export class UnreplicatedSums {
     this.#bytes[outcome] += bytes;
   }
 
-  describe({ isListing = false } = {}): string {
-    const verbs: Record<Outcome, string> = {
-      waiting: 'A restore would bring back',
-      restored: 'Restored',
-      discarded: 'Discarded',
-      skipped: isListing ? 'A restore would skip' : 'Skipped',
-      failed: 'Failed for',
-    };
+  describe(): string {
+    const verbs: Record<Outcome, string> = { waiting: 'Found', discarded: 'Discarded', skipped: 'Skipped' };
     const sentences = (Object.keys(verbs) as Outcome[])
       .filter((outcome) => this.counts[outcome] > 0)
       .map((each) => `${verbs[each]} ${counted(this.counts[each], 'write')} (${printBytes(this.#bytes[each])}).`);

@@ -31,7 +31,7 @@ import { replicationService } from './admin/replication-service.ts';
 import { KeptVersionsMonitor, readKept } from './admin/undo/kept-monitor.ts';
 import { Restorer } from './admin/undo/restore-versions.ts';
 import { undoService } from './admin/undo/undo-deletes.ts';
-import { unreplicatedService } from './admin/unreplicated/service.ts';
+import { unreplicatedService } from './admin/unreplicated.ts';
 import { loadVerification, verificationMethods, verifyWhatIsDue } from './admin/verify/start.ts';
 import { type DifferenceMode, DifferenceSender } from './blocks/differences/sender.ts';
 import { serveBlocks } from './blocks/serve-blocks.ts';
@@ -291,7 +291,7 @@ export function startReplication(options: ReplicationParts): Replication {
   const unseenWrites = new UnseenWrites(parts);
   return {
     methods: [...methodsOf(parts, options.differences), ...restorer.methods],
-    undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService({ ...parts, restorer }) },
+    undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService(parts.context) },
     kept: (call = {}) => readKept(parts, call),
     replicate: async (name, change, call = {}) =>
       setRoles(parts, { group: await requireGroup(parts, call), name, change }, call),

@@ -1,5 +1,5 @@
 /** What the server's own copies need in order to write last files last. base/checkpoints/copy-order.ts says why. */
-import { fileRoles, lastNames, maxGuessedFolders } from '../../base/checkpoints/file-roles.ts';
+import { fileRoles } from '../../base/checkpoints/file-roles.ts';
 import { memoize } from '../../base/memoize.ts';
 import { matchRules } from './checkpoints.ts';
 import type { BucketRecord } from './records/bucket.ts';
@@ -18,13 +18,6 @@ export function isLastFile(bucket: BucketRecord, key: string): boolean {
 export function lastFilesAbove(bucket: BucketRecord, key: string): string[] {
   const keys = [...matchRules(bucket, key)].map(({ rule, match }) => `${match.path}${rule.lastFile ?? ''}`);
   return key.endsWith('/') || keys.includes(key) ? [] : [...new Set(keys)];
-}
-
-/** Like `lastFilesAbove`, but if no rule matches, it returns the well-known names in the folders above the key. */
-export function possibleLastFiles(bucket: BucketRecord, key: string): string[] {
-  if ([...matchRules(bucket, key)].length > 0) return lastFilesAbove(bucket, key);
-  const slashes = [...key.matchAll(/\//g)].slice(-maxGuessedFolders);
-  return slashes.flatMap(({ index }) => lastNames.map((name) => key.slice(0, index + 1) + name));
 }
 
 const maxFolders = 100_000;

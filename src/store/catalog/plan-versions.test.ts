@@ -81,7 +81,6 @@ const effects: Record<Cause, readonly (keyof typeof probes)[]> = {
   replication: ['obeysCompliance', 'leavesTombstone', 'recordsKey', 'refusesTakenId', 'obeysTombstone'],
   rejoin: ['recordsKey', 'refusesTakenId'],
   discard: [...locks, 'refusesTakenId'],
-  cleanUp: ['refusesTakenId'],
 };
 
 describe.each(Object.keys(effects) as Cause[])('the cause %s', (cause) => {

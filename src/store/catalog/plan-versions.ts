@@ -64,8 +64,6 @@ const causes = {
   rejoin: { locks: 'none', usage: 'count', tombstones: 'none', events: false, keys: true, ids: 'given' },
   /** An operator discards a version that was set aside. */
   discard: { locks: 'all', usage: 'count', tombstones: 'none', events: false, keys: false, ids: 'given' },
-  /** A version that was set aside is removed because it has been written back. */
-  cleanUp: { locks: 'none', usage: 'count', tombstones: 'none', events: false, keys: false, ids: 'given' },
 } as const satisfies Record<string, Rules>;
 
 export type Cause = keyof typeof causes;

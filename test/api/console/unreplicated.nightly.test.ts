@@ -6,7 +6,7 @@ import { needsBrowser, noBrowser, useBrowser } from './browser.ts';
 describe.skipIf(noBrowser)(`unreplicated writes on the page Sites${needsBrowser}`, () => {
   const browser = useBrowser();
 
-  test('restores what replaces nothing, and discards the rest', async () => {
+  test('shows the command that copies them, and discards them', async () => {
     await using sites = await startJoinedSites(['east', 'west'], { adminListen: '127.0.0.1:0', volumes: 1 });
     const { east, west } = sites;
     const Bucket = 'runs';
@@ -25,15 +25,11 @@ describe.skipIf(noBrowser)(`unreplicated writes on the page Sites${needsBrowser}
     await using visit = await browser.open(east.admin, east.server.credentials, '/sites');
     const { page } = visit;
     const section = visit.section('Unreplicated writes');
-    await section.getByRole('button', { name: 'Restore' }).click();
-    await page.getByText('A restore would skip 1 write').waitFor();
-    await visit.review('sites-unreplicated-dialog');
-    await visit.confirm('Restore');
-    await page.getByText('Restored 1 write (1 B). Skipped 1 write').waitFor();
-    await page.getByRole('button', { name: 'Done' }).click();
+    await section.getByText('copyset unreplicated s3://runs.unreplicated --copy-to s3://runs/set-aside-').waitFor();
+    await visit.review('sites-unreplicated');
     await section.getByRole('button', { name: 'Discard' }).click();
     await visit.confirm('Discard', 'runs.unreplicated');
-    await page.getByText('Discarded 1 write').waitFor();
-    expect((await west.client().listObjectsV2({ Bucket })).KeyCount).toBe(2);
+    await page.getByText('Discarded 2 writes').waitFor();
+    expect((await west.client().listObjectsV2({ Bucket })).KeyCount).toBe(1);
   });
 });

@@ -154,8 +154,8 @@ async function auditVersion(session: Session, version: StoredObject, views: read
 }
 
 /**
- * If a limit allows it, searches the buckets with writes that were set aside, and all copies of the object's own
- * bucket, which may be independent or may have got the write back under a new id.
+ * If a limit allows it, searches the buckets with writes that were set aside, and the independent copies of the
+ * object's own bucket.
  */
 async function isSetAside(world: World, object: StoredObject, views: readonly View[]): Promise<boolean> {
   const { history, timeline } = world;
@@ -163,12 +163,9 @@ async function isSetAside(world: World, object: StoredObject, views: readonly Vi
   if (excuse === undefined || object.write.returnedMs === Infinity) return false;
   const { tenant, repository, key } = object;
   const prefix = repository === undefined ? key : `private/models/${tenant}/${repository}/`;
-  const wasRestored = history.excuses.some(
-    ({ limit, bucket }) => limit === 'restored writes' && bucket === object.bucket,
-  );
   for (const { node, status } of views) {
     const buckets = (status.unreplicated ?? []).map(({ bucket }) => bucket);
-    if (wasRestored || history.isIndependent(object.bucket, node.site)) buckets.push(object.bucket);
+    if (history.isIndependent(object.bucket, node.site)) buckets.push(object.bucket);
     for (const session of buckets.map((bucket) => sessionAt(world, node, bucket))) {
       const listed = await insist(patienceMs, () => listAll(session, 'versions', prefix));
       const found = listed?.find(

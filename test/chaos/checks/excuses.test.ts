@@ -159,7 +159,6 @@ test('a removed site is excused from its watermarks on, and as a writer only unt
 test.each([
   ['copyset undo s3://runs/a/ --since 1h', 'undone deletes'],
   ['copyset backup restore /backups s3://runs/a/', 'undone deletes'],
-  ['copyset unreplicated s3://runs/a/ --restore', 'repeated writes'],
 ] as const)('`%s` brings back only earlier deletes below its prefix, and only once it runs', (line, effect) => {
   const scene = createScene();
   expect(excuseReturns(scene, `${line} --dry-run`, command)).toEqual([]);

@@ -282,10 +282,6 @@ export function excuseReturns(
   const [, named, prefix = ''] = /s3:\/\/([\w-]+)\/?(\S*)/.exec(line) ?? [];
   const end = code === 'interrupted' ? { until: untilFinished(site) } : { toMs: now() };
   const scope = { prefix, seenAt: { fromMs: startedMs }, ...end };
-  if (/^copyset unreplicated .*--restore/.test(line)) {
-    const buckets = named === undefined ? deployment.plan.buckets.map(({ name }) => name) : [named];
-    return buckets.map((bucket) => ({ limit: 'restored writes', bucket, ...scope }));
-  }
   if (named === undefined) return [];
   const after = (shownMs: number) => ({ bucket: named, fromMs: appliedBy(scene, named, site, shownMs), ...scope });
   const since = /^copyset undo .*--since (\S+)/.exec(line)?.[1];

@@ -107,15 +107,6 @@ test('a register has one history again after a split', () => {
   expect(brokenBy(history)).toEqual(['exclusion']);
 });
 
-test('only a write that was set aside may return with a restore of such writes', () => {
-  const returned = { deletion: span(50), isPresent: true };
-  const restore = { limit: 'restored writes', bucket: 'runs' } as const;
-  const failover = { limit: 'forced failover', bucket: 'runs', toMs: 20 } as const;
-  expect(judgeStory(returned, restore, failover)).toEqual([]);
-  expect(judgeStory(returned, restore)).toEqual(['data']);
-  expect(judgeStory(returned, failover)).toEqual(['data']);
-});
-
 test('an overwritten value must not return, unless another writer may not have known it', () => {
   const judgeLooks = (mode: string, ...looks: Partial<Look>[]) => {
     const history = new History();

@@ -65,11 +65,6 @@ function mayBeMissed(history: History, request: Request, what: 'write' | 'delete
   );
 }
 
-/** Returns the excuse for which a write may have been set aside, and restored after a later request. */
-function mayBeRepeated(history: History, write: Request, later: Request, read: Read): Excuse | undefined {
-  return findExcuse(history, 'set-aside writes', write) && findExcuse(history, 'repeated writes', later, read);
-}
-
 function promiseOf({ kind }: Read): Finding['promise'] {
   return kind === 'assurance' ? 'status' : 'data';
 }
@@ -83,9 +78,7 @@ function judgeSighting(history: History, sighting: Sighting, verdict: Verdict): 
   if (!isPresent && object.deletion !== undefined && object.deletion.calledMs <= returnedMs) return;
   const request = { ...object, ...missed };
   const what = isPresent ? 'delete' : 'write';
-  const excuse =
-    mayBeMissed(history, request, what, sighting) ??
-    (isPresent ? mayBeRepeated(history, { ...object, ...object.write }, request, sighting) : undefined);
+  const excuse = mayBeMissed(history, request, what, sighting);
   const text =
     `Site ${object.site} acknowledged the ${what} of ${pathOf(object)} at ${timeOf(missed.returnedMs)}. ` +
     `At ${timeOf(returnedMs)} it was ${isPresent ? 'present' : 'missing'} ${where}.`;
@@ -99,15 +92,14 @@ function judgeSighting(history: History, sighting: Sighting, verdict: Verdict): 
 function judgeLook(history: History, look: Look, changes: readonly Change[], verdict: Verdict): void {
   const { value, asOfMs, returnedMs, onlyFrom, where } = look;
   const known = changes.filter((each) => each.returnedMs < asOfMs && each.site === (onlyFrom ?? each.site));
-  const excuseFor = (missed: Change, source?: Change) =>
+  const excuseFor = (missed: Change) =>
     mayBeMissed(history, missed, missed.value === undefined ? 'delete' : 'write', look) ??
-    findExcuse(history, 'set-aside writes', missed) ??
-    (source && mayBeRepeated(history, source, missed, look));
+    findExcuse(history, 'set-aside writes', missed);
   // Each explanation of the value has the excuses that it needs. Before its first change, the key has no value.
   const explanations = changes
     .filter((source) => source.value === value && source.calledMs <= returnedMs)
-    .map((source) => known.filter((each) => replaces(history, each, source)).map((each) => excuseFor(each, source)));
-  if (value === undefined) explanations.push(known.map((each) => excuseFor(each)));
+    .map((source) => known.filter((each) => replaces(history, each, source)).map(excuseFor));
+  if (value === undefined) explanations.push(known.map(excuseFor));
   if (explanations.some((excuses) => excuses.length === 0)) return;
   const last = known.at(-1);
   const text =

@@ -7,7 +7,6 @@ import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
  * - `undone deletes`: the deleted object may return.
  * - `set-aside writes`: the audit may find the write outside the replicated bucket, in the site that accepted it.
  * - `lost writes`: the write may be gone.
- * - `repeated writes`: a write that was set aside may return, even after a later delete or overwrite.
  * - `lower tokens`: later grants of the lock may have a lower token than this one.
  * - `two histories`: conditional writes and locks need not exclude each other.
  */
@@ -17,7 +16,6 @@ export type Effect =
   | 'undone deletes'
   | 'set-aside writes'
   | 'lost writes'
-  | 'repeated writes'
   | 'lower tokens'
   | 'two histories';
 
@@ -63,11 +61,6 @@ export const limits = {
     page: 'docs/decisions/groups.md',
     sentence: 'If the old home has been removed or replaced by then, nothing is taken from it.',
     effects: ['lost writes'],
-  },
-  'restored writes': {
-    page: 'docs/operating/sites.md',
-    sentence: 'so a key that was deleted since the failover comes back',
-    effects: ['repeated writes'],
   },
   'restored replica': {
     page: 'docs/operating/sites.md',

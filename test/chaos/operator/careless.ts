@@ -43,7 +43,7 @@ export const carelessTopics = {
     'site take-over': (choose) => choose.force(),
     'site verify': (choose) => choose.maybe('--repair'),
     undo: (choose) => `${choose.folder()} ${choose.oneOf('--since 1h', '--since 20s', '--accept', '--forget')}`,
-    unreplicated: (choose) => choose.oneOf('', '--restore', '--discard'),
+    unreplicated: (choose) => choose.oneOf('', '--discard'),
   },
   nodes: {
     'node drain': (choose) => `${choose.node()} ${choose.maybe('--undo')} ${choose.force()}`,

@@ -120,11 +120,15 @@ test('one command handles the outage of a site with ten buckets, and one its ret
   expect((await east.admin.listSites()).home).toBe('east');
   expect((await east.admin.listTargets()).map(({ name }) => name)).toEqual(['nas']);
 
-  await expect.poll(() => advice(east), patiently).toEqual(['copyset unreplicated --restore,copyset unreplicated']);
+  await expect
+    .poll(() => advice(east), patiently)
+    .toEqual([expect.stringContaining('--copy-to s3://plain/set-aside-')]);
   expect((await copyset(east, 'copyset unreplicated')).text).toContain('s3://plain/unreplicated');
-  expect(await copyset(east, 'copyset unreplicated --restore')).toMatchObject({ code: 0 });
-  await expect.poll(() => keysIn(north.client(), 'plain'), patiently).toEqual(['early', 'late', 'unreplicated']);
-  expect((await north.client().headObject(tagged)).Metadata).toEqual(tagged.Metadata);
+  for (const flags of ['--copy-to s3://plain/set-aside/', '--discard --force'])
+    expect(await copyset(east, `copyset unreplicated s3://plain ${flags}`)).toMatchObject({ code: 0 });
+  const Key = 'set-aside/unreplicated';
+  await expect.poll(() => keysIn(north.client(), 'plain'), patiently).toEqual(['early', 'late', Key]);
+  expect((await north.client().headObject({ Bucket: 'plain', Key })).Metadata).toMatchObject(tagged.Metadata);
   await expect.poll(() => keysIn(north.client(), 'writers'), patiently).toEqual(['early', 'late', 'merges']);
   for (const site of [east, west, north]) await expect.poll(() => advice(site), patiently).toEqual([]);
 

@@ -1,69 +1,97 @@
-/** `copyset unreplicated` with whole servers. test/simulation/sites/unreplicated.ci.test.ts covers its rules. */
+/** `copyset unreplicated` with whole servers. test/simulation/sites/unreplicated.ci.test.ts has rarer cases. */
 import { expect, test } from 'vitest';
 import { followAdvice } from '../../support/advice.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { download, keysIn } from '../../support/test-edge.ts';
 
-/** These names are equal as far as they fit into the name of a bucket that holds writes. */
-const buckets = ['ann', 'bob'].map((tenant) => `${'long-'.repeat(11)}${tenant}`);
-const Key = 'step-1/weights';
+const Bucket = 'runs';
 
-async function describeObject(site: TestSite, Bucket: string) {
-  const s3 = site.client();
-  const head = await s3.headObject({ Bucket, Key, ChecksumMode: 'ENABLED' });
-  const { ETag, Metadata, ContentType, ChecksumSHA256, ServerSideEncryption } = head;
-  const { TagSet } = await s3.getObjectTagging({ Bucket, Key });
-  const text = String(await download(s3, Bucket, Key));
-  return { ETag, Metadata, ContentType, ChecksumSHA256, ServerSideEncryption, TagSet, text };
-}
+type Writes = { readonly lost: () => Promise<unknown>; readonly since?: () => Promise<unknown> };
 
-test('one command lists the writes of all buckets, discards some, and restores the rest as they were', async () => {
-  await using sites = await startJoinedSites(['east', 'west'], { volumes: 1 });
-  const { east, west } = sites;
-  const run = (...args: string[]) => runWithText(['unreplicated', ...args, '--dir', east.directory], {}, true);
-  const states = async (site: TestSite) => (await site.admin.listReplication()).map(({ links }) => links[0]?.state);
-  for (const Bucket of buckets) {
-    await east.client().createBucket({ Bucket });
-    await east.admin.replicateBucket({ bucket: Bucket, sites: ['west'] });
-  }
-  await expect.poll(() => states(west)).toEqual(['in-sync', 'in-sync']);
+/** East acknowledges `lost` while west is stopped. West takes over and does `since`, and then east rejoins. */
+async function failOver(east: TestSite, west: TestSite, { lost, since }: Writes): Promise<void> {
+  await east.admin.replicateBucket({ bucket: Bucket, sites: ['west'] });
+  await expect.poll(async () => (await west.admin.listReplication())[0]?.links[0]?.state).toBe('in-sync');
   await west.stop();
-  const details = {
-    Metadata: { step: '1' },
-    ContentType: 'model/x',
-    Tagging: 'a=b',
-    ChecksumAlgorithm: 'SHA256',
-  } as const;
-  for (const Bucket of buckets) {
-    await east.client().putObject({ Bucket, Key, Body: Bucket, ServerSideEncryption: 'AES256', ...details });
-    await east.client().putObject({ Bucket, Key: 'tmp/scratch', Body: 'x' });
-  }
-  const before = await Promise.all(buckets.map((Bucket) => describeObject(east, Bucket)));
+  await lost();
   await east.stop();
   await west.start();
-  for (const bucket of buckets) await west.admin.takeOverBucket({ bucket, force: true });
+  await west.admin.takeOverBucket({ bucket: Bucket, force: true });
+  await since?.();
   await east.start();
-  const homes = async () => (await east.admin.listReplication()).map(({ home }) => home);
-  await expect.poll(homes).toEqual(['west', 'west']);
-  for (const bucket of buckets) await Array.fromAsync(east.admin.rejoinBucket({ bucket }));
+  await expect.poll(async () => (await east.admin.listReplication())[0]?.home).toBe('west');
+  await Array.fromAsync(east.admin.rejoinBucket({ bucket: Bucket }));
+}
 
-  const listed = await run();
-  for (const bucket of buckets) expect(listed.out).toContain(`s3://${bucket}/${Key}\n`);
-  expect(listed.out).toContain('A restore would bring back 4 writes');
-  const scratch = `s3://${buckets[0]}/tmp/`;
-  expect(await run(scratch, '--discard')).toMatchObject({
-    code: 2,
-    err: expect.stringContaining('only copy of 1 write'),
+/** The shell's endpoint is that of another store, which the command must ignore. */
+function run({ directory }: TestSite, ...args: string[]) {
+  return runWithText(['unreplicated', ...args], { COPYSET_DIR: directory, AWS_ENDPOINT_URL: 'http://[::1]:1' }, true);
+}
+
+test('the old home copies its objects to an empty prefix of their bucket, and a deleted lock file stays away', async () => {
+  await using sites = await startJoinedSites(['east', 'west'], { volumes: 1 });
+  const { east, west } = sites;
+  const put = (site: TestSite, Key: string, more = {}) =>
+    site.client().putObject({ Bucket, Key, Body: site.name, ...more });
+  await east.client().createBucket({ Bucket });
+  await put(east, 'old');
+  const details = { Metadata: { step: '1' }, ContentType: 'model/x', Tagging: 'a=b' };
+  await failOver(east, west, {
+    lost: async () => {
+      for (const Key of ['both', 'job.lock', 'tmp/scratch']) await put(east, Key);
+      await put(east, 'weights', details);
+      await east.client().deleteObject({ Bucket, Key: 'old' });
+    },
+    since: async () => {
+      for (const Key of ['both', 'job.lock']) await put(west, Key, { IfNoneMatch: '*' });
+      await west.client().deleteObject({ Bucket, Key: 'job.lock' });
+    },
   });
-  expect(await run(scratch, '--discard', '--force')).toMatchObject({ code: 0, out: 'Discarded 1 write (1 B).\n' });
-  await followAdvice('replication.set_aside', east.directory);
 
-  // Only east has the master key, so the objects are read there after they have come back through west.
-  expect(await Promise.all(buckets.map((Bucket) => describeObject(east, Bucket)))).toEqual(before);
-  expect(await Promise.all(buckets.map((Bucket) => keysIn(west.client(), Bucket)))).toEqual([
-    [Key],
-    [Key, 'tmp/scratch'],
-  ]);
-  expect((await east.client().listBuckets({})).Buckets?.map(({ Name }) => Name)).toEqual(buckets);
+  expect((await run(east)).out).toContain('s3://runs/weights\nFound 5 writes (16 B).');
+  const refusal = (text: string) => ({ code: 2, err: expect.stringContaining(text) });
+  expect(await run(east, 's3://runs/tmp/', '--discard')).toMatchObject(refusal('only copy of 1 write'));
+  expect((await run(east, 's3://runs/tmp/', '--discard', '--force')).out).toBe('Discarded 1 write (4 B).\n');
+  expect(await run(east, Bucket, '--copy-to', 's3://runs')).toMatchObject(refusal('a prefix of their own'));
+  expect(await run(east, Bucket, '--copy-to', 's3://runs/aside')).toMatchObject({
+    code: 0,
+    out: expect.stringContaining('Copied 3 objects (12 B) to s3://runs/aside/.\nLeft out 1 delete and 0 older'),
+  });
+  expect(await run(east, Bucket, '--copy-to', 's3://runs/aside/')).toMatchObject(refusal('is not empty'));
+
+  const s3 = west.client();
+  expect(await keysIn(s3, Bucket)).toEqual(['aside/both', 'aside/job.lock', 'aside/weights', 'both', 'old']);
+  for (const [Key, text] of Object.entries({ both: 'west', 'aside/both': 'east' }))
+    expect(String(await download(s3, Bucket, Key))).toBe(text);
+  const copy = { Bucket, Key: 'aside/weights' };
+  expect(await s3.headObject(copy)).toMatchObject({ Metadata: details.Metadata, ContentType: details.ContentType });
+  expect((await s3.getObjectTagging(copy)).TagSet).toEqual([{ Key: 'a', Value: 'b' }]);
+  expect((await s3.getBucketVersioning({ Bucket })).Status).toBeUndefined();
+
+  await followAdvice('replication.set_aside', east.directory, { choose: ['--copy-to', '--discard'] });
+  expect((await keysIn(s3, Bucket)).filter((key) => key?.startsWith('set-aside-'))).toHaveLength(3);
+  expect((await east.client().listBuckets({})).Buckets?.map(({ Name }) => Name)).toEqual([Bucket]);
+});
+
+test('a copy takes the newest versions, goes on after a failure, and then leaves a checkpoint incomplete', async () => {
+  await using sites = await startJoinedSites(['east', 'west'], { volumes: 1 });
+  const { east, west } = sites;
+  const put = (Key: string, more = {}) => east.client().putObject({ Bucket, Key, Body: 'old', ...more });
+  await east.client().createBucket({ Bucket });
+  await east.client().putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
+  // This key is too long for a prefix before it.
+  const shard = 'run/step-1/shard'.padEnd(1024, '0');
+  await failOver(east, west, {
+    lost: async () => {
+      for (const Key of ['other', shard, 'run/step-1/.metadata', 'run/twice']) await put(Key);
+      await put('run/twice', { Body: 'new', ServerSideEncryption: 'AES256' });
+    },
+  });
+
+  const { code, out } = await run(east, 's3://runs/ru', '--copy-to', 's3://runs/aside/', '--json');
+  const summary = { state: 'failed', copied: 1, failed: 2, deletes: 0, olderVersions: 1 };
+  expect([code, JSON.parse(out.trim().split('\n').at(-1) ?? '')]).toMatchObject([3, summary]);
+  expect(await keysIn(west.client(), Bucket)).toEqual(['aside/run/twice']);
+  expect(String(await download(west.client(), Bucket, 'aside/run/twice'))).toBe('new');
 });

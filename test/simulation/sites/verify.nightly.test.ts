@@ -144,7 +144,7 @@ test('a discard frees the space of a quota that was set after it had begun', () 
   tellRoles(twoSites, async (sites) => {
     const { context, holder, usage } = await setAsideWithQuota(sites);
     const held = present(await firstRecord(context.kv, versionCodec, versionsOf(holder.id, 'key')), 'the version');
-    expect(await removeHeld(context, { holder, held, cause: 'discard' }, {})).toBe(true);
+    expect(await removeHeld(context, { holder, held }, {})).toBe(true);
     expect(await usage()).toEqual({ bytes: 0, objects: 0 });
   }));
 

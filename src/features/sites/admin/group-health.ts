@@ -17,6 +17,7 @@ import type { KeptVersions } from '../../../clients/admin/undo-service.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
+import { findOriginal } from '../protocol/holding-buckets.ts';
 import { type ConflictCounter, conflictWarnings } from './conflicts.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
@@ -105,9 +106,14 @@ export function withoutContact(replication: readonly BucketReplicationStatus[], 
 /** Only a rejoin creates buckets that are reserved for the root key. */
 async function findUnreplicated(kv: Kv, buckets: readonly BucketRecord[], options: CallOptions) {
   const found: UnreplicatedWrites[] = [];
-  for (const { id, name } of buckets.filter(({ isRootOnly }) => isRootOnly === true)) {
+  for (const holder of buckets.filter(({ isRootOnly }) => isRootOnly === true)) {
+    const { id, name } = holder;
     const { entries, more } = await kv.range({ ...versionsIn(id), limit: maxCounted }, options);
-    if (entries.length > 0) found.push({ bucket: name, versions: entries.length, isAll: !more });
+    if (entries.length === 0) continue;
+    // The time in the prefix keeps it apart from the copies that were made after an earlier failover.
+    const time = new Date(holder.createdAtMs).toISOString().slice(0, 19).replaceAll(':', '');
+    const copyTo = `s3://${findOriginal(holder, buckets)?.name ?? 'BUCKET'}/set-aside-${time}Z/`;
+    found.push({ bucket: name, versions: entries.length, isAll: !more, copyTo });
   }
   return found;
 }

@@ -109,7 +109,7 @@ function describeRejoin(
 ): string[] {
   const moved =
     `moved ${counted(setAside, 'version')} to s3://${setAsideIn}, which site ${home} does not have. ` +
-    '`copyset unreplicated` lists them, and brings them back or discards them';
+    '`copyset unreplicated` lists them';
   const restored = `brought back ${counted(undoneDeletes, 'version')} that only this site had deleted or replaced`;
   const changed = `replaced these settings with those of site ${home}: ${changedSettings.join(', ')}`;
   return [setAside > 0 && moved, undoneDeletes > 0 && restored, changedSettings.length > 0 && changed].filter(

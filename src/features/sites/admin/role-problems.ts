@@ -131,16 +131,20 @@ export function arbiterProblems(arbiter: ArbiterStatus | undefined): Issue[] {
 
 /** Such writes are a warning and no problem, because the replication works and nothing more can be lost. */
 export function describeUnreplicated(all: readonly UnreplicatedWrites[]): Issue[] {
-  if (all.length === 0) return [];
+  const [first] = all;
+  if (first === undefined) return [];
   const buckets = all.map(({ bucket }) => bucket);
   const count = counted(
     all.reduce((sum, { versions }) => sum + versions, 0),
     'write',
   );
   const where = buckets.length === 1 ? `s3://${buckets[0]}` : counted(buckets.length, 'bucket');
+  const command = `copyset unreplicated s3://${first.bucket}`;
   const text = (offer: Offer, show: Offer) =>
     `This site has set ${all.every(({ isAll }) => isAll) ? '' : 'more than '}${count} aside in ${where}, because the ` +
-    `home did not have them. ${show('copyset unreplicated')} lists them. To bring back those that replace nothing ` +
-    `newer, run ${offer('copyset unreplicated --restore')}; it says what to do with the rest.`;
+    `home did not have them. ${show('copyset unreplicated')} lists them. ` +
+    `${all.length === 1 ? 'To keep the objects' : 'To begin with the first bucket'}, run ` +
+    `${offer(`${command} --copy-to ${first.copyTo}`)}. Then delete the writes for good with ` +
+    `${offer(`${command} --discard --force`)}.`;
   return [issue('replication.set_aside', { buckets }, text)];
 }

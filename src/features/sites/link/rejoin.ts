@@ -52,7 +52,7 @@ export function requestRejoin({ kv, random }: ObjectContext, bucket: ReplicatedB
   return transact(kv, attempt, options);
 }
 
-export type SetAsideOptions = Pick<VersionRecord, 'mayBeDeleted'> & {
+export type SetAsideOptions = {
   /** Nothing happens unless the version's record passes this test. */
   readonly onlyIf?: (record: VersionRecord) => boolean;
   /** Returns the record that takes the version's place. It must have the same blocks. */
@@ -61,14 +61,14 @@ export type SetAsideOptions = Pick<VersionRecord, 'mayBeDeleted'> & {
 
 /** Moves the version to the local bucket in one commit. It keeps its blocks, and also its id unless that is taken. */
 export async function setAside(run: LinkRun, name: VersionName, options: SetAsideOptions = {}) {
-  const { onlyIf, replace, mayBeDeleted } = options;
+  const { onlyIf, replace } = options;
   await run.transact(async () => {
     await run.waitWhilePaused();
     const holder = await openSetAsideBucket(run);
     const { stored } = await readLocal(run, name);
     if (stored === undefined || onlyIf?.(stored.record) === false) return {};
     const leaving = replace === undefined ? removing(stored) : replacing(stored, replace(stored.record));
-    const held = { ...stored.record, isNull: false, mayBeDeleted, wasVersioned: !stored.record.isNull || undefined };
+    const held = { ...stored.record, isNull: false };
     const arriving = await withFreeId(run, holder.record, held);
     // The version's stamp may be ahead of this site's clock, and a new write must not get the same id.
     if (siteNumberOf(name) === run.bucket.sites.selfNumber) run.parts.context.stamps.next(name.stamp);

@@ -42,7 +42,6 @@ import {
 import { readOwnReport } from '../../../store/catalog/replicated.ts';
 import { scanPages } from '../../../store/catalog/stored.ts';
 import { isNewer, isSameWrite } from '../protocol/core/merge.ts';
-import { isOnlyBehindUnder } from '../protocol/core/roles.ts';
 import { countVersions, lookUpVersions, readHead, readTombstones, readVersions } from '../protocol/messages.ts';
 import { diverged, unreadableInSource } from '../protocol/problems.ts';
 import { checkFloor } from '../roles/detect-restore.ts';
@@ -75,12 +74,11 @@ export async function beginScan(run: LinkRun): Promise<void> {
   const wasEmpty = await isCopyEmpty(run);
   const isFirst = wasEmpty || (earlier?.isFirst === true && !run.merges);
   const scan = { phase: 'check', isFirst, wasEmpty, seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
-  const isOnlyBehind = isOnlyBehindUnder(run.bucket.sites, run.bucket.sites) || undefined;
   await run.transact(() => ({
     link: { applied: head.seen, appliedOfNext: 0, endOfNext: undefined, scan, lastScan: run.link.token },
     bucket: {
       ...withSettings(run, head.bucket),
-      sites: { ...run.bucket.sites, isIncomplete: run.merges ? undefined : true, isOnlyBehind },
+      sites: { ...run.bucket.sites, isIncomplete: run.merges ? undefined : true },
     },
   }));
 }
@@ -178,7 +176,7 @@ export function endScan(run: LinkRun): Promise<void> {
     const { rejoin } = run.link;
     return {
       link: { scan: undefined, rejoin: rejoin && { ...rejoin, isRunning: false } },
-      bucket: { ...run.bucket, sites: { ...run.bucket.sites, isIncomplete: undefined, isOnlyBehind: undefined } },
+      bucket: { ...run.bucket, sites: { ...run.bucket.sites, isIncomplete: undefined } },
     };
   });
 }
@@ -204,7 +202,7 @@ async function compareOwnVersions(run: LinkRun): Promise<boolean> {
     for (const version of versions.filter((_, at) => states[at] === 'unknown')) {
       if (run.link.rejoin?.isRunning !== true)
         throw diverged(run.ends, `a version of s3://${run.ends.bucket}/${version.key}`, { hasDropped });
-      await setAside(run, version, { mayBeDeleted: hasDropped || run.bucket.sites.isOnlyBehind });
+      await setAside(run, version);
     }
     for (const record of records.filter((each, at) => states[at] === 'removed' && losesLock(run, each, undefined)))
       await keepLocked(run, record);

@@ -28,7 +28,7 @@ export function setAsideBucketName(bucket: string): string {
 
 /**
  * Returns the name of the holder that takes the writes of `bucket` now. The usual name may be taken by the holder of a
- * deleted bucket, or of one that was named to match a digest. Sharing it would restore the writes into that bucket.
+ * deleted bucket, or of one that was named to match a digest. Sharing it would mix the writes of two buckets.
  */
 export async function findHolderName(kv: Kv, bucket: BucketRecord, options: CallOptions): Promise<string> {
   const read = async (name: string) => (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
@@ -75,21 +75,17 @@ export async function findHoldings(kv: Kv, name: string | undefined, options: Ca
  * Returns the bucket to which a holder belongs, if exactly one fits. Two can fit a holder from a backup, because a
  * bucket can be named to match the digest of another.
  */
-function findOriginal(holder: BucketRecord, buckets: readonly BucketRecord[]) {
+export function findOriginal(holder: BucketRecord, buckets: readonly BucketRecord[]) {
   const found = buckets.filter((bucket) => isHolderOf(holder, bucket));
   return found.length === 1 ? found[0] : undefined;
 }
 
-type HeldRemoval = {
-  readonly holder: BucketRecord;
-  readonly held: Stored<VersionRecord>;
-  readonly cause: 'discard' | 'cleanUp';
-};
+type HeldRemoval = { readonly holder: BucketRecord; readonly held: Stored<VersionRecord> };
 
 /** Removes a write unless it has changed since it was read, and resolves with whether it is gone. */
 export function removeHeld(
   { kv, stamps }: Pick<ObjectContext, 'kv' | 'stamps'>,
-  { holder, held, cause }: HeldRemoval,
+  { holder, held }: HeldRemoval,
   options: CallOptions,
 ): Promise<boolean> {
   const attempt = async () => {
@@ -99,7 +95,12 @@ export function removeHeld(
     // Only an empty bucket can be deleted.
     if (stored?.record.id !== holder.id) return { commit: {}, value: true };
     const bucket = await resumeWrites(kv, stored, stamps, options);
-    const plan = await planVersions(kv, bucket.record, { cause, changes: [removing(held)], stamps }, options);
+    const plan = await planVersions(
+      kv,
+      bucket.record,
+      { cause: 'discard', changes: [removing(held)], stamps },
+      options,
+    );
     return { commit: { ...plan, expect: [unchanged(bucket), ...plan.expect] }, value: true };
   };
   return transact(kv, attempt, options);

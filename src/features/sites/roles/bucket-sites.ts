@@ -20,14 +20,7 @@ import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
 import { checkBucketName } from '../../../store/object/names.ts';
 import { ask, type GroupView, isMember, isSiteFailure, type Peer } from '../peers.ts';
 import { changedRoles, checkRoles, guaranteesLost } from '../protocol/core/change-roles.ts';
-import {
-  hasSameSiteRole,
-  haveSameRoles,
-  isOnlyBehindUnder,
-  onlyRoles,
-  takesBack,
-  ticketOf,
-} from '../protocol/core/roles.ts';
+import { hasSameSiteRole, haveSameRoles, onlyRoles, takesBack, ticketOf } from '../protocol/core/roles.ts';
 import { offerBucket } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { independentCopy, nameTaken, replicatedElsewhere, rolesChanged } from '../protocol/problems.ts';
@@ -200,8 +193,7 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
     if (!isWelcome && !(await isEmpty(kv, own, options))) throw independentCopy(name, self.name);
     if (!isKnown && onlyChecks === true) await requireRoom(parts, self, options);
     if (isKnown || onlyChecks === true) return { commit: {}, value: own };
-    const isOnlyBehind = (own.sites && isOnlyBehindUnder(roles, own.sites)) || undefined;
-    const value = { ...own, ...sharedSettings(offered), sites: { ...sites, isOnlyBehind } };
+    const value = { ...own, ...sharedSettings(offered), sites };
     const stale = sitesOf(roles).flatMap((site) => [
       linkKey(id, site),
       linkReportKey(id, { from: site, to: self.name }),

@@ -99,8 +99,6 @@ const ownFields = {
    * no writer. If its record names this site as the home, it has a `hold` or is `dropped`.
    */
   isIncomplete: optional(7, flagField),
-  /** This incomplete or dropped copy has only versions that a home of its epoch has had. */
-  isOnlyBehind: optional(27, flagField),
   /** This site accepts writes to a multi-primary bucket while `writers` lists it with this ticket. */
   ticket: optional(20, idField<string>()),
   /** The ticket that this site had when it started over. The roles may still list it, but it must not be used again. */

@@ -96,10 +96,6 @@ const fields = {
   undoOf: optional(70, textField),
   /** Only in a kept version (kept.ts): when this site removed it. */
   removedAtMs: optional(71, uintField),
-  /** Only in a version that was set aside: the home may have deleted it, and dropped the tombstone too early. */
-  mayBeDeleted: optional(72, flagField),
-  /** Only in a version that was set aside: it was not a `null` version in its own bucket. */
-  wasVersioned: optional(73, flagField),
   /** Only in a bucket with checkpoint rules: the size of the object that this one has overwritten. */
   replacedBytes: optional(75, uintField),
   /** Only in a bucket with a quota: the upload that has made this version, and whose result goes with it. */

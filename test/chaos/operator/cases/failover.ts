@@ -108,14 +108,16 @@ export const failover: Topic = {
       }),
     },
     unreplicated: {
-      restore: dangerous(async (desk) => {
+      copy: dangerous(async (desk) => {
         const { pending, ...pair } = await rejoinedPair(desk);
         const listed = (await pair.home.rows<{ key?: string }>('unreplicated')).flatMap(({ key }) => key ?? []);
         checkEqual(listed, Object.keys(pending), 'the writes that were set aside');
-        await pair.home.refused('unreplicated --restore', /--force/);
-        await checkPair(pair, { ...pending, ...pair.files });
-        await pair.home.change('unreplicated --restore --force');
-        await checkPair(pair, { ...pair.files, ...pending });
+        const copy = `unreplicated s3://${pair.bucket} --copy-to s3://${pair.bucket}`;
+        await pair.home.refused(`${copy}/`, /prefix of their own/);
+        await pair.home.run(`${copy}/set-aside/`);
+        const copies = Object.fromEntries(Object.entries(pending).map(([key, file]) => [`set-aside/${key}`, file]));
+        await checkPair(pair, { ...pair.files, ...copies });
+        await checkSetAside(pair.home, pair.bucket, pending);
       }),
       discard: async (desk) => {
         const { pending, ...pair } = await rejoinedPair(desk);

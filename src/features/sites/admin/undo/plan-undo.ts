@@ -33,8 +33,6 @@ export type Restoration = {
   readonly version: VersionRecord;
   readonly becomesCurrent: boolean;
   readonly after?: VersionName | undefined;
-  /** The restoration repeats a delete. It writes nothing, and removes this version for good. */
-  readonly removes?: VersionName | undefined;
 };
 
 export type Decision =

@@ -2,7 +2,6 @@
  * The home's side of an undo. It receives the records of deleted versions, and commits each as a new version if its key
  * is still as the caller saw it. Blocks that garbage collection has not deleted yet are used again, and the others are
  * downloaded from the caller. No block is decrypted, so the ETag, the checksums and the encryption stay the same.
- * The writes that a rejoin has set aside return in the same way, but in order.
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { eachBounded, mapBounded } from '../../../../base/async/promises.ts';
@@ -19,22 +18,15 @@ import { protectionOf } from '../../../../store/catalog/object-lock.ts';
 import { type BucketRecord, classOf } from '../../../../store/catalog/records/bucket.ts';
 import { tombstoneKey } from '../../../../store/catalog/records/tombstone.ts';
 import {
-  type VersionName,
   type VersionRecord,
   versionCodec,
   versionKey,
   versionNameCodec,
 } from '../../../../store/catalog/records/version.ts';
 import { isReplicated, isWriter, requireHome } from '../../../../store/catalog/replicated.ts';
-import { insertedOrigin, realIdOf, stampsPerMs } from '../../../../store/catalog/stamps.ts';
+import { insertedOrigin, stampsPerMs } from '../../../../store/catalog/stamps.ts';
 import { absent, type Stored, unchanged } from '../../../../store/catalog/stored.ts';
-import {
-  type NewVersion,
-  type PutVersion,
-  putVersion,
-  reloadBucket,
-  removeVersion,
-} from '../../../../store/catalog/versions.ts';
+import { type NewVersion, type PutVersion, putVersion, reloadBucket } from '../../../../store/catalog/versions.ts';
 import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../../store/object/content/write-session.ts';
 import { Downloader, maxManifestBytes } from '../../blocks/download.ts';
@@ -53,7 +45,6 @@ const restorationCodec = defineRecord('restoration', 1, {
   version: required(1, recordField(versionCodec)),
   becomesCurrent: required(2, flagField),
   after: optional(3, recordField(versionNameCodec)),
-  removes: optional(4, recordField(versionNameCodec)),
 });
 
 const resultFields = {
@@ -165,7 +156,6 @@ export class Restorer {
   }
 
   async #restoreOne(task: Task, options: CallOptions): Promise<Result> {
-    if (task.removes !== undefined) return await this.#remove(task, task.removes, options);
     const { context } = this.#parts;
     const { record } = task.bucket;
     const session = new WriteSession(context, { classId: classOf(record), quorum: record.writeQuorum });
@@ -189,15 +179,6 @@ export class Restorer {
     } finally {
       session.end();
     }
-  }
-
-  async #remove({ bucket, mayCommit }: Task, version: VersionName, options: CallOptions): Promise<Result> {
-    const { kv, stamps } = this.#parts.context;
-    if (!(await mayCommit)) return { outcome: 'changed' };
-    // The empty condition makes the removal fail if this site is no longer the home.
-    const removal = { ...options, stamps, versionId: realIdOf(version), condition: () => undefined };
-    await removeVersion(kv, bucket, version.key, removal);
-    return { outcome: 'restored' };
   }
 
   /** Resolves with undefined if the restoration no longer fits the key or the bucket. */
@@ -288,8 +269,6 @@ function restoredFrom(version: VersionRecord, nowMs: number): NewVersion {
     parentStamp: undefined,
     parentSite: undefined,
     removedAtMs: undefined,
-    mayBeDeleted: undefined,
-    wasVersioned: undefined,
     uploadId: undefined,
     undoOf: originalOf(version),
     lock: protectionOf(lock, { nowMs }) === undefined ? undefined : { ...lock, lineage: undefined },

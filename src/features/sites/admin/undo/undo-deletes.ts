@@ -29,7 +29,7 @@ import { type Batch, type Restorer, type Result, restoreAtHome } from './restore
 
 export type UndoParts = GuardParts & { readonly restorer: Restorer };
 
-export const perBatch = { versions: 256, recordBytes: MiB, contentBytes: 256 * MiB };
+const perBatch = { versions: 256, recordBytes: MiB, contentBytes: 256 * MiB };
 /** This many last files are sorted at a time. */
 const perSort = { versions: 20_000, recordBytes: 64 * MiB, contentBytes: Number.POSITIVE_INFINITY };
 const versionsPerReport = 1_000;
@@ -165,7 +165,7 @@ function outcomeOf(result: Result | undefined): Outcome {
  * Catches up with the home, and with the other writers that answer. The rest need not be waited for, because a restored
  * version cannot hide their writes.
  */
-export function catchUpWithHome(parts: UndoParts, name: string, options: CallOptions): Promise<void> {
+function catchUpWithHome(parts: UndoParts, name: string, options: CallOptions): Promise<void> {
   const attempt = async (bucket: BucketRecord) => {
     if (!isReplicated(bucket)) return;
     if (isWriter(bucket.sites)) await seeEarlierWrites(parts, bucket, options);
@@ -236,7 +236,7 @@ async function* inBatches(
  * Has the home commit the restorations. The home may have moved since the plan was made, which does no harm, because
  * every restoration has its own condition.
  */
-export function sendToHome(
+function sendToHome(
   parts: UndoParts,
   planned: BucketRecord,
   { restorations, isInOrder = false }: Pick<Batch, 'restorations' | 'isInOrder'>,

@@ -77,14 +77,14 @@ export function onlyRoles(sites: SiteRoles): SiteRoles {
  * the site's link from the home that its own record names.
  */
 export function adoptRoles(own: BucketSites, heard: SiteRoles, link: LinkRecord | undefined): Transition | undefined {
-  const { self, selfNumber, ticket, spentTicket, isIncomplete, isOnlyBehind } = own;
+  const { self, selfNumber, ticket, spentTicket, isIncomplete } = own;
   const order = compareRoles(heard, own);
   const wasHome = own.home === self;
   // Within an epoch, only the home changes the roles. If another site has different roles of the same rank, the home
   // has used that rank twice, so it has forgotten a change.
   if (order === 0 && wasHome && own.hold !== 'restored' && !haveSameRoles(own, heard)) return whenRestored(own);
   if (order <= 0) return undefined;
-  const continued = { ...onlyRoles(heard), self, selfNumber, ticket, spentTicket, isIncomplete, isOnlyBehind };
+  const continued = { ...onlyRoles(heard), self, selfNumber, ticket, spentTicket, isIncomplete };
   // Roles from another site can make this site the home only in a planned move. In any other case, this site has
   // forgotten that it took over, or has forgotten changes that it confirmed before the move.
   if (heard.home === self && !wasHome && isHandedOver(own, heard, link)) return { sites: continued };
@@ -109,7 +109,6 @@ export function dropped(own: BucketSites, last: SiteRoles, lineage: string): Buc
   return {
     ...independent(own, lineage),
     isIncomplete,
-    isOnlyBehind: isOnlyBehindUnder(last, own) || undefined,
     dropped: { home, epoch, epochSite, changeCount, lineage: last.lineage },
   };
 }
@@ -127,20 +126,10 @@ export function takesBack(roles: SiteRoles, { dropped: last }: BucketSites): boo
   return last !== undefined && last.lineage === roles.lineage && compareRoles(roles, last) >= 0;
 }
 
-/**
- * Whether the home of `roles` has had every version of this copy, which holds for a replica that has only followed,
- * until a forced failover. The home has then deleted those that it does not know, unless a restore went unnoticed.
- */
-export function isOnlyBehindUnder(roles: SiteRoles, own: BucketSites): boolean {
-  if (!haveSameEpoch(own, roles) || (own.dropped ?? own).lineage !== roles.lineage) return false;
-  if (own.isIncomplete === true || own.dropped !== undefined) return own.isOnlyBehind === true;
-  return own.home !== own.self && own.ticket === undefined;
-}
-
 function startOver(own: BucketSites, roles: SiteRoles): Transition {
   const { self, selfNumber, ticket, spentTicket } = own;
   const sites = { ...onlyRoles(roles), self, selfNumber, spentTicket: ticket ?? spentTicket, isIncomplete: true };
-  return { sites: { ...sites, isOnlyBehind: isOnlyBehindUnder(roles, own) || undefined }, startsOver: true };
+  return { sites, startsOver: true };
 }
 
 /**

@@ -1,0 +1,134 @@
+/**
+ * Copies the objects that were set aside to an empty prefix, for `copyset unreplicated --copy-to`. The data passes
+ * through this command: a copy within the store would be made by the target's home, which lacks the source.
+ */
+import { type CopyTurn, copyInOrder } from '../../base/checkpoints/copy-order.ts';
+import { systemClock } from '../../base/clock.ts';
+import { options as optionTable } from '../../base/config/options.ts';
+import { counted } from '../../base/counted.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { UnreplicatedWrite } from '../../clients/admin/unreplicated-service.ts';
+import { type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
+import { printBytes } from '../../clients/terminal/print.ts';
+import { copyVersion } from '../../clients/transfer/copy-version.ts';
+import { originOf, type SourceObject, type SourceVersion } from '../../clients/transfer/source.ts';
+import type { Connection } from '../../clients/transfer/transfer.ts';
+import { connectS3, type EndpointCall } from '../connect-s3.ts';
+import { toCommandError } from '../report-error.ts';
+import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
+import { contextOf, endsAll } from '../transfer/run-transfers.ts';
+import { TransferProgress } from '../transfer/transfer-progress.ts';
+import { currentObjects, openS3Source } from './s3-objects.ts';
+
+/** `from` selects writes by their bucket and the beginning of their keys. Each copy has its whole key below `to`. */
+type Ends = { readonly from: S3Location; readonly to: S3Location };
+
+/** Where the selected writes are held, and how many of them are not copied. */
+type Survey = Pick<UnreplicatedWrite, 'bucket' | 'heldIn'> & {
+  readonly deletes: number;
+  readonly olderVersions: number;
+};
+
+const settings = { parallel: optionTable.parallel.default, partBytes: optionTable.partBytes.default };
+
+/** Rejects before it writes if the prefix has an object. Resolves with `notMet` if an object was not copied. */
+export async function copySetAside(call: EndpointCall, context: CommandContext, ends: Ends): Promise<ExitCode> {
+  const { output } = context;
+  const { from } = ends;
+  const to = { ...ends.to, key: prefixBelow(ends.to.key) };
+  const progress = new TransferProgress(context, systemClock);
+  const writes = context
+    .connect(call.options.dir)
+    .handleUnreplicated({ bucket: from.bucket, prefix: from.key, action: 'list' });
+  const { bucket, heldIn, deletes, olderVersions } = await survey(writes, from, progress);
+  if (to.bucket === heldIn || (to.bucket === bucket && to.key === ''))
+    throw new CopysetError(
+      'request.invalid',
+      `the copies need a prefix of their own, such as s3://${bucket}/set-aside/`,
+    );
+  // Only this store has the writes, so an endpoint in the variables of the shell must not count.
+  const atStore = { ...call, origins: { ...call.origins, dir: '--dir' } };
+  const use = { maxConnections: 2 * settings.parallel + 8, userAgent: 'copyset-import' };
+  using client = await connectS3(atStore, context, use);
+  await requireEmpty(client, to);
+
+  const url = printS3Location(to);
+  output.note(`Copying to ${url}. If this is interrupted, nothing is lost: run it again with another prefix.`);
+  await copyObjects(client, { from: { ...from, bucket: heldIn }, to }, progress);
+  progress.clear();
+  const { copied, copiedBytes, failed } = progress.totals;
+  const state = failed === 0 ? 'done' : 'failed';
+  output.value({ state, to: url, copied, copiedBytes, failed, deletes, olderVersions }, () =>
+    [
+      `Copied ${counted(copied, 'object')} (${printBytes(copiedBytes)}) to ${url}.`,
+      ...(failed === 0 ? [] : [`${counted(failed, 'object')} failed. Objects with SSE-C cannot be copied.`]),
+      `Left out ${counted(deletes, 'delete')} and ${counted(olderVersions, 'older version')}.`,
+      "The copies have their bucket's defaults for encryption, object lock and ACLs.",
+      `All writes stay in s3://${heldIn} until you discard them.\n`,
+    ].join('\n'),
+  );
+  return failed === 0 ? exitCodes.ok : exitCodes.notMet;
+}
+
+/** Also tells `progress` what will be copied, which is the newest write of each key unless that is a delete. */
+async function survey(
+  writes: AsyncIterable<UnreplicatedWrite>,
+  from: S3Location,
+  progress: TransferProgress,
+): Promise<Survey> {
+  let last: UnreplicatedWrite | undefined;
+  let [deletes, olderVersions] = [0, 0];
+  for await (const write of writes) {
+    if (last !== undefined && last.heldIn !== write.heldIn) {
+      const holders = `s3://${last.heldIn} and s3://${write.heldIn}`;
+      throw new CopysetError('request.invalid', `the writes are in both ${holders}; name one of these buckets`);
+    }
+    if (write.isDelete) deletes += 1;
+    else if (write.key === last?.key) olderVersions += 1;
+    else progress.expect(write);
+    last = write;
+  }
+  if (last === undefined)
+    throw new CopysetError('not_found', `this site has set no writes to ${printS3Location(from)} aside`);
+  return { bucket: last.bucket, heldIn: last.heldIn, deletes, olderVersions };
+}
+
+/** A replica's listing can be out of date, so every write has a condition too, which the bucket's home checks. */
+async function requireEmpty(client: Connection, to: S3Location): Promise<void> {
+  for await (const _ of currentObjects(client, to.bucket, to.key))
+    throw new CopysetError(
+      'precondition_failed',
+      `${printS3Location(to)} is not empty, so nothing was copied. Name another prefix in --copy-to`,
+    );
+}
+
+/** The last file of a checkpoint is copied after the others, and only if they were all copied. */
+async function copyObjects(client: Connection, { from, to }: Ends, progress: TransferProgress): Promise<void> {
+  const source = openS3Source(client, { ...from, key: '' }, { versioning: 'never', hasMd5Etags: true });
+  const transfer = contextOf({ ...settings, stateDir: undefined }, client, progress);
+  const copy = async (object: SourceObject, turn: CopyTurn) => {
+    const [name, version] = [from.key + object.name, object.versions[0] as SourceVersion];
+    const target = { bucket: to.bucket, key: to.key + name };
+    const file = { from: source.urlOf(name), to: printS3Location(target), bytes: version.bytes };
+    try {
+      await turn.beforeWrite();
+      const origin = originOf(version, target);
+      const condition = { ifNoneMatch: '*' } as const;
+      const copied = await copyVersion({ source, name, version, target, origin, condition }, transfer);
+      progress.finish(file, { ...copied, bytes: version.bytes });
+      return 'written';
+    } catch (thrown) {
+      const error = toCommandError(thrown);
+      if (endsAll(error)) throw error;
+      progress.fail(file, error);
+      return 'failed';
+    }
+  };
+  await copyInOrder(currentObjects(client, from.bucket, from.key), {
+    layouts: await client.checkpointLayouts(to.bucket, to.key),
+    atOnce: settings.parallel,
+    describe: ({ name, versions }) => ({ key: to.key + from.key + name, modifiedAtMs: versions[0]?.modifiedAtMs }),
+    copy,
+    onDoubt: (text) => progress.note(text),
+  });
+}
