@@ -2,7 +2,6 @@
 
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import type { Missing } from '../test/api/s3/stock-clients/support/presence.ts';
 
 const wrongUse = 2;
 
@@ -65,10 +64,4 @@ export function optionsOrExit<T>(read: (args: readonly string[]) => T): T {
     console.error(`bench: ${(error as Error).message}`);
     return process.exit(wrongUse);
   }
-}
-
-/** Returns a tool that the benchmark needs. Throws if it could not be installed. */
-export function installed<T extends object>(tool: T | Missing): T {
-  if ('missing' in tool) throw new Error(tool.missing);
-  return tool;
 }

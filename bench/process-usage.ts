@@ -11,14 +11,6 @@ export async function usageOf(pid: number): Promise<Usage> {
   };
 }
 
-/** The CPU time so far of every thread of the process and its children, by the thread's id. */
-export async function cpuSecondsByThread(pid: number): Promise<Map<string, number>> {
-  const seconds = new Map<string, number>();
-  for (const each of await family(pid))
-    for (const id of await readdir(`/proc/${each}/task`)) seconds.set(id, (await threadCpuNs(each, id)) / 1e9);
-  return seconds;
-}
-
 export async function mainThreadSeconds(pid: number): Promise<number> {
   return (await threadCpuNs(pid, String(pid))) / 1e9;
 }

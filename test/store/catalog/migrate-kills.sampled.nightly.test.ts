@@ -32,7 +32,8 @@ test.skipIf(missing !== undefined)(`a catalog moves to PostgreSQL despite two ki
   const folder = await mkdtemp(join(tmpdir(), 'copyset-migrate-'));
   const directory = join(folder, 'store');
   const dir = ['--dir', directory];
-  const { url, stop } = await startLocalPostgres({ directory: join(folder, 'postgres') });
+  const postgres = await startLocalPostgres({ directory: join(folder, 'postgres'), settings: ['fsync=off'] });
+  const { url } = postgres;
   try {
     await using server = await startDev(directory, '--volumes', '1', '--replicas', '1');
     using client = new S3Client(server.ready);
@@ -53,7 +54,7 @@ test.skipIf(missing !== undefined)(`a catalog moves to PostgreSQL despite two ki
     const verified = await copyset('catalog', 'verify', ...dir, '--catalog', url);
     expect(verified).toMatchObject({ code: 0, err: '' });
   } finally {
-    await stop();
+    await postgres.stop();
     await rm(folder, { recursive: true, force: true });
   }
 });
