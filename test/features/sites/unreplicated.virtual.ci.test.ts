@@ -29,7 +29,7 @@ function run({ directory }: TestSite, ...args: string[]) {
   return runWithText(['unreplicated', ...args], { COPYSET_DIR: directory, AWS_ENDPOINT_URL: 'http://[::1]:1' }, true);
 }
 
-test('the old home copies its objects to an empty prefix of their bucket, and a deleted lock file stays away', async () => {
+test('the old home copies objects to an empty prefix of their bucket, and a deleted lock file stays away', async () => {
   await using sites = await startJoinedSites(['east', 'west'], { volumes: 1 });
   const { east, west } = sites;
   const put = (site: TestSite, Key: string, more = {}) =>
