@@ -929,7 +929,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A rejoin has set writes aside."
-          description: "Run `copyset unreplicated --restore`. Check what it skips before you discard that."
+          description: "Copy the objects to an empty prefix with `copyset unreplicated --copy-to`, and then discard the writes."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#replicationset_aside
 
       - alert: CopysetReplicationConflicts

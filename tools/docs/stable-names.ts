@@ -27,7 +27,8 @@ export function releasedNames(): Name[] {
 }
 
 export function currentNames(directory = root): Name[] {
-  const rows = (page: string) => rowsOf(readFileSync(`${directory}docs/reference/${page}.md`, 'utf8'));
+  const read = (page: string) => readFileSync(`${directory}docs/reference/${page}.md`, 'utf8');
+  const rows = (page: string) => rowsOf(read(page));
   const options = rows('options');
   const serverFlags = options.flatMap(([flag, , , server]) => (server ? wordsOf(flag) : []));
   const { results, schemas } = JSON.parse(readFileSync(directory + resultSchemasPath, 'utf8')) as {
@@ -51,9 +52,7 @@ export function currentNames(directory = root): Name[] {
     ...rows('errors').flatMap(([code, kind = '']) =>
       kind.includes(' ') ? [] : under(`error ${wordsOf(code).join()}`, [kind]),
     ),
-    ...rows('status-codes').flatMap(([code, severity = '']) =>
-      /^(problem|warning)$/.test(severity) ? under(`status code ${wordsOf(code).join()}`, ['exists']) : [],
-    ),
+    ...[...read('status-codes').matchAll(/^### `(.+)`$/gm)].map(([, code]): Name => [`status code ${code}`, 'exists']),
   ];
 }
 

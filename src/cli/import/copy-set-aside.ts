@@ -2,7 +2,7 @@
  * Copies the objects that were set aside to an empty prefix, for `copyset unreplicated --copy-to`. The data passes
  * through this command: a copy within the store would be made by the target's home, which lacks the source.
  */
-import { type CopyTurn, copyInOrder } from '../../base/checkpoints/copy-order.ts';
+import { type CopyPosition, copyInOrder } from '../../base/checkpoints/copy-order.ts';
 import { systemClock } from '../../base/clock.ts';
 import { options as optionTable } from '../../base/config/options.ts';
 import { counted } from '../../base/counted.ts';
@@ -106,12 +106,12 @@ async function requireEmpty(client: Connection, to: S3Location): Promise<void> {
 async function copyObjects(client: Connection, { from, to }: Ends, progress: TransferProgress): Promise<void> {
   const source = openS3Source(client, { ...from, key: '' }, { versioning: 'never', hasMd5Etags: true });
   const transfer = contextOf({ ...settings, stateDir: undefined }, client, progress);
-  const copy = async (object: SourceObject, turn: CopyTurn) => {
+  const copy = async (object: SourceObject, position: CopyPosition) => {
     const [name, version] = [from.key + object.name, object.versions[0] as SourceVersion];
     const target = { bucket: to.bucket, key: to.key + name };
     const file = { from: source.urlOf(name), to: printS3Location(target), bytes: version.bytes };
     try {
-      await turn.beforeWrite();
+      await position.beforeWrite();
       const origin = originOf(version, target);
       const condition = { ifNoneMatch: '*' } as const;
       const copied = await copyVersion({ source, name, version, target, origin, condition }, transfer);
