@@ -63,7 +63,7 @@ export async function copySetAside(call: EndpointCall, context: CommandContext, 
       `Copied ${counted(copied, 'object')} (${printBytes(copiedBytes)}) to ${url}.`,
       ...(failed === 0 ? [] : [`${counted(failed, 'object')} failed. Objects with SSE-C cannot be copied.`]),
       `Left out ${counted(deletes, 'delete')} and ${counted(olderVersions, 'older version')}.`,
-      "The copies have their bucket's defaults for encryption, object lock and ACLs.",
+      "The copies have their bucket's defaults for object lock and ACLs.",
       `All writes stay in s3://${heldIn} until you discard them.\n`,
     ].join('\n'),
   );
@@ -114,7 +114,10 @@ async function copyObjects(client: Connection, { from, to }: Ends, progress: Tra
       await position.beforeWrite();
       const origin = originOf(version, target);
       const condition = { ifNoneMatch: '*' } as const;
-      const copied = await copyVersion({ source, name, version, target, origin, condition }, transfer);
+      // The source is read decrypted, so the copy must ask for the same encryption.
+      const { encryption, kmsKeyId } = await client.head({ bucket: from.bucket, key: name });
+      const encryptedAs = { encryption, kmsKeyId };
+      const copied = await copyVersion({ source, name, version, target, origin, condition, encryptedAs }, transfer);
       progress.finish(file, { ...copied, bytes: version.bytes });
       return 'written';
     } catch (thrown) {

@@ -64,7 +64,11 @@ export type S3Condition = {
   /** Send `ifMatch` without quotes, which violates the standard but is what Ceph expects for writes. */
   readonly unquotedEtags?: boolean;
 };
-export type S3NewObject = { readonly headers?: S3ObjectHeaders; readonly tags?: S3Tags };
+/** Without `encryption`, the object gets the default of its bucket. */
+export type S3NewObject = Pick<S3ObjectInfo, 'encryption' | 'kmsKeyId'> & {
+  readonly headers?: S3ObjectHeaders;
+  readonly tags?: S3Tags;
+};
 export type S3PutOptions = CallOptions & S3Condition & S3NewObject & WithChecksum;
 
 /** Without `versionId`, a call applies to the current version. */
@@ -99,7 +103,9 @@ export type S3ObjectInfo = WithChecksum & {
   readonly headers: S3ObjectHeaders;
   readonly tagCount: number;
   /** The server-side encryption, such as `AES256` or `aws:kms`. The ETag of an encrypted object may not be its MD5. */
-  readonly encryption?: string;
+  readonly encryption?: string | undefined;
+  /** The key of the encryption `aws:kms`. */
+  readonly kmsKeyId?: string | undefined;
   /** Set if the response has a version id, which means that the bucket has or has had versioning. */
   readonly hasVersionId?: true;
   /** In a replicated bucket of Copyset: the sites that are known to have the version, and the number of all sites. */

@@ -39,6 +39,8 @@ export type VersionCopy = {
   readonly target: S3Path;
   readonly origin: Origin;
   readonly condition: S3Condition;
+  /** Without this, the copy is encrypted as the target bucket says. */
+  readonly encryptedAs?: Pick<S3NewObject, 'encryption' | 'kmsKeyId'>;
   /** A cache never reads the source twice just to store its checksum. */
   readonly isCache?: boolean;
   readonly onSecondRead?: (bytes: number) => void;
@@ -49,7 +51,7 @@ export type Copied = { readonly etag: string; readonly resumedBytes: number };
 export async function copyVersion(copy: VersionCopy, context: TransferContext): Promise<Copied> {
   const { source, name, version } = copy;
   const { checksum, ...described } = await source.describe(name, version);
-  const object = withOrigin(described, copy);
+  const object = { ...withOrigin(described, copy), ...copy.encryptedAs };
   const whole = checksum?.parts === undefined ? checksum : undefined;
   const needsOneRequest = whole !== undefined && !isCombinable(whole.kind) && version.bytes <= maxPutBytes;
   const parts = needsOneRequest ? undefined : ((await source.partsOf(name, version)) ?? chooseParts(version, context));

@@ -94,4 +94,5 @@ test('a copy takes the newest versions, goes on after a failure, and then leaves
   expect([code, JSON.parse(out.trim().split('\n').at(-1) ?? '')]).toMatchObject([3, summary]);
   expect(await keysIn(west.client(), Bucket)).toEqual(['aside/run/twice']);
   expect(String(await download(west.client(), Bucket, 'aside/run/twice'))).toBe('new');
+  expect((await west.client().headObject({ Bucket, Key: 'aside/run/twice' })).ServerSideEncryption).toBe('AES256');
 });

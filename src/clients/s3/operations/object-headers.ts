@@ -8,6 +8,8 @@ import type { HeaderPair } from '../sigv4/sign.ts';
 import type { S3Response } from '../wire/response.ts';
 
 const metadataPrefix = 'x-amz-meta-';
+const encryptionHeader = 'x-amz-server-side-encryption';
+const kmsKeyHeader = `${encryptionHeader}-aws-kms-key-id`;
 const headerNames = {
   contentType: 'content-type',
   contentEncoding: 'content-encoding',
@@ -29,10 +31,14 @@ export function headerPairs(headers: S3ObjectHeaders = {}): HeaderPair[] {
     .map(([name, text]) => [name, headerValue(name, text)]);
 }
 
-export function newObjectPairs({ headers, tags = {} }: S3NewObject): HeaderPair[] {
+export function newObjectPairs({ headers, tags = {}, encryption, kmsKeyId }: S3NewObject): HeaderPair[] {
   const encode = (text: string) => uriEncode(text, { keepSlash: false });
-  const pairs = Object.entries(tags).map((pair) => pair.map(encode).join('='));
-  return [...headerPairs(headers), ...(pairs.length === 0 ? [] : [['x-amz-tagging', pairs.join('&')] as const])];
+  const tagging = Object.entries(tags).map((pair) => pair.map(encode).join('='));
+  const pairs = headerPairs(headers);
+  if (tagging.length > 0) pairs.push(['x-amz-tagging', tagging.join('&')]);
+  if (encryption !== undefined) pairs.push([encryptionHeader, encryption]);
+  if (kmsKeyId !== undefined) pairs.push([kmsKeyHeader, kmsKeyId]);
+  return pairs;
 }
 
 export function conditionPairs({ ifMatch, ifNoneMatch, unquotedEtags = false }: S3Condition): HeaderPair[] {
@@ -52,7 +58,8 @@ function headerValue(name: string, text: string): string {
 
 /** Describes the whole object, even if the response has only a range of it. */
 export function objectInfo(response: S3Response): S3ObjectInfo {
-  const encryption = response.header('x-amz-server-side-encryption');
+  const encryption = response.header(encryptionHeader);
+  const kmsKeyId = response.header(kmsKeyHeader);
   const durableIn = response.header('x-copyset-durable-in')?.split(',');
   const totalBytes = /\/(\d+)$/.exec(response.header('content-range') ?? '')?.[1];
   return {
@@ -62,6 +69,7 @@ export function objectInfo(response: S3Response): S3ObjectInfo {
     headers: headersOf(response),
     tagCount: Number(response.header('x-amz-tagging-count') ?? 0),
     ...(encryption !== undefined && { encryption }),
+    ...(kmsKeyId !== undefined && { kmsKeyId }),
     ...(response.header('x-amz-version-id') !== undefined && { hasVersionId: true as const }),
     ...(durableIn !== undefined && { durableIn, siteCount: Number(response.header('x-copyset-site-count')) }),
   };
