@@ -15,7 +15,7 @@ import {
   layoutKey,
 } from './records/layout-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec, volumeKey } from './records/volume-entry.ts';
-import { absent, asRead, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
+import { absent, asRead, maxAttempts, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
 
 /** An upper bound for the number of placement classes, which no store reaches. */
 const maxClasses = 100;
@@ -85,16 +85,15 @@ function sameEpoch({ record }: Stored<ClassLayout>): Expectation {
 
 /** Removes a volume that no layout contains. Does nothing if it was removed before. */
 export async function removeVolumeEntry(kv: Kv, id: VolumeId, options: CallOptions = {}): Promise<void> {
-  const { layouts, volumes } = await readPlacement(kv, options);
-  const stored = volumes.find(({ record }) => record.id === id);
-  if (stored === undefined) return;
-  const copysets = layouts.flatMap(({ record }) => [...record.copysets, ...record.moving.values()]);
-  const isUsed = copysets.some((copyset) => copyset.includes(id));
-  const isRemoved =
-    !isUsed &&
-    (await kv.commit({ expect: [unchanged(stored), ...layouts.map(sameEpoch)], delete: [stored.key] }, options))
-      .committed;
-  // Another job may have removed the volume meanwhile.
-  if (isRemoved || (await readPlacement(kv, options)).volumes.every(({ record }) => record.id !== id)) return;
+  // A commit fails if any layout has a new epoch, which the end of another volume's move can cause.
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    const { layouts, volumes } = await readPlacement(kv, options);
+    const stored = volumes.find(({ record }) => record.id === id);
+    if (stored === undefined) return;
+    const copysets = layouts.flatMap(({ record }) => [...record.copysets, ...record.moving.values()]);
+    if (copysets.some((copyset) => copyset.includes(id))) break;
+    const expect = [unchanged(stored), ...layouts.map(sameEpoch)];
+    if ((await kv.commit({ expect, delete: [stored.key] }, options)).committed) return;
+  }
   throw new CopysetError('conflict', `Volume ${id} is still in use. Try again.`);
 }
