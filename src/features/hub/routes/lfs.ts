@@ -27,7 +27,7 @@ import {
   streamedBody,
   wrongContent,
 } from '../incoming.ts';
-import { findPlace } from '../part-places.ts';
+import { findPlace, placeMemoryBytes } from '../part-places.ts';
 import { jsonReply, longJsonReply } from '../replies.ts';
 import { checked, readJson } from '../request-body.ts';
 import type { HubCall, Route } from '../route.ts';
@@ -122,7 +122,9 @@ async function receivePart(call: HubCall): Promise<Reply> {
   const { file, upload, partBytes, count } = await findUpload(call);
   const number = checked(v.pipe(digits, v.minValue(1), v.maxValue(count)), call.params.part);
   const offset = (number - 1) * partBytes;
-  const place = await findPlace(call.bucket, upload, { offset, fileBytes: file.size });
+  const memory = call.holdBody(placeMemoryBytes);
+  const finding = findPlace(call.bucket, upload, { offset, fileBytes: file.size }, memory);
+  const place = await finding.finally(() => memory[Symbol.dispose]());
   const body = streamedBody(call.source, Math.min(partBytes, file.size - offset));
   const { etag } = await call.bucket.store.putPart(upload, number, body, { ...call.bucket.options, place });
   return jsonReply({}, { etag: `"${etag}"` });

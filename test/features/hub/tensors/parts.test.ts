@@ -4,6 +4,7 @@ import { seededRandom } from '../../../../src/base/random.ts';
 import { KiB, MiB } from '../../../../src/base/units.ts';
 import { bodyOf } from '../../../../src/features/hub/hub-bucket.ts';
 import { incomingKey, storeIncoming } from '../../../../src/features/hub/incoming.ts';
+import { findPlace } from '../../../../src/features/hub/part-places.ts';
 import { walkContent } from '../../../../src/store/object/content/manifest.ts';
 import { findObject } from '../../../../src/store/object/objects.ts';
 import { readAll } from '../../../support/bodies.ts';
@@ -66,6 +67,24 @@ test.each([
   const whole = [...(await hub.startsAfterPut(file))];
   const expected = isCut ? whole : [...whole.filter((at) => at < end), end + blockBytes, end + 2 * blockBytes];
   expect(await hub.startsOf(file)).toEqual(new Set([...expected, end]));
+});
+
+test('a later part reads only the header of the first one, and reserves the memory for that beforehand', async () => {
+  await using hub = await start();
+  const bytesReservedFor = async (file: Buffer) => {
+    const id = await hub.store.createUpload('bucket', 'file', { headers: { metadata: {} } });
+    const upload = { bucket: 'bucket', key: 'file', id };
+    await hub.store.putPart(upload, 1, bodyOf(file.subarray(0, partBytes)));
+    let reserved = 0;
+    const cover = async (bytes: number) => {
+      reserved = bytes;
+    };
+    await findPlace(bucketOf(hub.store), upload, { offset: partBytes, fileBytes: file.byteLength }, { cover });
+    return reserved;
+  };
+  const data = Buffer.alloc(2 * MiB);
+  expect(await bytesReservedFor(data)).toBeLessThan(100);
+  expect(await bytesReservedFor(safetensorsOf([{ name: 'a', data }], 'x'.repeat(500 * KiB)))).toBeGreaterThan(MiB);
 });
 
 test('a file whose header is malformed, too long or about another size gets ordinary blocks', async () => {
