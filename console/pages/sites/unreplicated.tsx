@@ -1,5 +1,5 @@
 /** The writes that a rejoin has set aside in this site. The section is hidden if there are none. */
-import { Code, Text } from '@mantine/core';
+import { Code, Stack, Text } from '@mantine/core';
 import { counted } from '../../../src/base/counted.ts';
 import type { UnreplicatedWrites } from '../../../src/clients/admin/replication-status.ts';
 import { UnreplicatedSums } from '../../../src/clients/terminal/describe-unreplicated.ts';
@@ -33,7 +33,12 @@ const columns: readonly Column<UnreplicatedWrites>[] = [
   { head: 'Waiting', cell: (row) => amountOf(row) },
   {
     head: 'To keep the objects',
-    cell: ({ bucket, copyTo }) => <Code>{sh`copyset unreplicated ${`s3://${bucket}`} --copy-to ${copyTo}`}</Code>,
+    cell: ({ bucket, newBucket }) => (
+      <Stack gap={4} align="start">
+        <Code>{sh`copyset bucket create ${newBucket}`}</Code>
+        <Code>{sh`copyset unreplicated ${`s3://${bucket}`} --copy-to ${`s3://${newBucket}/${bucket}/`}`}</Code>
+      </Stack>
+    ),
   },
   { head: 'Actions', isHeadHidden: true, right: true, cell: (row) => <DiscardButton {...row} /> },
 ];

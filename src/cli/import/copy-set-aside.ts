@@ -53,7 +53,8 @@ export async function copySetAside(call: EndpointCall, context: CommandContext, 
   await requireEmpty(client, to);
 
   const url = printS3Location(to);
-  output.note(`Copying to ${url}. If this is interrupted, nothing is lost: run it again with another prefix.`);
+  output.note(`Whoever may read ${url} can read the copies, whatever protects their original keys.`);
+  output.note('If this is interrupted, nothing is lost: run it again with another prefix.');
   await copyObjects(client, { from: { ...from, bucket: heldIn }, to }, progress);
   progress.clear();
   const { copied, copiedBytes, failed } = progress.totals;
@@ -98,7 +99,8 @@ async function requireEmpty(client: Connection, to: S3Location): Promise<void> {
   for await (const _ of currentObjects(client, to.bucket, to.key))
     throw new CopysetError(
       'precondition_failed',
-      `${printS3Location(to)} is not empty, so nothing was copied. Name another prefix in --copy-to`,
+      `${printS3Location(to)} is not empty, so nothing was copied. An earlier copy there may be incomplete, so do ` +
+        'not discard the writes yet. Name another prefix in --copy-to',
     );
 }
 

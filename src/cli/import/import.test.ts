@@ -379,6 +379,20 @@ test('a multipart object keeps its ETag and its parts, and continues with those 
   await expectEqual();
 });
 
+test('an object with an empty last part is copied, and so is one with more than 16 KiB of headers', async () => {
+  const upload = { ...at('large'), uploadId: await source.createUpload(at('large')) };
+  const bodies = [large, new Uint8Array(0)];
+  const parts = await Promise.all(
+    bodies.map(async (body, index) => ({ number: index + 1, etag: await source.uploadPart(upload, index + 1, body) })),
+  );
+  await source.completeUpload(upload, parts);
+  const long = 'x'.repeat(6 * KiB);
+  const headers = { contentType: long, cacheControl: long, contentDisposition: long };
+  await source.put(at('described'), utf8('text'), { headers });
+  expect(await importBucket()).toMatchObject({ code: 0, last: { copied: 2, failed: 0 } });
+  await expectEqual();
+});
+
 test('a multipart object without part 2 is copied', async () => {
   await putParts([1, 3, 4]);
   // Copyset numbers the parts of a complete object again, MinIO does not

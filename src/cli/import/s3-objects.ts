@@ -73,7 +73,7 @@ export function openS3Source(
     tagsOf,
     partsOf: (name, version) => partsOf(client, pathOf(name), version, optionOf(version)).catch(rethrow),
     read: async function* (name, version, range) {
-      if (version.bytes === 0) return;
+      if (range.from === range.to) return;
       const refusal = new AbortController();
       const options = { ...optionOf(version), ifMatch: version.etag, range, signal: refusal.signal };
       const { info, from, chunks } = await client.get(pathOf(name), options).catch(rethrow);

@@ -102,8 +102,11 @@ export type UnreplicatedWrites = {
   readonly versions: number;
   /** False if the bucket has more versions than were counted. */
   readonly isAll: boolean;
-  /** A prefix to suggest for `--copy-to`. It has the word BUCKET if this site no longer has the original bucket. */
-  readonly copyTo: string;
+  /**
+   * The name to suggest for a new bucket that takes the copies. In the original bucket, a policy that protects the
+   * original keys might not protect the copies.
+   */
+  readonly newBucket: string;
 };
 
 /** A read-only copy that the bucket's other sites have left behind. `home` is the last home that it knows of. */

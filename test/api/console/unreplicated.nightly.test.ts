@@ -25,7 +25,7 @@ describe.skipIf(noBrowser)(`unreplicated writes on the page Sites${needsBrowser}
     await using visit = await browser.open(east.admin, east.server.credentials, '/sites');
     const { page } = visit;
     const section = visit.section('Unreplicated writes');
-    await section.getByText('copyset unreplicated s3://runs.unreplicated --copy-to s3://runs/set-aside-').waitFor();
+    await section.getByText('copyset unreplicated s3://runs.unreplicated --copy-to s3://set-aside-').waitFor();
     await visit.review('sites-unreplicated');
     await section.getByRole('button', { name: 'Discard' }).click();
     await visit.confirm('Discard', 'runs.unreplicated');

@@ -38,8 +38,8 @@ export function permittedRemedies({ deployment, plan }: World, { code, commands,
   return (adopts ? [{ line: 'copyset backup create --adopt --force' }] : commands).filter(({ line }) => {
     if (!line.startsWith('copyset ') || /edge rm paris|target rm nas|[ /](?!PATH|NEW_PATH|DATE)[A-Z_]{3,}\b/.test(line))
       return false;
-    // The checks know only the objects that clients have written. A case of `unreplicated` covers this command.
-    if (line.includes('--copy-to')) return false;
+    // The checks know only the objects that clients have written. A case of `unreplicated` covers the copy.
+    if (line.includes('set-aside-')) return false;
     // More disks would hide a leak of space, and a forced command would excuse losses.
     if (plan.longMinutes !== undefined && (newDisk.test(line) || line.includes('--force'))) return false;
     if (query.test(line) && code !== 'replication.unverified') return false;

@@ -120,9 +120,7 @@ test('one command handles the outage of a site with ten buckets, and one its ret
   expect((await east.admin.listSites()).home).toBe('east');
   expect((await east.admin.listTargets()).map(({ name }) => name)).toEqual(['nas']);
 
-  await expect
-    .poll(() => advice(east), patiently)
-    .toEqual([expect.stringContaining('--copy-to s3://plain/set-aside-')]);
+  await expect.poll(() => advice(east), patiently).toEqual([expect.stringContaining('bucket create set-aside-')]);
   expect((await copyset(east, 'copyset unreplicated')).text).toContain('s3://plain/unreplicated');
   for (const flags of ['--copy-to s3://plain/set-aside/', '--discard --force'])
     expect(await copyset(east, `copyset unreplicated s3://plain ${flags}`)).toMatchObject({ code: 0 });

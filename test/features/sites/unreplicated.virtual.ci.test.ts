@@ -69,9 +69,12 @@ test('the old home copies objects to an empty prefix of their bucket, and a dele
   expect((await s3.getObjectTagging(copy)).TagSet).toEqual([{ Key: 'a', Value: 'b' }]);
   expect((await s3.getBucketVersioning({ Bucket })).Status).toBeUndefined();
 
-  await followAdvice('replication.set_aside', east.directory, { choose: ['--copy-to', '--discard'] });
-  expect((await keysIn(s3, Bucket)).filter((key) => key?.startsWith('set-aside-'))).toHaveLength(3);
-  expect((await east.client().listBuckets({})).Buckets?.map(({ Name }) => Name)).toEqual([Bucket]);
+  // The advice names a new bucket, because the policy of the original one may not protect other keys.
+  await followAdvice('replication.set_aside', east.directory, { choose: ['create', '--copy-to', '--discard'] });
+  const buckets = (await east.client().listBuckets({})).Buckets?.map(({ Name = '' }) => Name) ?? [];
+  expect(buckets).toEqual([Bucket, expect.stringMatching(/^set-aside-/)]);
+  expect(await keysIn(east.client(), buckets[1] ?? '')).toHaveLength(3);
+  expect(await keysIn(s3, Bucket)).toHaveLength(5);
 });
 
 test('a copy takes the newest versions, goes on after a failure, and then leaves a checkpoint incomplete', async () => {

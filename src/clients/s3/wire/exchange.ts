@@ -61,13 +61,16 @@ export async function exchange(
   }
 }
 
+/** A store returns all the headers that an upload has sent, which can exceed Node's limit of 16 KiB. */
+const maxHeaderSize = 64 * 1024;
+
 function start(outgoing: OutgoingRequest, { agent }: Transport): ClientRequest {
   const { isSecure, host, port, method, target, bytes } = outgoing;
   const headers: Record<string, string> = Object.fromEntries(outgoing.headers);
   if (bytes > 0 || method === 'PUT' || method === 'POST') headers['content-length'] = String(bytes);
   if (bytes >= expectContinueFromBytes) headers.expect = '100-continue';
   const open = isSecure ? secureRequest : http.request;
-  const request = open({ host, port, method, path: target, headers, agent, setHost: false });
+  const request = open({ host, port, method, path: target, headers, agent, setHost: false, maxHeaderSize });
   // `awaitResponse` reports errors before the response. Later errors show up as an incomplete response body.
   request.on('error', () => undefined);
   return request;

@@ -17,7 +17,6 @@ import type { KeptVersions } from '../../../clients/admin/undo-service.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
-import { findOriginal } from '../protocol/holding-buckets.ts';
 import { type ConflictCounter, conflictWarnings } from './conflicts.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
@@ -106,14 +105,12 @@ export function withoutContact(replication: readonly BucketReplicationStatus[], 
 /** Only a rejoin creates buckets that are reserved for the root key. */
 async function findUnreplicated(kv: Kv, buckets: readonly BucketRecord[], options: CallOptions) {
   const found: UnreplicatedWrites[] = [];
-  for (const holder of buckets.filter(({ isRootOnly }) => isRootOnly === true)) {
-    const { id, name } = holder;
+  for (const { id, name, createdAtMs } of buckets.filter(({ isRootOnly }) => isRootOnly === true)) {
     const { entries, more } = await kv.range({ ...versionsIn(id), limit: maxCounted }, options);
     if (entries.length === 0) continue;
-    // The time in the prefix keeps it apart from the copies that were made after an earlier failover.
-    const time = new Date(holder.createdAtMs).toISOString().slice(0, 19).replaceAll(':', '');
-    const copyTo = `s3://${findOriginal(holder, buckets)?.name ?? 'BUCKET'}/set-aside-${time}Z/`;
-    found.push({ bucket: name, versions: entries.length, isAll: !more, copyTo });
+    // The time keeps these copies apart from those of an earlier failover.
+    const time = new Date(createdAtMs).toISOString().slice(0, 19).replaceAll(':', '').replace('T', '-');
+    found.push({ bucket: name, versions: entries.length, isAll: !more, newBucket: `set-aside-${time}` });
   }
   return found;
 }

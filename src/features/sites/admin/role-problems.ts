@@ -144,7 +144,9 @@ export function describeUnreplicated(all: readonly UnreplicatedWrites[]): Issue[
     `This site has set ${all.every(({ isAll }) => isAll) ? '' : 'more than '}${count} aside in ${where}, because the ` +
     `home did not have them. ${show('copyset unreplicated')} lists them. ` +
     `${all.length === 1 ? 'To keep the objects' : 'To begin with the first bucket'}, run ` +
-    `${offer(`${command} --copy-to ${first.copyTo}`)}. Then delete the writes for good with ` +
+    `${offer(`copyset bucket create ${first.newBucket}`)} and ` +
+    `${offer(`${command} --copy-to s3://${first.newBucket}/${first.bucket}/`)}. ` +
+    'When that has succeeded, delete the writes for good with ' +
     `${offer(`${command} --discard --force`)}.`;
   return [issue('replication.set_aside', { buckets }, text)];
 }

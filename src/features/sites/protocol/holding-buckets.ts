@@ -75,7 +75,7 @@ export async function findHoldings(kv: Kv, name: string | undefined, options: Ca
  * Returns the bucket to which a holder belongs, if exactly one fits. Two can fit a holder from a backup, because a
  * bucket can be named to match the digest of another.
  */
-export function findOriginal(holder: BucketRecord, buckets: readonly BucketRecord[]) {
+function findOriginal(holder: BucketRecord, buckets: readonly BucketRecord[]) {
   const found = buckets.filter((bucket) => isHolderOf(holder, bucket));
   return found.length === 1 ? found[0] : undefined;
 }
