@@ -125,6 +125,41 @@ tests:
           - { labels: '{alertname="CopysetReplicationHomeUnreachable", site="b"}', value: 1 }
           - { labels: '{alertname="CopysetSiteUnreachable", site="c"}', value: 1 }
 
+  - name: one cut link does not excuse a repair that is stuck
+    interval: 1m
+    input_series:
+      - { series: 'copyset_under_replicated_blocks{job="copyset"}', values: "50x120" }
+      - { series: 'copyset_issue{job="copyset", code="node.unreachable", node="gateway"}', values: "1x120" }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="CopysetRepairStuck", alertstate="firing"})
+        eval_time: 100m
+        exp_samples: [{ labels: "{}", value: 1 }]
+
+  - name: a dead disk causes an alert before and after the store gives it up
+    interval: 1m
+    input_series:
+      - { series: 'copyset_issue{job="copyset", code="volume.offline", volume="v1"}', values: "1x9 stale" }
+      - { series: 'copyset_issue{job="copyset", code="volume.lost", volume="v1"}', values: "_x10 1x20" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{ labels: '{alertname="CopysetVolumeOffline"}', value: 1 }]
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{ labels: '{alertname="CopysetVolumeLost"}', value: 1 }]
+
+  - name: members of etcd and pinned data that stay missing
+    interval: 1m
+    input_series:
+      - { series: 'copyset_catalog_missing_voters{job="copyset"}', values: "2x120" }
+      - { series: 'copyset_edge_pinned_missing_bytes{job="copyset", edge="paris"}', values: "1000x120" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 100m
+        exp_samples:
+          - { labels: '{alertname="CopysetTooFewCatalogMembers"}', value: 1 }
+          - { labels: '{alertname="CopysetEdgePinsIncomplete"}', value: 1 }
+
   - name: what all nodes report causes one alert
     interval: 1m
     input_series:

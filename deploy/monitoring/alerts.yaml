@@ -60,12 +60,28 @@ groups:
         expr: >-
           max by (job) (copyset_under_replicated_blocks) > 0
           and min by (job) (delta(copyset_under_replicated_blocks[30m])) >= 0
-          unless on (job) copyset_issue{code=~"node.(down|unreachable|left_out)"}
+          unless on (job) copyset_issue{code=~"node.(down|left_out)"}
         for: 45m
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} blocks have too few copies, and the number does not fall"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetrepairstuck
+
+      - alert: CopysetTooFewCatalogMembers
+        expr: max by (job) (copyset_catalog_missing_voters) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The etcd of {{ $labels.job }} has fewer members than its nodes allow"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysettoofewcatalogmembers
+
+      - alert: CopysetEdgePinsIncomplete
+        expr: max by (edge) (copyset_edge_pinned_missing_bytes) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "Edge {{ $labels.edge }} lacks {{ $value | humanize1024 }}B of its pinned objects"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetedgepinsincomplete
 
       - alert: CopysetVolumeNearlyFull
         expr: min by (job, volume) (copyset_volume_free_bytes / copyset_volume_capacity_bytes) < 0.05
@@ -259,7 +275,7 @@ groups:
 
       - alert: CopysetVolumeOffline
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="volume.offline"}) > 0
-        for: 15m
+        for: 5m
         labels: { severity: warning }
         annotations:
           summary: "A volume is missing, does not answer, or takes no writes."
@@ -277,7 +293,7 @@ groups:
 
       - alert: CopysetVolumeLost
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="volume.lost"}) > 0
-        for: 15m
+        for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The store has given up a volume."
@@ -762,7 +778,7 @@ groups:
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#backuprestore_unfinished
 
       - alert: CopysetSiteUnreachable
-        expr: max by (code, job, site) (copyset_issue{code="site.unreachable"}) > 0 unless on (job, site) copyset_issue{code=~"replication.home_unreachable|replication.standby_unreachable"}
+        expr: max by (code, job, site) (copyset_issue{code="site.unreachable"}) > 0 unless on (job, site) copyset_issue{code=~"replication.home_unreachable|replication.standby_unreachable|replication.standby_not_ready"}
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -771,7 +787,7 @@ groups:
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#siteunreachable
 
       - alert: CopysetSiteHomeUnreachable
-        expr: max by (code, job, site) (copyset_issue{code="site.home_unreachable"}) > 0 unless on (job, site) copyset_issue{code=~"replication.home_unreachable|replication.standby_unreachable"}
+        expr: max by (code, job, site) (copyset_issue{code="site.home_unreachable"}) > 0 unless on (job, site) copyset_issue{code=~"replication.home_unreachable|replication.standby_unreachable|replication.standby_not_ready"}
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -52,7 +52,11 @@ const problem = row('problem');
 const warning = row('warning');
 
 /** A node that does not read the whole status knows that a site is silent, but not which roles that site has. */
-const outagesOfRoles = ['replication.home_unreachable', 'replication.standby_unreachable'];
+const outagesOfRoles = [
+  'replication.home_unreachable',
+  'replication.standby_unreachable',
+  'replication.standby_not_ready',
+];
 
 export const issueCodes = {
   'data.lost': problem(
@@ -94,13 +98,14 @@ export const issueCodes = {
   'volume.offline': problem(
     'A volume is missing, does not answer, or takes no writes.',
     'Reconnect it. If its node has new disks, run `copyset node replace`.',
-    { see: 'replace-a-disk.md' },
+    { after: '5m', see: 'replace-a-disk.md' },
   ),
   'volume.full': problem('A volume accepts no more data.', 'Free space on its disk, or add volumes.', {
     after: '5m',
     see: 'replace-a-disk.md#add-a-disk',
   }),
   'volume.lost': problem('The store has given up a volume.', 'Run `copyset volume replace` or `volume forget`.', {
+    after: '1m',
     see: 'replace-a-disk.md',
   }),
   'volume.withheld': problem(

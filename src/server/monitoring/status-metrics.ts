@@ -181,6 +181,10 @@ function defineStore(gauge: StatusGauge): void {
   gauge('copyset_catalog_quota_bytes', 'Size at which etcd accepts only deletes.', ({ catalog: { space } }) =>
     space === undefined ? [] : [{ value: space.quotaBytes }],
   );
+  gauge('copyset_catalog_missing_voters', 'Voting members that the etcd of the site still lacks.', ({ database }) => {
+    const managed = database?.managed;
+    return managed === undefined ? [] : [{ value: Math.max(0, managed.wantedVoters - managed.voters) }];
+  });
   gauge('copyset_catalog_copy_age_seconds', 'Age of the copy of the catalog in a volume.', (status) =>
     (status.catalogCopies ?? []).map(({ volume, ageMs }) => ({ value: ageMs / 1000, labels: { volume } })),
   );

@@ -34,7 +34,9 @@ const queries = dashboard.panels.flatMap(({ targets }) => targets.map(({ expr })
 const siteMetrics = [
   'copyset_node_up',
   'copyset_survivable_node_failures',
+  'copyset_catalog_missing_voters',
   'copyset_edge_members',
+  'copyset_edge_pinned_missing_bytes',
   'copyset_edge_read_bytes',
   'copyset_edge_sent_bytes_total',
   'copyset_edge_used_bytes',

@@ -21,3 +21,15 @@ test('a restored site advises no failback while another of its buckets still nee
   expect(codesAtEast('restored')).toEqual([]);
   expect(codesAtEast(undefined)).toEqual(['site.failed_over']);
 });
+
+test('a site that is down after a failover gets the code of the buckets that it leaves unprotected', () => {
+  const sites = [
+    { name: 'east', state: 'unreachable' },
+    { name: 'west', state: 'this-site' },
+  ];
+  const group = { self: 'west', home: 'east', sites } as unknown as GroupStatus;
+  const roles = { home: 'west', sites: ['east', 'west'], standby: { site: 'east', state: 'behind' } } as const;
+  const rest = { links: [], epoch: 2, readsLatest: false, failsOverAutomatically: true, issues: [] };
+  const { issues } = judgeOutages({ group, replication: [{ bucket: 'runs', ...roles, ...rest }], attachments: [] });
+  expect(issues.map(({ code }) => code)).toEqual(['replication.standby_not_ready']);
+});

@@ -108,6 +108,7 @@ function describeOutage(site: string, facts: OutageFacts): Issue {
   const codes: readonly (readonly [boolean, IssueCode])[] = [
     [homed.length > 0, 'replication.home_unreachable'],
     [blocked.length > 0, 'replication.standby_unreachable'],
+    [unprotected.length > 0, 'replication.standby_not_ready'],
     [isGroupHome, 'site.home_unreachable'],
   ];
   const buckets = bucketsOf([...homed, ...blocked, ...undecided, ...unreadable, ...unprotected]);
