@@ -386,8 +386,8 @@ test('an object with an empty last part is copied, and so is one with more than 
     bodies.map(async (body, index) => ({ number: index + 1, etag: await source.uploadPart(upload, index + 1, body) })),
   );
   await source.completeUpload(upload, parts);
-  const long = 'x'.repeat(6 * KiB);
-  const headers = { contentType: long, cacheControl: long, contentDisposition: long };
+  const long = 'x'.repeat(4 * KiB);
+  const headers = { contentType: long, cacheControl: long, contentDisposition: long, contentLanguage: long };
   await source.put(at('described'), utf8('text'), { headers });
   expect(await importBucket()).toMatchObject({ code: 0, last: { copied: 2, failed: 0 } });
   await expectEqual();
