@@ -36,6 +36,7 @@ tests:
     interval: 1m
     input_series:
       - { series: 'up{job="copyset", instance="c"}', values: "1x5 0x120" }
+      - { series: 'copyset_node_up{job="copyset", instance="a", node="c"}', values: "1x5 0x120" }
       - { series: 'copyset_ready{job="copyset", instance="a"}', values: "1x120" }
       - { series: 'copyset_issue{job="copyset", instance="a", code="node.down", node="c"}', values: "_x5 1x120" }
       - { series: 'copyset_issue{job="copyset", instance="b", code="node.down", node="c"}', values: "_x5 1x120" }
@@ -100,6 +101,7 @@ tests:
     input_series:
       - { series: 'copyset_issue{job="copyset", instance="a", code="node.down", node="b"}', values: "0x30" }
       - { series: 'up{job="copyset", instance="b"}', values: "0x30" }
+      - { series: 'copyset_node_up{job="copyset", instance="a", node="b"}', values: "0x30" }
       - { series: 'copyset_ready{job="copyset", instance="a"}', values: "1x30" }
       - { series: 'copyset_issue{job="copyset-2", instance="a", code="node.down", node="b"}', values: "0x30" }
       - { series: 'up{job="copyset-2", instance="b"}', values: "0x30" }
@@ -124,6 +126,20 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetReplicationHomeUnreachable", site="b"}', value: 1 }
           - { labels: '{alertname="CopysetSiteUnreachable", site="c"}', value: 1 }
+
+  - name: a node in a crash loop causes an alert, and so does one without disks that cannot start
+    interval: 1m
+    input_series:
+      - { series: 'copyset_node_up{job="copyset", node="c"}', values: "0x32" }
+      - { series: 'copyset_node_up{job="copyset", node="gateway"}', values: "0x32" }
+      - series: 'copyset_issue{job="copyset", code="node.down", node="c"}'
+        values: "1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale"
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="CopysetNodeNotStarting", node="c"}', value: 1 }
+          - { labels: '{alertname="CopysetNodeNotStarting", node="gateway"}', value: 1 }
 
   - name: one cut link does not excuse a repair that is stuck
     interval: 1m

@@ -21,6 +21,19 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetserverdown
 
+      # In a crash loop, the codes of a node change too often for their alerts. A node without disks has no code.
+      - alert: CopysetNodeNotStarting
+        expr: >-
+          avg by (job, node) (copyset_node_up) <= 0.5
+          unless on (job, node) copyset_issue{code="node.down"} == 0
+          unless on (job, node) ALERTS{alertname=~"CopysetNode(Down|Lost|LeftOut)", alertstate="firing"}
+          unless on (job) ALERTS{alertname=~"Copyset(NodeUnreachable|ServerDown)", alertstate="firing"}
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.node }} keeps crashing, or does not finish its start"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetnodenotstarting
+
       - alert: CopysetStatusUnreadable
         expr: sum by (job) (increase(copyset_scrape_failures_total[5m])) > 0
         for: 10m
@@ -909,7 +922,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The standby may lack acknowledged writes."
-          description: "Let it catch up, or choose another one with `copyset bucket replicate --standby`."
+          description: "If its site is down, do what `copyset status` advises. Otherwise let it catch up, or choose another standby."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#replicationstandby_not_ready
 
       - alert: CopysetReplicationDropped

@@ -403,7 +403,7 @@ export const issueCodes = {
   ),
   'replication.standby_not_ready': problem(
     'The standby may lack acknowledged writes.',
-    'Let it catch up, or choose another one with `copyset bucket replicate --standby`.',
+    'If its site is down, do what `copyset status` advises. Otherwise let it catch up, or choose another standby.',
     { alert: 'critical', after: '2m', see: 'failover.md#a-synchronous-standby' },
   ),
   'replication.dropped': problem(
