@@ -22,6 +22,7 @@ export type LargeFile = { readonly sha256: string; readonly size: number };
 
 /** Larger files are stored in parts, because the store limits the size and the duration of one write. */
 const defaultPartBytes = 1024 * MiB;
+export const maxFileBytes = 10_000 * defaultPartBytes;
 
 export function incomingKey(place: RepositoryPlace, sha256: string): string {
   return incomingPrefix(place) + sha256;
@@ -105,7 +106,7 @@ function verified(source: ByteSource, file: LargeFile, onReceived?: () => void):
   };
 }
 
-export function wrongContent({ sha256, size }: LargeFile): CopysetError {
+function wrongContent({ sha256, size }: LargeFile): CopysetError {
   const problem = `The uploaded file does not have the announced size of ${size} bytes and SHA-256 ${sha256}`;
   return hubError('BadRequest', `${problem}. Upload it again, and do not change it meanwhile`);
 }

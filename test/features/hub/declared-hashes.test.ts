@@ -5,7 +5,6 @@ import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import { afterAll, expect, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
 import { commitKey, hubEndpoint, repositoryKey, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
-import { incomingKey } from '../../../src/features/hub/incoming.ts';
 import { signForm, submit } from '../../api/s3/forms/forms.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { Reader, startUpstream } from './mirror-setup.ts';
@@ -117,16 +116,6 @@ test('an upload that the store cannot decrypt loses its declared hash, so that n
   const { ETag } = await writer.uploadPart({ ...object, ...secret, UploadId, PartNumber: 1, Body: 'evil weights' });
   await writer.completeMultipartUpload({ ...object, UploadId, MultipartUpload: { Parts: [{ PartNumber: 1, ETag }] } });
   expect((await writer.headObject({ ...object, ...secret })).Metadata).toEqual({ other: 'kept' });
-});
-
-test('an S3 client cannot complete an upload of Git LFS with other bytes', async () => {
-  const content = Buffer.alloc(16 * MiB + 1);
-  const { href = '' } = (await hub.actionsFor(content, ['multipart']))?.upload ?? {};
-  const UploadId = new URL(href).pathname.split('/').at(-1);
-  const upload = { Bucket, Key: incomingKey(model, hash('sha256', content)), UploadId };
-  const { ETag } = await writer.uploadPart({ ...upload, PartNumber: 1, Body: 'evil' });
-  const MultipartUpload = { Parts: [{ PartNumber: 1, ETag }] };
-  await expect(writer.completeMultipartUpload({ ...upload, MultipartUpload })).rejects.toThrow('hub-hash');
 });
 
 test('the ACL public-read-write allows no client to change a repository', async () => {

@@ -100,7 +100,7 @@ for (const [name, find] of Object.entries({ huggingface_hub: hubClient, 'hugging
     test('the library commits, and changes branches and tags', () => runProgram(tool, library));
     test('hf upload works with default settings', () => runProgram(tool, uploadModel + uploadDataSet));
     test('hf upload works without Xet', async () => {
-      expect(await runProgram(tool, uploadModel, { HF_HUB_DISABLE_XET: '1' })).toContain('HubLfsComplete');
+      expect(await runProgram(tool, uploadModel, { HF_HUB_DISABLE_XET: '1' })).toContain('HubLfsUpload');
     });
     test('a folder with hundreds of files is uploaded', () => runProgram(tool, manyFiles), 300_000);
   });

@@ -111,22 +111,6 @@ test('a large file is stored only with the right hash, and is not sent twice', a
   expect((await hub.read())?.files).toEqual({ copy: 'right' });
 });
 
-test('the parts of a large file become an object only if its hash is right', async () => {
-  await using hub = await startWithModel();
-  await hub.store.changeBucket('bucket', { encryption: { kind: 'sse-s3' } });
-  const content = randomBytes(16 * MiB + 3);
-  const send = async (last: Uint8Array) => {
-    const { href = '', header = {} } = (await hub.actionsFor(content, ['multipart']))?.upload ?? {};
-    await fetch(header[1] ?? '', { method: 'PUT', body: content.subarray(0, Number(header.chunk_size)) });
-    const complete = async () => (await fetch(href, { method: 'POST', body: '{}' })).status;
-    expect(await complete()).toBe(400);
-    await fetch(header[2] ?? '', { method: 'PUT', body: last });
-    return [await complete(), await complete(), await leftoversIn(hub.store)];
-  };
-  expect(await send(content.subarray(-3).map((byte) => ~byte))).toEqual([400, 404, []]);
-  expect(await send(content.subarray(-3))).toEqual([200, 200, [incomingKey(model, pointerOf(content).oid)]]);
-});
-
 test('a file that is too large for one write is stored in parts', async () => {
   await using hub = await startWithModel();
   const content = randomBytes(50_000);

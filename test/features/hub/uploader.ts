@@ -29,7 +29,7 @@ export function pointerOf(content: string | Uint8Array) {
   return { oid: hash('sha256', content), size: Buffer.byteLength(content) };
 }
 
-export type Actions = { readonly upload: { readonly href: string; readonly header?: Record<string, string> } };
+export type Actions = { readonly upload: { readonly href: string } };
 
 /** The fields that the tests read from any reply. */
 type ReplyFields = {

@@ -6,7 +6,7 @@ import { GiB, KiB, MiB } from '../../../src/base/units.ts';
 import { maxFiles } from '../../../src/clients/hub/format/documents.ts';
 import { type RepositoryType, repositoryKey } from '../../../src/clients/hub/format/layout.ts';
 import { findRoute } from '../../../src/features/hub/routes.ts';
-import { type Actions, type Line, lines, pointerOf } from '../../features/hub/uploader.ts';
+import { type Line, lines, pointerOf } from '../../features/hub/uploader.ts';
 import { fileOf, shardOf, xorbOf } from '../../features/hub/xet/messages.ts';
 import { askMany, pageEntries, times } from '../../support/costly/inputs.ts';
 import { maxDataBytes } from '../../support/costly/tenant.ts';
@@ -169,26 +169,15 @@ const changeCases = [
 ];
 
 const lfsFile = `${repository}/lfs/:sha256/:size`;
-const lfsPartBytes = 16 * MiB;
-const largestLfsPartBytes = 4096 * MiB;
 
 function lfsBatch(objects: readonly object[]) {
   return { operation: 'upload', transfers: ['multipart'], objects };
 }
 
-async function beginLfs(world: World) {
+function largestLfsFile() {
   const body = randomBytes(maxDataBytes);
   const pointer = pointerOf(body);
-  const reply = await askHub(
-    world,
-    'POST',
-    '/team/largest.git/info/lfs/objects/batch',
-    JSON.stringify(lfsBatch([pointer])),
-  );
-  const { objects } = JSON.parse(reply) as { objects: [{ actions: Actions }] };
-  const path = new URL(objects[0].actions.upload.href).pathname;
-  const params = { sha256: pointer.oid, size: String(pointer.size), upload: path.split('/').at(-1) ?? '', part: '1' };
-  return { path, params, body };
+  return { params: { sha256: pointer.oid, size: String(pointer.size) }, body };
 }
 
 const xetSession = '/xet/write/:type/:name/:session';
@@ -211,33 +200,20 @@ async function largestShard(world: World): Promise<Details> {
 
 /** Each link of the reply repeats the host. */
 function largestBatch(hostLength: number): Details {
-  const objects = times(pageEntries, (at) => ({ oid: `${at}`.padStart(64, 'e'), size: 30 * largestLfsPartBytes }));
+  const objects = times(pageEntries, (at) => ({ oid: `${at}`.padStart(64, 'e'), size: 2 ** 40 }));
   return { ...largestJson(lfsBatch(objects)), headers: { host: 'h'.repeat(hostLength) } };
 }
 
 const postBatch = 'POST /:repo.git/info/lfs/objects/batch';
 
 const uploadCases = [
-  hubCase(postBatch, () => ({ ...largestBatch(260), contains: ['?token=', 30 * pageEntries] })),
+  hubCase(postBatch, () => ({ ...largestBatch(260), contains: ['?token=', pageEntries] })),
   hubCase(
     postBatch,
     () => ({ ...largestBatch(4000), status: 400, contains: ['Host header', 1] }),
     'with a longer host',
   ),
-  hubCase(`PUT ${lfsFile}`, beginLfs),
-  hubCase(`PUT ${lfsFile}/:upload/:part`, async (world) => ({
-    ...(await beginLfs(world)),
-    body: randomBytes(lfsPartBytes),
-  })),
-  hubCase(`POST ${lfsFile}/:upload`, async (world) => {
-    const { path, params, body } = await beginLfs(world);
-    await askMany(world.tenant, maxDataBytes / lfsPartBytes, (at) => ({
-      method: 'PUT',
-      path: `${path}/${at + 1}`,
-      body: body.subarray(at * lfsPartBytes, (at + 1) * lfsPartBytes),
-    }));
-    return { params, ...largestJson({}) };
-  }),
+  hubCase(`PUT ${lfsFile}`, largestLfsFile),
   hubCase(`GET ${repository}/xet-write-token/:revision`),
   hubCase(`POST ${xetSession}/v1/xorbs/default/:hash`, beginXet),
   hubCase(`POST ${xetSession}/v1/shards`, largestShard),

@@ -4,7 +4,6 @@ import { seededRandom } from '../../../../src/base/random.ts';
 import { KiB, MiB } from '../../../../src/base/units.ts';
 import { bodyOf } from '../../../../src/features/hub/hub-bucket.ts';
 import { incomingKey, storeIncoming } from '../../../../src/features/hub/incoming.ts';
-import { findPlace } from '../../../../src/features/hub/part-places.ts';
 import { walkContent } from '../../../../src/store/object/content/manifest.ts';
 import { findObject } from '../../../../src/store/object/objects.ts';
 import { readAll } from '../../../support/bodies.ts';
@@ -53,38 +52,13 @@ test('a file that the hub stores in parts has the blocks of a single PUT, divide
   expect(await hub.startsAfterParts(file)).toEqual(whole.union(new Set([partBytes, 2 * partBytes])));
 });
 
-test.each([
-  { order: [1, 2], isCut: true },
-  { order: [2, 1], isCut: false },
-])('a Git LFS part is cut if the first one is stored: $order', async ({ order, isCut }) => {
+test('a Git LFS client that offers to send parts must send the whole file, which is cut like a PUT', async () => {
   await using hub = await start();
   const file = modelOf(5.5 * MiB);
-  const { href = '', header = {} } = (await hub.actionsFor(file, ['multipart']))?.upload ?? {};
-  const end = Number(header.chunk_size);
-  for (const number of order)
-    await fetch(header[number] ?? '', { method: 'PUT', body: file.subarray((number - 1) * end, number * end) });
-  expect((await fetch(href, { method: 'POST', body: '{}' })).status).toBe(200);
-  const whole = [...(await hub.startsAfterPut(file))];
-  const expected = isCut ? whole : [...whole.filter((at) => at < end), end + blockBytes, end + 2 * blockBytes];
-  expect(await hub.startsOf(file)).toEqual(new Set([...expected, end]));
-});
-
-test('a later part reads only the header of the first one, and reserves the memory for that beforehand', async () => {
-  await using hub = await start();
-  const bytesReservedFor = async (file: Buffer) => {
-    const id = await hub.store.createUpload('bucket', 'file', { headers: { metadata: {} } });
-    const upload = { bucket: 'bucket', key: 'file', id };
-    await hub.store.putPart(upload, 1, bodyOf(file.subarray(0, partBytes)));
-    let reserved = 0;
-    const cover = async (bytes: number) => {
-      reserved = bytes;
-    };
-    await findPlace(bucketOf(hub.store), upload, { offset: partBytes, fileBytes: file.byteLength }, { cover });
-    return reserved;
-  };
-  const data = Buffer.alloc(2 * MiB);
-  expect(await bytesReservedFor(data)).toBeLessThan(100);
-  expect(await bytesReservedFor(safetensorsOf([{ name: 'a', data }], 'x'.repeat(500 * KiB)))).toBeGreaterThan(MiB);
+  const upload = (await hub.actionsFor(file, ['basic', 'multipart']))?.upload;
+  expect(upload).toEqual({ href: expect.any(String) });
+  expect((await fetch(upload?.href ?? '', { method: 'PUT', body: file })).status).toBe(200);
+  expect(await hub.startsOf(file)).toEqual(await hub.startsAfterPut(file));
 });
 
 test('a file whose header is malformed, too long or about another size gets ordinary blocks', async () => {

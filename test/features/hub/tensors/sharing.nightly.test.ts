@@ -127,8 +127,7 @@ await describePython('hf', hubClient, (tool) => {
       ];
       for (const total of ['stored', 'sent'] as const) {
         expect((second[total] - first[total]) / changedBytes, total).toBeCloseTo(1, 1);
-        // Over Git LFS, the end of the first part divides a tensor at another place.
-        expect(third[total] - second[total], total).toBeLessThan(1.1 * changedBytes);
+        expect(third[total] - second[total], total).toBeLessThan(0.1 * changedBytes);
       }
     },
   );
