@@ -108,9 +108,10 @@ async function findUnreplicated(kv: Kv, buckets: readonly BucketRecord[], option
   for (const { id, name, createdAtMs } of buckets.filter(({ isRootOnly }) => isRootOnly === true)) {
     const { entries, more } = await kv.range({ ...versionsIn(id), limit: maxCounted }, options);
     if (entries.length === 0) continue;
-    // The time keeps these copies apart from those of an earlier failover.
-    const time = new Date(createdAtMs).toISOString().slice(0, 19).replaceAll(':', '').replace('T', '-');
-    found.push({ bucket: name, versions: entries.length, isAll: !more, newBucket: `set-aside-${time}` });
+    // The holder's id keeps these copies apart from those of other buckets, and of an earlier failover.
+    const date = new Date(createdAtMs).toISOString().slice(0, 10);
+    const newBucket = `set-aside-${date}-${id.slice(0, 6)}`;
+    found.push({ bucket: name, versions: entries.length, isAll: !more, newBucket });
   }
   return found;
 }
