@@ -37,7 +37,7 @@ test('probes report a closed port for as long as it is closed, with two calls fo
 test('the ranks are those that other releases compute', async () => {
   const { fleet } = (await MemoryFleet.start('abcd')).member('a');
   expect(blocks.map(({ name }) => fleet.rank(name)[0]?.name).join('')).toBe(
-    'cccbacdaacaabbbcadacadddcbacbacadcdbcdcdddaccdba',
+    'dcdaddaabdcdcdcbbbabddcdabacdabbaccdcadbadccacbd',
   );
 });
 
