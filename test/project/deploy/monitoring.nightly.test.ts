@@ -176,10 +176,11 @@ describe.skipIf(noServer !== undefined)(
       const ofMachine = 'Copyset(VolumeNearlyFull|VolumeNoRoom|NodeSystemDiskLow)';
       const alerts = async () =>
         (await prometheus.series(`ALERTS{alertname!~"${ofMachine}"}`)).map(({ metric }) => metric.alertname).toSorted();
-      // The test's etcd has one member, which is a warning from the start.
+      // The test's etcd has one member, which is a warning from the start. The last alert is only pending until the
+      // one before it fires, as the tests of the rules show.
       await expect
         .poll(alerts, waiting)
-        .toEqual(['CopysetCatalogNoRedundancy', 'CopysetNoSpareNode', 'CopysetNodeDown']);
+        .toEqual(['CopysetCatalogNoRedundancy', 'CopysetNoSpareNode', 'CopysetNodeDown', 'CopysetNodeNotStarting']);
       expect(await panel('Problems')).toEqual([1]);
     });
   },
