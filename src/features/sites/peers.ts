@@ -39,7 +39,27 @@ export type Upload = { readonly upload?: AsyncIterable<Uint8Array> | undefined }
 /** `reachMs` shortens the time in which the other site must confirm that the call has arrived. */
 export type PeerCallOptions = CallOptions & Upload & { readonly reachMs?: number | undefined };
 
+export type BlockCallOptions = CallOptions & {
+  /** A longer answer gets no memory, and the call rejects with `request.too_large`. */
+  readonly maxResponseBytes: number;
+  /** The offset in the answer from which a data thread computes checksums; see store/rpc/blocks/arrival-checksums.ts. */
+  readonly chunksFrom?: number | undefined;
+  /** The bytes from `chunksFrom` on are a whole block, whose name is computed on arrival too. */
+  readonly computesName?: boolean | undefined;
+  /** Small calls have connections of their own, so that they never wait behind large ones. */
+  readonly isSmall?: boolean | undefined;
+  /** Calls with the same value go to the same node of the other site, for as long as that node answers. */
+  readonly affinity?: string | undefined;
+};
+
 export type Peers = {
+  /**
+   * Calls a `BlockMethod` at the node of that site that has the fewest calls. The answer may be in block memory, which
+   * the caller gives back. The call is repeated if a connection is lost, so the method must be idempotent.
+   */
+  callForBlocks(site: string, method: string, request: Uint8Array, options: BlockCallOptions): Promise<Uint8Array>;
+  /** This site's bandwidth limit for the blocks that it receives from that site, in bytes per second. */
+  limitOf(site: string): number | undefined;
   /** Calls the site with this name. Ending the iteration early cancels the call. */
   call(site: string, method: string, request: Uint8Array, options?: PeerCallOptions): AsyncIterable<Uint8Array>;
 };
@@ -66,6 +86,22 @@ export type PeerMethod = {
     request: Uint8Array,
     options: CallOptions & Upload & CallerAddress & CallerLimit & CallerTeam,
   ): AsyncIterable<Uint8Array>;
+};
+
+/** What a `BlockMethod` knows about its call. */
+export type BlockCall = CallOptions & {
+  /** This site's bandwidth limit for the caller, in bytes per second. The transport enforces it for each node. */
+  readonly limitBytesPerSecond: number | undefined;
+  /** Waits until the caller may occupy this much memory, which stays reserved until the answer has been sent. */
+  readonly reserve: (bytes: number) => Promise<void>;
+  /** Registers a function that is called when the answer is no longer needed, to give its memory back. */
+  readonly afterResponse: (release: () => void) => void;
+};
+
+/** A method whose answer crosses the link in one piece, through the data threads. Its request is small. */
+export type BlockMethod = {
+  readonly name: string;
+  answer(peer: Peer, request: Uint8Array, call: BlockCall): Promise<readonly Uint8Array[]>;
 };
 
 /** The largest request, and the largest answer that `ask` accepts. */
