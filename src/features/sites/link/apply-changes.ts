@@ -48,16 +48,27 @@ export async function readLocal({ parts, call }: LinkRun, name: VersionName): Pr
 
 export type Arrival = {
   readonly changes: readonly BucketChange[];
-  /** The ids of the versions whose blocks are durable in the placement class `classId`. */
+  /**
+   * The ids of the versions whose blocks are durable in the placement class `classId`. This site had neither their
+   * records nor their tombstones when it began to fetch them.
+   */
   readonly fetched: ReadonlySet<string>;
   readonly classId: number;
 };
 
-/** Returns a commit that applies the changes in order. It expects every version and tombstone that it changes. */
-export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkCommit> {
+/**
+ * Returns a commit that applies the changes in order. It expects every version and tombstone that it changes.
+ *
+ * The first plan assumes that the fetched versions are still missing, although an earlier unit or another link may have
+ * stored or removed them since. That is safe because every change has an effect on a missing version, so the commit
+ * expects that both its record and its tombstone are absent. After a failed commit, `isRetry` reads everything again.
+ */
+export async function planChanges(run: LinkRun, arrival: Arrival, { isRetry = false } = {}): Promise<LinkCommit> {
   const { kv, stamps } = run.parts.context;
   const names = new Map(arrival.changes.flatMap(({ version, removed }) => version ?? removed ?? []).map(withId));
-  const before = await Promise.all([...names.values()].map((name) => readLocal(run, name)));
+  const stateOf = ([id, name]: [string, VersionName]): LocalVersion | Promise<LocalVersion> =>
+    !isRetry && arrival.fetched.has(id) ? { name, stored: undefined, isRemoved: false } : readLocal(run, name);
+  const before = await Promise.all([...names].map(stateOf));
   const locals = new Map(before.map((local) => [idOf(local.name), local]));
   const states = new Map<string, VersionState>(locals);
   const effects: Effect[] = [];

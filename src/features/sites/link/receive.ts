@@ -263,7 +263,7 @@ class Pipeline {
         if (classOf(run.bucket) !== classId || tracksUsage(run.bucket) !== hadQuota)
           throw new CopysetError('conflict', `the placement or the quota of bucket ${run.bucket.name} has changed`);
         await run.waitWhilePaused();
-        const plan = await planChanges(run, arrival);
+        const plan = await planChanges(run, arrival, { isRetry: tries > 0 });
         const contents = [...ids].flatMap((id) => early.get(id) ?? []);
         const taken = await planTakingEarlyParts(run.parts.context.kv, contents, run.call);
         const expect = [epoch, ...(plan.expect ?? []), ...taken.expect];
