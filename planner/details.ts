@@ -6,7 +6,7 @@ import { disksOf, rawBytesOf, serversOf } from './capacity.ts';
 import { type Choice, compareCodes } from './codes.ts';
 import type { Failure } from './failures.ts';
 import { complete, type InputName, inputs, keyOf } from './inputs.ts';
-import type { Failover, Links } from './links.ts';
+import { describeLimit, type Failover, type Links } from './links.ts';
 import { type Delays, latencyOf } from './load.ts';
 import { sumOf } from './model/math.ts';
 import { type Design, influencesOf, type Plan, type Question } from './plan.ts';
@@ -71,10 +71,11 @@ const failureColumns: readonly Column<Failure>[] = [
   { head: 'WITHIN', cell: ({ repair }) => (repair === undefined ? '-' : printTime(repair.seconds)), right: true },
 ];
 
-function linkLines({ topology, count, rate, averageRate, burstRate, siteRate, times }: Links): string {
+function linkLines({ topology, count, rate, limits, averageRate, burstRate, siteRate, times }: Links): string {
   const time = (seconds: number | undefined) => (seconds === undefined ? 'never ends' : printTime(seconds));
   return [
     `a ${topology} of ${plural(count, 'link')} with ${printBitRate(rate)} each way`,
+    describeLimit(limits[0]),
     `a link needs on average   ${printBitRate(averageRate)}`,
     `and during a checkpoint   ${printBitRate(burstRate)}`,
     `a site sends on average   ${printBitRate(siteRate)}`,

@@ -42,6 +42,13 @@ export const inputs = {
   network: { unit: 'rate', usual: '25Gbit/s', text: 'network of a server, each way', positive: true },
   serverRead: { unit: 'rate', usual: '4GB/s', text: "what a server's main thread can read from disks", positive: true },
   serverWrite: { unit: 'rate', usual: '1GB/s', text: "what a server's main thread can write", positive: true },
+  serverReplication: {
+    unit: 'rate',
+    usual: '1.25GB/s',
+    text: "what a server's main thread can replicate to or from other sites",
+    positive: true,
+  },
+  memoryBytes: { unit: 'bytes', usual: '512MiB', text: 'the option memory-bytes of a server', positive: true },
   repairShare: {
     unit: 'share',
     usual: '50%',
@@ -55,6 +62,7 @@ export const inputs = {
   objectSize: { unit: 'bytes', usual: '64MB', text: 'mean size of an object', positive: true },
   link: { unit: 'rate', usual: '10Gbit/s', text: 'link between two sites, each way', positive: true },
   roundTrip: { unit: 'time', usual: '50ms', text: 'round trip between two sites' },
+  tcpBuffer: { unit: 'bytes', usual: '4MiB', text: "the kernel's largest buffer for a connection", positive: true },
   writers: { unit: 'number', usual: '1', text: 'sites in which clients write; several: multi-primary', positive: true },
   churn: { unit: 'rate', usual: '0MB/s', text: 'new data that is deleted again, without checkpoints' },
   checkpoint: { unit: 'bytes', usual: '0GB', text: 'size of a checkpoint that is sent to the other sites' },

@@ -33,6 +33,7 @@ test('a home with two replicas', () => {
     topology: 'star',
     count: 2,
     rate: 1e9,
+    limits: expect.arrayContaining([{ what: 'link', rate: 900e6 }]),
     averageRate: near(444.44e6),
     burstRate: near(722.22e6),
     siteRate: near(888.89e6),
@@ -83,6 +84,53 @@ test('the slowest link decides, and is a problem if it is too slow', () => {
     links: { times: undefined, failovers: [{ lost: undefined }, {}, {}] },
   });
   expect(textOf(slow('1Gbit/s'))).not.toMatch(/NaN|∞|undefined|-\d/);
+});
+
+/** Ten servers in each site have fast disks and networks, and the link is faster than all of them. */
+const fast = {
+  sites: 2,
+  data: '100TB',
+  growth: '0MB/s',
+  churn: '0MB/s',
+  servers: 10,
+  copies: 2,
+  'disk-speed': '2GB/s',
+  network: '100Gbit/s',
+  'server-replication': '1GB/s',
+  link: '400Gbit/s',
+};
+const roomy = { ...fast, 'memory-bytes': '1GiB', 'tcp-buffer': '32MiB' };
+
+test.each([
+  ['memory', 1.879e9, fast],
+  ['tcp-buffer', 3.758e9, { ...fast, 'memory-bytes': '4GiB' }],
+  ['servers', 7e9, roomy],
+  ['servers', 14e9, { ...roomy, servers: 20 }],
+  ['servers', 3.5e9, { ...roomy, sites: 3 }],
+  ['servers', 2.333e9, { ...roomy, network: '8Gbit/s' }],
+  ['round-trip', 4.698e9, { ...roomy, 'round-trip': '400ms' }],
+  ['memory', 0.9395e9, { ...fast, sites: 3, writers: 3 }],
+  ['memory', 0.2684e9, { ...fast, servers: 1, data: '10TB' }],
+  ['servers', 7e9, { ...fast, 'round-trip': '0ms' }],
+])('the limit "%s" holds a fast link at %d bytes per second', (what, rate, raw) => {
+  const { links } = planOf(raw);
+  expect(links?.limits[0]).toEqual({ what, rate: near(rate) });
+  expect((900e9 / rate / (links?.times?.checkpointSec ?? 0)).toFixed(1)).toBe('1.0');
+});
+
+test('sites that cannot fill their link are told all that they must change', () => {
+  expect(planOf(fast).shortcomings).toEqual([]);
+  expect(textOf(fast)).toContain(
+    'cannot fill 400 Gbit/s, because the memory for blocks in flight limits replication to 16.7 Gbit/s; raise memory',
+  );
+  expect(planOf({ ...fast, 'checkpoint-within': '1min' }).shortcomings).toEqual([
+    expect.stringMatching(/^the memory .* needs 133 Gbit.s to deliver a checkpoint in time; raise memory-bytes/),
+    expect.stringMatching(/^the speed of the servers limits replication to 62.2 Gbit.s, .*; add servers/),
+  ]);
+  expect(planOf({ ...roomy, churn: '8GB/s' })).toMatchObject({
+    shortcomings: [expect.stringMatching(/^the speed of the servers .* on average; add servers/)],
+    links: { times: undefined },
+  });
 });
 
 test('all new data counts as traffic, and a single site has no links', () => {

@@ -4,6 +4,8 @@
 import { CopysetError } from '../src/base/errors.ts';
 import type { Site, Some } from './capacity.ts';
 import type { Values } from './inputs.ts';
+import { efficiency, type LinkLimit, limitTexts, linkLimitsOf } from './link-limits.ts';
+import type { Redundancy } from './redundancy.ts';
 import { printBitRate, printTime } from './units.ts';
 
 export type Failover = {
@@ -16,12 +18,14 @@ export type Failover = {
   readonly addedWriteSec: number;
 };
 
-/** All rates are bytes per second in one direction, and include the overhead of the protocols. */
+/** All rates are bytes per second in one direction. Except in `limits`, they include the overhead of the protocols. */
 export type Links = {
   readonly topology: 'star' | 'mesh';
   readonly count: number;
   /** The bandwidth of the slowest link. */
   readonly rate: number;
+  /** What limits replication over that link, with the lowest limit first. */
+  readonly limits: Some<LinkLimit>;
   /** The bandwidth that the busiest link needs on average. */
   readonly averageRate: number;
   /** The bandwidth that it needs to deliver a checkpoint within `checkpoint-within`. */
@@ -30,15 +34,13 @@ export type Links = {
   readonly siteRate: number;
   /** What crosses a link for each checkpoint. It is less than the checkpoint if differences are used. */
   readonly checkpointBytes: number;
-  /** Undefined if the link is too slow for the average rate, because it then falls further and further behind. */
+  /** Undefined if replication is too slow for the average rate, because it then falls further and further behind. */
   readonly times:
     | { readonly firstCopySec: number; readonly catchUpSec: number; readonly checkpointSec: number }
     | undefined;
   readonly failovers: readonly Failover[];
 };
 
-/** The share of a link's rate that carries data. It is the least that `npm run bench -- sites` accepts. */
-const efficiency = 0.9;
 /** A change crosses an idle link three times: as a log entry, as the request for its block, and as the block. */
 const lagRoundTrips = 1.5;
 /** The time for which both sites work on a change, as the same benchmark has measured it. */
@@ -62,7 +64,7 @@ export function sentRateOf(values: Values, rate: number): number {
 }
 
 /** Returns undefined for a single site. The workload is that of the first site, and the links are the worst of all. */
-export function linksOf(sites: Some<Pick<Site, 'values'>>): Links | undefined {
+export function linksOf(sites: Some<Site>, redundancy: Redundancy): Links | undefined {
   const [{ values }] = sites;
   const { data, growth, churn, checkpoint, checkpointEvery, checkpointWithin, writers, outage } = values;
   if (writers > sites.length)
@@ -76,7 +78,8 @@ export function linksOf(sites: Some<Pick<Site, 'values'>>): Links | undefined {
   const encodingSec = checkpointBytes < checkpoint ? checkpoint / differenceRate : 0;
   const withinSec = Math.min(checkpointWithin, checkpointEvery);
   const average = steady + checkpointBytes / checkpointEvery;
-  const usable = efficiency * rate;
+  const limits = linkLimitsOf(sites, redundancy);
+  const usable = limits[0].rate;
   const keepsUp = usable > average;
   const lagSec = lagRoundTrips * roundTripSec + processingSec;
   const secondsToSend = (bytes: number) => lagSec + bytes / (usable - steady);
@@ -97,6 +100,7 @@ export function linksOf(sites: Some<Pick<Site, 'values'>>): Links | undefined {
     topology: writers === 1 ? 'star' : 'mesh',
     count: (writers * (writers - 1)) / 2 + writers * (sites.length - writers),
     rate,
+    limits,
     averageRate: average / efficiency,
     burstRate: (steady + sentBytesOf(values, rate, withinSec) / withinSec) / efficiency,
     siteRate: ((sites.length - 1) * average) / efficiency,
@@ -109,11 +113,23 @@ export function linksOf(sites: Some<Pick<Site, 'values'>>): Links | undefined {
   };
 }
 
-/** Describes why the links are not sufficient. */
-export function linkShortcomings({ rate, averageRate, burstRate, times }: Links): string[] {
-  const link = `a link of ${printBitRate(rate)}`;
-  if (times === undefined) return [`${link} falls behind, because it needs ${printBitRate(averageRate)} on average`];
-  if (burstRate <= rate) return [];
-  const late = `${link} takes ${printTime(times.checkpointSec)} for a checkpoint`;
-  return [`${late}; ${printBitRate(burstRate)} would deliver it in time`];
+/** Describes why the links are not sufficient, or why the sites cannot fill them as far as they need to. */
+export function linkShortcomings({ rate, limits, averageRate, burstRate, times }: Links): string[] {
+  const neededRate = times === undefined ? averageRate : burstRate;
+  const tooLow = limits.filter((limit, at) => limit.rate / efficiency < neededRate || (at === 0 && !times));
+  const needed = printBitRate(neededRate);
+  const distinct = tooLow.filter(({ what }, at) => tooLow.findIndex((other) => other.what === what) === at);
+  return distinct.map((limit) => {
+    const goal = times === undefined ? 'on average' : 'to deliver a checkpoint in time';
+    if (limit.what !== 'link' || limit !== limits[0])
+      return `${describeLimit(limit)}, but it needs ${needed} ${goal}; ${limitTexts[limit.what].remedy}`;
+    const link = `a link of ${printBitRate(rate)}`;
+    if (times === undefined) return `${link} falls behind, because it needs ${needed} on average`;
+    return `${link} takes ${printTime(times.checkpointSec)} for a checkpoint; ${needed} would deliver it in time`;
+  });
+}
+
+/** The rate in this text includes the overhead of the protocols, so that it can be compared with that of the link. */
+export function describeLimit({ what, rate }: LinkLimit): string {
+  return `${limitTexts[what].name} limits replication to ${printBitRate(rate / efficiency)}`;
 }

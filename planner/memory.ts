@@ -1,5 +1,4 @@
 /** The memory of each server in a design. */
-import { cacheOptions } from '../src/base/config/cache-options.ts';
 import {
   advisedBytes,
   etcdFileBytesPerObject,
@@ -30,7 +29,7 @@ export function memoryOf(
 ): PlannedMemory {
   const objects = data / Math.min(...sites.map(({ values }) => values.objectSize));
   const needs = {
-    budgetBytes: cacheOptions.memoryBytes.default,
+    budgetBytes: Math.max(...sites.map(({ values }) => values.memoryBytes)),
     // The number of cores is unknown.
     threads: maxDefaultThreads,
     indexBytes: Math.max(...sites.map((site) => indexBytesOf(site, redundancy, data))),

@@ -90,7 +90,7 @@ export function planFor(question: Question): Plan {
   const { redundancy, sites } = design;
   const data = dataAtEnd(sites);
   const [site] = sites;
-  const links = linksOf(sites);
+  const links = linksOf(sites, redundancy);
   const largest = sites.reduce((left, right) => (serversOf(right) > serversOf(left) ? right : left));
   const siteLimits = siteLimitsOf(largest, catalogOf(largest, data), data);
   const fills = sites.map((each) => {

@@ -5,7 +5,8 @@ import { disksOf, rawBytesOf, type Site, type SiteRequest, serversOf } from './c
 import { type Choice, type Comparison, compareCodes } from './codes.ts';
 import type { Failure } from './failures.ts';
 import { complete, keyOf, type Values } from './inputs.ts';
-import { differenceRate, type Links } from './links.ts';
+import { limitTexts } from './link-limits.ts';
+import { describeLimit, differenceRate, type Links } from './links.ts';
 import { sumOf } from './model/math.ts';
 import { type Design, dataAtEnd, designWith, influencesOf, type Plan, type Question, triedObjects } from './plan.ts';
 import { isCode, printRedundancy, slotsOf, spaceOf } from './redundancy.ts';
@@ -138,15 +139,22 @@ function failuresIn({ failures, design }: Plan): string {
   return sentences.join(' ');
 }
 
-function linksIn({ count, rate, averageRate, burstRate, checkpointBytes, times }: Links, values: Values): string {
+function linksIn(links: Links, values: Values): string {
+  const { count, rate, limits, averageRate, burstRate, checkpointBytes, times } = links;
   const { checkpoint, checkpointWithin, checkpointEvery, outage } = values;
   const within = printTime(Math.min(checkpointWithin, checkpointEvery));
   const burst = checkpoint === 0 ? '' : `, and ${printBitRate(burstRate)} to deliver a checkpoint in ${within}`;
   const subject = count === 1 ? 'The link' : `Each of the ${count} links`;
   const need = `${subject} needs ${printBitRate(averageRate)} on average${burst}.${savingIn(checkpointBytes, values)}`;
   if (times === undefined) return need;
+  const [limit] = limits;
+  const speed =
+    limit.what === 'link'
+      ? `At ${printBitRate(rate)}`
+      : `The sites cannot fill ${printBitRate(rate)}, because ${describeLimit(limit)}; ` +
+        `${limitTexts[limit.what].remedy}. At that rate`;
   return (
-    `${need} At ${printBitRate(rate)}, the first copy takes ${printTime(times.firstCopySec)}, and catching up after ` +
+    `${need} ${speed}, the first copy takes ${printTime(times.firstCopySec)}, and catching up after ` +
     `an outage of ${printTime(outage)} takes ${printTime(times.catchUpSec)}.`
   );
 }
