@@ -15,6 +15,7 @@ export type ResultSection =
   | 'scale'
   | 'scale-real'
   | 'clusters'
+  | 'fast-links'
   | 'sites'
   | 'steps'
   | 'failover'

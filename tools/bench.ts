@@ -9,7 +9,7 @@ const benchmarks = {
   overview: 'Draws the first chart of docs/benchmarks.md from saved results.',
   peers: 'Compares Copyset with other object stores.',
   scale: 'Counts the work of the nodes of a large site.',
-  sites: 'Measures replication, failover and an edge over a slow link.',
+  sites: 'Measures replication over fast and slow links, failover and an edge.',
   teams: 'Measures how teams share one node, and what a hostile team can do to a quiet one.',
   transfers: 'Compares the CPU time of saving and loading checkpoints with MinIO.',
 };

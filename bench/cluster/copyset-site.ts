@@ -14,27 +14,39 @@ import { addNodes, type Cluster, s3Port, untilWritable } from './cluster.ts';
 export const metricsPort = 9101;
 const program = fileURLToPath(new URL('../../bin/copyset.mjs', import.meta.url));
 
-type Shape = { readonly count: number; readonly catalog: DatabaseKind; readonly isTls?: boolean };
+type Shape = {
+  readonly count: number;
+  /** Without a database, the site is a single server with SQLite and one copy. */
+  readonly catalog: DatabaseKind | undefined;
+  readonly isTls?: boolean;
+  /** The volumes in each node. */
+  readonly volumes?: number;
+  /** More options for a node. */
+  readonly flagsOf?: (node: Machine) => readonly string[];
+};
 
 /** The site ends with its network. */
-export async function startCopyset(network: Network, { count, catalog, isTls = false }: Shape): Promise<Cluster> {
-  const database = await catalog.start(network);
+export async function startCopyset(network: Network, shape: Shape): Promise<Cluster> {
+  const { count, catalog, isTls = false, volumes = 1, flagsOf = () => [] } = shape;
+  const database = await catalog?.start(network);
   const nodes = await addNodes(network, count);
   const tls = isTls ? await certificateFor(network, nodes) : undefined;
-  await database.leader();
+  await database?.leader();
   const secret = join(network.folder, 'secret');
   await writeFile(secret, serviceKey.secretAccessKey);
   for (const node of nodes) {
+    const paths = Array.from({ length: volumes }, (_, at) => join(node.local, `volume${at + 1}`));
     node.launch([
-      ...[process.execPath, program, 'serve', '--catalog', database.url, '--listen', `0.0.0.0:${s3Port}`],
+      ...[process.execPath, program, 'serve', '--listen', `0.0.0.0:${s3Port}`, ...flagsOf(node)],
+      ...(database ? ['--catalog', database.url] : ['--replicas', '1']),
       `--metrics-listen=0.0.0.0:${metricsPort}`,
-      ...['--dir', join(node.local, 'data'), '--volumes', join(node.local, 'volume')],
+      ...['--dir', join(node.local, 'data'), '--volumes', paths.join()],
       ...['--root-access-key-id', serviceKey.accessKeyId, '--root-secret-key-file', secret],
       ...(tls ? ['--tls-cert', tls.certFile, '--tls-key', tls.keyFile] : []),
     ]);
   }
-  const site = { title: 'Copyset', network, nodes, catalog: database.machines, ca: tls?.pem };
-  await untilSafe(site);
+  const site = { title: 'Copyset', network, nodes, catalog: database?.machines ?? [], ca: tls?.pem };
+  await untilSafe(site, volumes);
   await untilWritable(site);
   return site;
 }
@@ -44,7 +56,7 @@ export function adminOf({ files }: Machine): AdminClient {
 }
 
 /** Waits until every node uses all volumes, and no data lacks a copy or is being moved. */
-export async function untilSafe({ nodes }: Cluster): Promise<void> {
+export async function untilSafe({ nodes }: Cluster, volumesEach = 1): Promise<void> {
   for (const node of nodes) {
     const isSafe = async () => {
       if (node.log !== '' && node.programs().length === 0) throw new Error(`${node.name} has ended`);
@@ -52,7 +64,7 @@ export async function untilSafe({ nodes }: Cluster): Promise<void> {
         .status({})
         .catch(() => undefined); // The node may still be starting.
       const active = status?.volumes.filter(({ state }) => state === 'active').length;
-      return active === nodes.length && status?.safety === 'safe' && status.isRebalancing !== true;
+      return active === nodes.length * volumesEach && status?.safety === 'safe' && status.isRebalancing !== true;
     };
     await until(`${node.name} to report that the data is safe`, isSafe).catch((cause: unknown) => {
       throw new Error(`the site is not safe\n${node.log.slice(-3_000)}`, { cause });

@@ -1,6 +1,7 @@
 /** Reads what machines have used: CPU time, memory, bytes on their links, and calls of etcd. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { Machine } from '../../test/store/cluster/machines/machine.ts';
+import { mainThreadSeconds } from '../process-usage.ts';
 
 const ticksPerSecond = 100;
 
@@ -12,6 +13,10 @@ export function sum(values: readonly number[]): number {
 export function cpuSecondsOf(machines: readonly Machine[]): number {
   const ticksIn = (stat: string) => sum((stat.split(') ').at(-1) ?? '').split(' ').slice(11, 15).map(Number));
   return sum(processFiles(machines, 'stat').map(ticksIn)) / ticksPerSecond;
+}
+
+export async function mainThreadSecondsOf(machines: readonly Machine[]): Promise<number> {
+  return sum(await Promise.all(machines.flatMap((machine) => machine.programs()).map(mainThreadSeconds)));
 }
 
 /** `VmRSS` is the resident memory now, and `VmHWM` its peak since `resetPeaks`. */

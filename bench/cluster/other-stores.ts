@@ -20,13 +20,15 @@ export type OtherStore = {
 const { accessKeyId, secretAccessKey } = serviceKey;
 
 /** MinIO has only erasure codes. On three drives, it stores two data shards and one parity shard. */
-const minio: OtherStore = {
+export const minio: OtherStore = {
   package: 'minio',
   title: (version) => `MinIO ${version}`,
   hasTls: true,
   launch: async (program, nodes, tls) => {
     const flags = ['--quiet', `--address=:${s3Port}`, ...(tls ? ['--certs-dir', tls.folder] : [])];
-    const drives = nodes.map(({ address, local }) => `${tls ? 'https' : 'http'}://${address}:${s3Port}${local}/drive`);
+    const hostOf = ({ address }: Machine) =>
+      nodes.length > 1 ? `${tls ? 'https' : 'http'}://${address}:${s3Port}` : '';
+    const drives = nodes.map((node) => `${hostOf(node)}${node.local}/drive`);
     const settings = [`MINIO_ROOT_USER=${accessKeyId}`, `MINIO_ROOT_PASSWORD=${secretAccessKey}`];
     // Without the threshold, MinIO refuses a drive that also has the root file system.
     settings.push('MINIO_UPDATE=off', 'MINIO_BROWSER=off', 'MINIO_ROOTDRIVE_THRESHOLD_SIZE=1MiB');

@@ -1,8 +1,14 @@
 /**
- * Measures replication over a slow link, next to MinIO's bucket replication and `rclone sync`, then the steps of a
- * training, failover and an edge:
- * `npm run bench -- sites [--quick] [--only copyset,minio,rclone,steps,failover,edge] [--mbits N] [--write]`.
+ * Measures replication between sites, next to MinIO's bucket replication and `rclone sync`:
+ * `npm run bench -- sites [--quick] [--only NAME,...] [--scale FACTOR] [--baseline DIR] [--mbits N] [--write]`.
+ *
+ * The goals for fast links come first, and need root. Their names are save, server, parts, nodes, shares, throughput,
+ * window, fleet and small, or fast for all of them. `--scale` multiplies their amounts of data. The
+ * fleet is compared with that of `--baseline`, which is a clone of another version after `npm ci`.
+ *
+ * The others use a slow link of `--mbits`. Their names are copyset, minio, rclone, steps, failover and edge.
  */
+import { execFileSync } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,20 +21,26 @@ import { loadText, machine } from '../machine.ts';
 import { type ResultSection, writeResult } from '../results-file.ts';
 import { measureEdge } from './edge.ts';
 import { type FailoverTimes, measureFailover } from './failover.ts';
+import { fastLinkParts, measureFastLinks } from './fast-links.ts';
 import { type Place, type Replicator, replicators } from './replicators.ts';
 import { type MeasuredSteps, measureSteps } from './steps.ts';
 import { train } from './training.ts';
 import { largeBytes, type Measured, measure, smallBytes } from './workloads.ts';
 
-const parts = [...Object.keys(replicators), 'steps', 'failover', 'edge'];
+const fastParts = Object.keys(fastLinkParts);
+const parts = [...fastParts, ...Object.keys(replicators), 'steps', 'failover', 'edge'];
 const { values } = parseArgs({
   options: {
     quick: { type: 'boolean', default: false },
     write: { type: 'boolean', default: false },
     only: { type: 'string', default: parts.join() },
+    scale: { type: 'string' },
+    baseline: { type: 'string' },
     mbits: { type: 'string', default: '200' },
   },
 });
+const scale = Number(values.scale ?? (values.quick ? 1 / 8 : 1));
+if (!(scale > 0 && scale <= 6)) throw new Error('--scale must be a number above 0, at most 6');
 const quality = { bytesPerSecond: (Number(values.mbits) * 1e6) / 8, delayMs: 50 };
 const sizes = values.quick
   ? { largeObjects: 2, smallObjects: 1_000, lagSamples: 3 }
@@ -183,15 +195,24 @@ async function placeFor(id: string, cleanUp: AsyncDisposableStack): Promise<Plac
 async function report(section: ResultSection, run: () => Promise<readonly string[]>): Promise<void> {
   const loadBefore = loadText();
   const paragraphs = await run();
-  const about = `${values.mbits} Mbit/s, ${quality.delayMs} ms in each direction; ${machine()}`;
+  const slowLink = `${values.mbits} Mbit/s, ${quality.delayMs} ms in each direction`;
+  const about = section === 'fast-links' ? machine() : `${slowLink}; ${machine()}`;
   const result = [...paragraphs, `${about}; load average before ${loadBefore}, after ${loadText()}`].join('\n\n');
   console.log(result);
   if (values.write) await writeResult(section, result);
 }
 
-const only = values.only.split(',');
+const only = values.only.split(',').flatMap((id) => (id === 'fast' ? fastParts : [id]));
 const unknown = only.find((id) => !parts.includes(id));
 if (unknown !== undefined) throw new Error(`--only takes some of ${parts.join()}, not ${unknown}`);
+const fast = only.filter((id) => fastParts.includes(id));
+if (fast.length === only.length) {
+  await report('fast-links', () => measureFastLinks(fast, scale, values.baseline));
+} else if (fast.length > 0) {
+  // These measurements leave the real network for good, and the others need it to install programs.
+  const args = [...process.execArgv, ...process.argv.slice(1), '--only', fast.join()];
+  execFileSync(process.execPath, args, { stdio: 'inherit' });
+}
 if (only.some((id) => id in replicators)) await report('sites', () => compareReplicators(only));
 if (only.includes('steps')) await report('steps', compareSteps);
 if (only.includes('failover')) await report('failover', timeFailover);

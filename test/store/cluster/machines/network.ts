@@ -112,12 +112,22 @@ export class Network {
     return { device, address: this.#addressOf(host), mac: `02:00:00:00:01:${host.toString(16).padStart(2, '0')}` };
   }
 
-  /** Limits the machine's link in both directions. Each end queues packets for 20 ms, and then drops them. */
-  async limit(machine: Machine, megabitsPerSecond: number): Promise<void> {
-    const bucket = ['root', 'tbf', 'rate', `${megabitsPerSecond}mbit`, 'burst', '256kb', 'latency', '20ms'];
+  /**
+   * Limits the machine's link in both directions. Each end queues packets for 20 ms, and then drops them. With `subnet`,
+   * only the packets from and to its addresses are limited, and the limit cannot be changed later.
+   */
+  async limit(machine: Machine, megabitsPerSecond: number, subnet?: string): Promise<void> {
+    const bucket = `tbf rate ${megabitsPerSecond}mbit burst 256kb latency 20ms`;
+    const commands = (device: string, side: 'src' | 'dst') =>
+      subnet === undefined
+        ? `tc qdisc replace dev ${device} root ${bucket}`
+        : `tc qdisc add dev ${device} root handle 1: htb &&
+           tc class add dev ${device} parent 1: classid 1:1 htb rate 10gbit burst 1mb cburst 1mb quantum 65536 &&
+           tc qdisc add dev ${device} parent 1:1 ${bucket} &&
+           tc filter add dev ${device} parent 1: protocol ip u32 match ip ${side} ${subnet} flowid 1:1`;
     const port = `port${this.#number}-${machine.address.split('.').at(-1)}`;
-    await run(['tc', 'qdisc', 'replace', 'dev', port, ...bucket]);
-    await run([...machine.under, 'tc', 'qdisc', 'replace', 'dev', 'eth0', ...bucket]);
+    await run(['sh', '-c', commands(port, 'src')]);
+    await run([...machine.under, 'sh', '-c', commands('eth0', 'dst')]);
   }
 
   /** Makes all new connections use CUBIC, which is the default of Linux, whatever this machine has chosen. */
