@@ -308,6 +308,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/startup',
       'store/maintenance',
       'store/cluster',
+      'store/rpc',
       'api/admin',
     ],
     purpose: [

@@ -14,6 +14,8 @@ export type MemoryShares = {
   readonly bodyBytes: number;
   /** The memory for blocks that other nodes send or read. With one shared budget, two busy nodes could deadlock. */
   readonly incomingBytes: number;
+  /** The memory for blocks that are sent to other sites. It is in addition to the budget, because few servers use it. */
+  readonly blockAnswerBytes: number;
   /** The memory cache for small blocks and manifests. */
   readonly tierBytes: number;
   readonly s3Api: Pick<S3Limits, 'heldResponseBytes' | 'heldDocumentBytes'>;
@@ -33,7 +35,13 @@ export function divideMemory(
   const heldResponseBytes = Math.max(min.responses, Math.min(eighth, 64 * MiB));
   const heldDocumentBytes = Math.max(min.documents, Math.min(Math.floor(memoryBytes / 32), 16 * MiB));
   const bodyBytes = memoryBytes - tierBytes - incomingBytes - heldResponseBytes - heldDocumentBytes;
-  return { bodyBytes, incomingBytes, tierBytes, s3Api: { heldResponseBytes, heldDocumentBytes } };
+  return {
+    bodyBytes,
+    incomingBytes,
+    blockAnswerBytes: 2 * eighth,
+    tierBytes,
+    s3Api: { heldResponseBytes, heldDocumentBytes },
+  };
 }
 
 /** Returns the bytes of this machine's memory, or the limit of this process's control group if that is lower. */

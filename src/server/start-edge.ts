@@ -97,7 +97,8 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   const blockThreads = new BlockThreads();
   const asMember = memberOf(options);
   const member = asMember && { ...asMember, threads: blockThreads };
-  const edge = await openEdge(stack, { ...disks, context, token, addresses, member, clock: systemClock, log, runner });
+  const link = { token, addresses, blockThreads };
+  const edge = await openEdge(stack, { ...disks, ...link, context, member, clock: systemClock, log, runner });
   const { store, view } = edge;
   const parts = { store, context, monitoring, blockThreads, limits: shares.s3Api, options };
   const s3 = await serveClients(parts, s3SettingsOf(options, token, view.served));

@@ -163,7 +163,14 @@ async function startInto(
   const isCatalogReadOnly = () => catalog.readOnlyIssue()?.code === 'catalog.read_only';
   const writeQuorum = defaultQuorum(store.copies);
   const canWrite = () => writeProblem(storage, writeQuorum) === undefined;
-  const sitesHost = { ...host, isSpaceNeeded, isCatalogReadOnly, canWrite };
+  const sitesHost = {
+    ...host,
+    isSpaceNeeded,
+    isCatalogReadOnly,
+    canWrite,
+    blockThreads,
+    blockAnswerBytes: shares.blockAnswerBytes,
+  };
   const edgesAt = (listener: SharedListener) => createEdges(host, listener);
   const { sites, others: edges, ...replication } = await startSitesFeature(sitesHost, edgesAt, call);
   stack.use(startLifecycle({ storage, runner, date, log, metrics }));

@@ -116,7 +116,7 @@ export class MemorySite implements AsyncDisposable {
         findAddresses,
         ...alone,
       },
-      { methods: [], refresh: async () => false, findCaller: () => undefined },
+      { methods: [], blockMethods: [], refresh: async () => false, findCaller: () => undefined },
       {
         lossesWithout: async () => [],
         survey: async () => ({ answering: new Set(), buckets: [] }),
@@ -124,7 +124,7 @@ export class MemorySite implements AsyncDisposable {
       },
     );
     this.#running = { group, box: new SecretBox({ dataKey, rootSecret: key.secretAccessKey }) };
-    await group.start([], {});
+    await group.start({ methods: [], blockMethods: [] }, {});
   }
 
   async stop(): Promise<void> {

@@ -68,7 +68,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
   const cache = await BlockCache.open({ disk: options.blocksDisk, clock, budgetBytes, memory, verified, log });
   stack.defer(() => cache.close());
-  const upstream = stack.adopt(new Upstream(options), (each) => each.close());
+  const upstream = stack.adopt(new Upstream({ ...options, blockMemory: memory }), (each) => each.close());
   const membership = options.member && (await Membership.open({ ...options, ...options.member, cache, memory }));
   stack.defer(() => membership?.close());
   const stopping = new AbortController();

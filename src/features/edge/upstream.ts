@@ -6,7 +6,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import { memoize } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
-import { connectToPeers, type PeerClient } from '../sites/group/wire/connect.ts';
+import { connectToPeers, type PeerClient, type PeerClientOptions } from '../sites/group/wire/connect.ts';
 import type { Peers } from '../sites/peers.ts';
 import { edgeMethodPrefix, type SyncAnswer } from './site/messages.ts';
 import { type EdgeToken, linkKeyOf } from './site/token.ts';
@@ -16,7 +16,7 @@ export const upstreamName = 'upstream';
 /** A link that has delivered blocks within this time is up, even if it is so full that a call has timed out. */
 const recentMs = 2_000;
 
-export type UpstreamOptions = {
+export type UpstreamOptions = Pick<PeerClientOptions, 'blockThreads' | 'blockMemory'> & {
   readonly token: EdgeToken;
   /** These addresses replace the ones that the upstream names. */
   readonly addresses?: readonly string[] | undefined;
@@ -61,9 +61,11 @@ export class Upstream {
       ...this.#favoriteAmong(this.named),
     });
     this.#client = connectToPeers({ ...options, limitOf: () => undefined, findRoute });
+    const prefixed = (method: string) => (method.startsWith(edgeMethodPrefix) ? method : edgeMethodPrefix + method);
     this.peers = {
-      call: (site, method, ...rest) =>
-        this.#client.call(site, method.startsWith(edgeMethodPrefix) ? method : edgeMethodPrefix + method, ...rest),
+      call: (site, method, ...rest) => this.#client.call(site, prefixed(method), ...rest),
+      callForBlocks: (site, method, ...rest) => this.#client.callForBlocks(site, prefixed(method), ...rest),
+      limitOf: this.#client.limitOf,
     };
   }
 

@@ -26,7 +26,7 @@ import type { Kv } from '../../store/kv/kv.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import type { BlockLocation } from '../../store/replica/block-store.ts';
-import type { GroupView, PeerMethod, Peers } from './peers.ts';
+import type { BlockMethod, GroupView, PeerMethod, Peers } from './peers.ts';
 
 export type ReplicationLimits = {
   /** The most changes that a bucket's log keeps for a replica. A replica that falls further behind must scan. */
@@ -132,6 +132,7 @@ export type GroupSurvey = {
 export type Replication = {
   /** The methods that the listener for peers must serve. */
   readonly methods: readonly PeerMethod[];
+  readonly blockMethods: readonly BlockMethod[];
   /**
    * Changes the roles of a bucket whose home this site is or becomes. The call resolves when they are stored; replicas
    * become writers and the standby gets ready afterwards. New replicas must be reachable. A replica that is left out

@@ -19,6 +19,7 @@ import { isReplicated, isWriter } from '../../store/catalog/replicated.ts';
 import { isWildcard, ownHost } from '../../store/cluster/node-address.ts';
 import { findDoubtful } from '../../store/maintenance/check-contents.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
+import type { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
 import { Arbiter } from '../../store/startup/catalog/arbiter.ts';
 import { describeChange } from './admin/audited-calls.ts';
 import { ConflictCounter, conflictService } from './admin/conflicts.ts';
@@ -98,6 +99,9 @@ type SitesHost = Host<SiteSettings> & {
   readonly isCatalogReadOnly: () => boolean;
   /** Whether this node reaches enough volumes for a write. */
   readonly canWrite: () => boolean;
+  readonly blockThreads: BlockThreads;
+  /** The memory for the blocks that this node sends to sites and edges. */
+  readonly blockAnswerBytes: number;
 };
 
 /** The S3 API, the access keys and the targets use `sites` directly. */
@@ -159,6 +163,9 @@ function optionsOf(host: SitesHost, arbiter: Arbiter | undefined): SitesOptions 
     auditing: { log: host.audit, describeChange },
     runner: host.runner,
     jobs: host.jobs,
+    blockThreads: host.blockThreads,
+    blockMemory: storage.context.blockMemory,
+    blockAnswerBytes: host.blockAnswerBytes,
     dataKey,
     account,
     limits,
@@ -232,8 +239,8 @@ export async function startSites<Others extends OtherCallers>(
   let s3 = refuseWhileStarting;
   const forwarded = answerForwarded((...request) => s3(...request), clock);
   const failoverParts = { kv: context.kv, clock, peers, group, replication, attachments };
-  const methods = [...replication.methods, ...attachments.methods];
-  await group.start([...methods, serveSteps(failoverParts), forwarded], call);
+  const methods = [...replication.methods, ...attachments.methods, serveSteps(failoverParts), forwarded];
+  await group.start({ methods, blockMethods: replication.blockMethods }, call);
   attachments.start();
   // A site that has crashed just after its removal must not serve its buckets before a job notices that.
   await replication.followGroup(call).catch(throwIfBug);
@@ -291,6 +298,7 @@ export function startReplication(options: ReplicationParts): Replication {
   const unseenWrites = new UnseenWrites(parts);
   return {
     methods: [...methodsOf(parts, options.differences), ...restorer.methods],
+    blockMethods: [],
     undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService(parts.context) },
     kept: (call = {}) => readKept(parts, call),
     replicate: async (name, change, call = {}) =>

@@ -36,7 +36,7 @@ import {
 import type { Forward } from '../../../store/object/forwarded-request.ts';
 import type { OtherCallers } from '../../sites/group/parts.ts';
 import type { Caller } from '../../sites/group/wire/answer.ts';
-import type { Peer, PeerMethod } from '../../sites/peers.ts';
+import type { BlockMethod, Peer, PeerMethod } from '../../sites/peers.ts';
 import { maxEdgeRequestBytes } from '../../sites/peers.ts';
 import { refuseWhileStarting } from '../../sites/requests/forward.ts';
 import { machinesOf, readEdgeStatus, readReports } from './edge-status.ts';
@@ -56,6 +56,7 @@ export class Edges implements OtherCallers, Upstream {
   readonly reportedMs = new Map<string, number>();
   readonly rosters = new Map<string, Roster>();
   readonly methods: readonly PeerMethod[];
+  readonly blockMethods: readonly BlockMethod[] = [];
   /** The server sets this when its S3 API has started. */
   s3: Forward = refuseWhileStarting;
   /** The callers by their TLS identity. */

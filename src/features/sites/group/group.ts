@@ -11,7 +11,7 @@ import type { BackgroundJob } from '../../../base/jobs/runner.ts';
 import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../../clients/admin/group-service.ts';
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
-import { answering, type GroupView, type PeerMethod } from '../peers.ts';
+import { answering, type BlockMethod, type GroupView, type PeerMethod } from '../peers.ts';
 import { followAccount } from './account.ts';
 import { forgetGroup, refuseToAbandon, withLimit, withoutName } from './changes.ts';
 import { type Departures, refuseLeaving, refuseRemoval, refuseReplacement } from './departures.ts';
@@ -53,6 +53,7 @@ export class Group {
   /** The job must not close the listener while a command is about to store the group. */
   readonly #lock = new Semaphore('changes of the group', 1, 100);
   #methods: readonly PeerMethod[] = [];
+  #blockMethods: readonly BlockMethod[] = [];
   #job: BackgroundJob | undefined;
   #rounds = 0;
   #failure: string | undefined;
@@ -60,13 +61,15 @@ export class Group {
   constructor(parts: GroupParts, others: OtherCallers, dependents: Dependents) {
     this.#others = others;
     this.#dependents = dependents;
-    const { clock, log } = parts;
+    const { clock, log, blockThreads, blockMemory, blockAnswerBytes } = parts;
     const records = new GroupRecords(parts);
     const limitOf = (name: string) => records.latest?.group.limits.find(({ site }) => site === name)?.bytesPerSecond;
     const peers = connectToPeers({
       clock,
       log,
       limitOf,
+      blockThreads,
+      blockMemory,
       findRoute: (site) => records.latest && findRoute(records.latest, site),
     });
     const listener = new SiteListener(records, (listen) =>
@@ -78,6 +81,9 @@ export class Group {
         auditing: records.parts.auditing,
         whyUnfit: parts.whyUnfit,
         methods: this.#methods,
+        blockMethods: this.#blockMethods,
+        blockThreads,
+        blockAnswerBytes,
         findCaller: (identity) =>
           others.findCaller(identity) ?? (records.latest && findCaller(records.latest, identity)),
         refreshCallers: async () => void (await Promise.all([records.read({}), others.refresh({})])),
@@ -103,8 +109,12 @@ export class Group {
    * Serves these methods to other sites, besides the group's own. It first waits a moment for the other sites, so that
    * a site that was down or restored learns which keys were revoked before it serves clients.
    */
-  async start(methods: readonly PeerMethod[], options: CallOptions): Promise<void> {
+  async start(
+    { methods, blockMethods }: Pick<OtherCallers, 'methods' | 'blockMethods'>,
+    options: CallOptions,
+  ): Promise<void> {
     const records = this.#records;
+    this.#blockMethods = [...this.#others.blockMethods, ...blockMethods];
     this.#methods = [
       answering(greeting, (request, peer, call) => this.#greetings.answer(request, peer, call)),
       answering(copying, (request, peer, call) => this.#greetings.answerCopy(request, peer, call)),

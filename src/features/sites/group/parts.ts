@@ -1,6 +1,7 @@
 /** The parts of the server that the group uses. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
+import type { BlockMemory } from '../../../base/block-memory.ts';
 import type { Clock } from '../../../base/clock.ts';
 import type { Address } from '../../../base/config/value.ts';
 import type { JobRunner } from '../../../base/jobs/runner.ts';
@@ -8,7 +9,8 @@ import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
 import type { AccessKey, Account } from '../../../store/access/credentials.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
-import type { PeerMethod } from '../peers.ts';
+import type { BlockThreads } from '../../../store/rpc/blocks/block-threads.ts';
+import type { BlockMethod, PeerMethod } from '../peers.ts';
 import type { Replication } from '../replication.ts';
 import type { Auditing, Caller } from './wire/answer.ts';
 
@@ -28,6 +30,7 @@ export type SiteAddresses = { readonly listen: Address; readonly address: Addres
 export type OtherCallers = {
   /** The methods that the listener serves to them. */
   readonly methods: readonly PeerMethod[];
+  readonly blockMethods: readonly BlockMethod[];
   /** Reads these callers from the catalog, and resolves with whether there are any. */
   refresh(options: CallOptions): Promise<boolean>;
   findCaller(identity: string): Caller | undefined;
@@ -44,6 +47,12 @@ export type GroupParts = {
   readonly log: Log;
   readonly auditing?: Auditing | undefined;
   readonly runner: JobRunner;
+  /** The threads for block connections. Without them, these are in the main thread. */
+  readonly blockThreads?: BlockThreads | undefined;
+  /** The pool for the blocks that arrive. */
+  readonly blockMemory?: BlockMemory | undefined;
+  /** The memory that the answers of block methods share; see wire/block-share.ts. */
+  readonly blockAnswerBytes?: number | undefined;
   /** This site's data key, or undefined if the root key cannot decrypt it. */
   readonly dataKey: Uint8Array | undefined;
   readonly account: RunningAccount;

@@ -6,11 +6,13 @@ import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { SecureContext } from 'node:tls';
 import { abortedError, LinkedAbort, throwIfAborted } from '../../../../base/async/abort.ts';
+import type { BlockMemory } from '../../../../base/block-memory.ts';
 import { equalBytes } from '../../../../base/bytes.ts';
 import type { Clock } from '../../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../../base/errors.ts';
 import { http } from '../../../../base/node-http.ts';
 import type { Log } from '../../../../base/observe/log.ts';
+import type { BlockThreads } from '../../../../store/rpc/blocks/block-threads.ts';
 import { maxMessageBytes, type PeerCallOptions, type Peers } from '../../peers.ts';
 import { dial, type Route } from './dial.ts';
 import {
@@ -28,6 +30,10 @@ import { piecesOf, unlessStalled } from './stall.ts';
 export type PeerClientOptions = {
   readonly clock: Clock;
   readonly log: Log;
+  /** The threads for block connections. Without them, these are in the main thread. */
+  readonly blockThreads?: BlockThreads | undefined;
+  /** The pool for the answers of block methods. Without one, each gets new memory. */
+  readonly blockMemory?: BlockMemory | undefined;
   /** This site's limit for the bulk answers of a peer, in bytes per second. */
   readonly limitOf: (site: string) => number | undefined;
   /** Returns the route to a site, or undefined if the site is not in the group. It is called again for every call. */

@@ -10,7 +10,8 @@ import { CopysetError } from '../../../../base/errors.ts';
 import { listenBacklog } from '../../../../base/handshakes.ts';
 import { http } from '../../../../base/node-http.ts';
 import type { Log } from '../../../../base/observe/log.ts';
-import type { PeerMethod } from '../../peers.ts';
+import type { BlockThreads } from '../../../../store/rpc/blocks/block-threads.ts';
+import type { BlockMethod, PeerMethod } from '../../peers.ts';
 import type { Auditing } from './answer.ts';
 import { answerCall, type Caller, isGuest, PeerShare } from './answer.ts';
 import { Gate, type Proof } from './gate.ts';
@@ -22,6 +23,11 @@ export type PeerListenerOptions = {
   /** Port 0 selects a free port. */
   readonly listen: Address;
   readonly methods: readonly PeerMethod[];
+  readonly blockMethods?: readonly BlockMethod[] | undefined;
+  /** The threads for block connections. Without them, these are in the main thread. */
+  readonly blockThreads?: BlockThreads | undefined;
+  /** The memory that the answers of block methods share; see block-share.ts. */
+  readonly blockAnswerBytes?: number | undefined;
   readonly log: Log;
   readonly auditing?: Auditing | undefined;
   readonly clock: Clock;
