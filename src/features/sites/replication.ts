@@ -22,6 +22,7 @@ import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../../clie
 import type { KeptVersions, UndoService } from '../../clients/admin/undo-service.ts';
 import type { Verification } from '../../clients/admin/verification.ts';
 import type { SiteRoles } from '../../store/catalog/records/bucket-sites.ts';
+import type { Cluster } from '../../store/cluster/cluster.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
@@ -45,7 +46,14 @@ export type ReplicationLimits = {
   readonly maxBytesAfterCommit: number;
 };
 
+/** The nodes of this site, as `Cluster` provides them. The nodes share the work of fetching blocks. */
+export type SiteNodes = Pick<Cluster, 'name' | 'coordinator' | 'holdersOf' | 'answer' | 'call'> & {
+  readonly nodes: readonly { readonly name: string; readonly isLive: boolean }[];
+};
+
 export type ReplicationOptions = {
+  /** Undefined for a store on one machine. */
+  readonly cluster?: SiteNodes | undefined;
   readonly context: ObjectContext;
   readonly peers: Peers;
   /** With `isOff`, a link asks for no block as a difference from a similar one. */

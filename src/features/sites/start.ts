@@ -173,6 +173,7 @@ function optionsOf(host: SitesHost, arbiter: Arbiter | undefined): SitesOptions 
     differences: new DifferenceSender(options.differences ?? 'auto', systemClock),
     verifyPeriodMs: options.siteVerifyPeriodMs,
     findDoubtful: (blocks, each) => findDoubtful(storage, blocks, each),
+    cluster,
     node: cluster?.name,
     nodes: () => cluster?.nodes ?? [],
     isCoordinator: () => duties.isCoordinator(),

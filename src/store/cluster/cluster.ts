@@ -13,9 +13,11 @@ import type { Absence, Backend } from '../../clients/admin/site-status.ts';
 import type { Lease } from '../catalog/lease.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { DatabaseMembers } from '../kv/members.ts';
+import { copysetOf } from '../layout/layout.ts';
 import type { Duties } from '../maintenance/duties.ts';
 import type { FindGarbage } from '../object/collect/known-references.ts';
 import type { RaiseBarrier } from '../object/running-writes.ts';
+import type { BlockLocation } from '../replica/block-store.ts';
 import type { RpcHandlers } from '../rpc/rpc.ts';
 import type { Storage } from '../startup/storage.ts';
 import { volumeHandlers } from '../volume/node/volume-handlers.ts';
@@ -26,6 +28,7 @@ import type { JoinedNode } from './join.ts';
 import { defaultNodeLostAfterMs, LostNodes, lostNodesPauseMs } from './lost-nodes.ts';
 import type { Membership } from './membership.ts';
 import {
+  featureCall,
   findGarbageCall,
   giveUpCall,
   handOverCall,
@@ -60,6 +63,8 @@ type DiskWork = {
   giveUpGone(ids: readonly VolumeId[], call: CallOptions): Promise<readonly VolumeId[]>;
 };
 
+type FeatureHandler = (request: unknown, call: CallOptions) => Promise<unknown>;
+
 const balancingsPerLease = 4;
 /** A node that stops waits this long for the others to take note. They notice without that, only later. */
 const farewellMs = 200;
@@ -84,6 +89,7 @@ export class Cluster {
   #lostNodes: LostNodes | undefined;
   #report = async () => startingReport;
   #diskWork: DiskWork | undefined;
+  readonly #featureHandlers = new Map<string, FeatureHandler>();
   readonly #copiedVolumes = new CopiedVolumes();
   #survey: Promise<DatabaseMembers> | undefined;
   /** Since when another node has reached more nodes than this one, on the monotonic clock. */
@@ -112,6 +118,11 @@ export class Cluster {
       ...findGarbageCall.handle(
         async (blocks, call) => (await this.#started?.storage.collector.findGarbage(blocks, call)) ?? [],
       ),
+      ...featureCall.handle(({ operation, request }, { signal }) => {
+        const handler = this.#featureHandlers.get(operation);
+        if (handler === undefined) throw new CopysetError('not_serving', `node ${this.name} is starting`);
+        return handler(request, { signal });
+      }),
       ...notifyCall.handle(async (_, call) => void (await membership.refresh(call))),
       ...pingCall.handle(async (_, call) => {
         if (await this.isMember(call.caller, call)) return;
@@ -261,6 +272,25 @@ export class Cluster {
     if (coordinator === this.name) return await this.#whenStarted().storage.collector.findGarbage(blocks, call);
     return await findGarbageCall.call(this.#connections.connectionTo(coordinator), blocks, call);
   };
+
+  /** Lets the other nodes call an operation of a feature. Its requests and results are JSON values. */
+  answer(operation: string, handler: FeatureHandler): void {
+    this.#featureHandlers.set(operation, handler);
+  }
+
+  /** Calls an operation at another node. Rejects with `node.unreachable` or `not_serving` if it cannot answer. */
+  async call(node: string, operation: string, request: unknown, { signal }: CallOptions): Promise<unknown> {
+    const connection = this.#connections.connectionTo(node);
+    return await featureCall.call(connection, { operation, request }, { signal, queue: operation });
+  }
+
+  /** Returns the live nodes that have a volume of the block's copyset open, as far as this node knows. */
+  holdersOf({ name, classId }: BlockLocation): string[] {
+    const { storage, volumes } = this.#whenStarted();
+    const layout = storage.layouts.known(classId);
+    const ownerOf = (id: VolumeId) => (volumes.own(id) ? this.name : (this.#membership.ownerOf(id)?.name ?? []));
+    return layout === undefined ? [] : copysetOf(layout, name).flatMap(ownerOf);
+  }
 
   answerDiskWork(work: DiskWork): void {
     this.#diskWork = work;

@@ -95,3 +95,8 @@ export type KeyReport = {
 export const startingReport: NodeReport = { isStarting: true, jobs: [], missing: 0, restored: [] };
 
 export const reportCall = jsonOperation<undefined, NodeReport>('node.report');
+
+/** Carries the calls that features define. See `Cluster.answer`. */
+export const featureCall = jsonOperation<{ readonly operation: string; readonly request: unknown }, unknown>(
+  'node.feature',
+);
