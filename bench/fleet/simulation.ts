@@ -16,7 +16,6 @@ import { memberHandlers } from '../../src/features/edge/fleet/handlers.ts';
 import { SharedCache } from '../../src/features/edge/fleet/shared-cache.ts';
 import { maxAheadInFleetBytes, ReadAhead } from '../../src/features/edge/read-ahead.ts';
 import { RunningFetches } from '../../src/features/edge/running-fetches.ts';
-import { maxRequests } from '../../src/features/sites/blocks/download.ts';
 import type { RpcConnection, RpcHandlers } from '../../src/store/rpc/rpc.ts';
 import { SimTime } from '../../test/support/sim-clock.ts';
 import type { Load, Scenario } from './scenario.ts';
@@ -47,6 +46,9 @@ export async function simulateLoad(scenario: Scenario): Promise<Load> {
   return { ms: time.nowMs, siteBytes: site.sentBytes };
 }
 
+/** The simulated links have so little delay that this many requests fill them. */
+const requestsAtOnce = 6;
+
 class SimulatedMember {
   readonly #world: World;
   readonly #link: SimulatedLink;
@@ -59,7 +61,7 @@ class SimulatedMember {
     const { clock } = world;
     this.#world = world;
     this.#link = new SimulatedLink(clock, world.bytesPerSecond);
-    this.#requests = new Semaphore('requests to the site', maxRequests, world.blocks);
+    this.#requests = new Semaphore('requests to the site', requestsAtOnce, world.blocks);
     const log = createLog({ level: 'error', clock, write: console.error });
     const fleet = new Fleet({ name, clock, log, connect: (member) => this.#connect(member.name) });
     fleet.adopt({ digest: '', members: listed.map((each) => ({ name: each, address: each, isSilent: false })) });

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { aborted } from 'node:util';
 import { isCopysetError } from '../../src/base/errors.ts';
 import { GiB, MiB } from '../../src/base/units.ts';
-import { differenceSize } from '../../src/features/sites/protocol/messages.ts';
+import { differenceSize } from '../../src/features/sites/blocks/answer.ts';
 import {
   askMany,
   deepFolder,

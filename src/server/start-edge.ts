@@ -98,7 +98,16 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   const asMember = memberOf(options);
   const member = asMember && { ...asMember, threads: blockThreads };
   const link = { token, addresses, blockThreads };
-  const edge = await openEdge(stack, { ...disks, ...link, context, member, clock: systemClock, log, runner });
+  const edge = await openEdge(stack, {
+    memoryBytes: options.memoryBytes,
+    ...disks,
+    ...link,
+    context,
+    member,
+    clock: systemClock,
+    log,
+    runner,
+  });
   const { store, view } = edge;
   const parts = { store, context, monitoring, blockThreads, limits: shares.s3Api, options };
   const s3 = await serveClients(parts, s3SettingsOf(options, token, view.served));

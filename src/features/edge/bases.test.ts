@@ -28,7 +28,12 @@ test('the blocks of a version that the view lacks wait for it once, and then get
   });
   const view = { catchUp, nameOf: () => 'models' };
   // Only the real search would use the other parts of the edge.
-  const bases = new EdgeBases({ kv, view, clock, upstream: {} } as unknown as EdgeBasesOptions);
+  const bases = new EdgeBases({
+    kv,
+    view,
+    clock,
+    downloader: { wantsDifferences: true },
+  } as unknown as EdgeBasesOptions);
   bases.noteAnswer({ forbidsBases: false } as SyncAnswer);
 
   const found = await Promise.all([0, block.bytes].map((at) => bases.find({ ...block, of: { bucket, ...name, at } })));

@@ -16,13 +16,12 @@ import { BaseFinder, minBlockBytes } from '../sites/blocks/bases/base-finder.ts'
 import { Candidates, candidateDecoder } from '../sites/blocks/bases/candidates.ts';
 import type { Receiver } from '../sites/blocks/bases/receiver.ts';
 import type { Base } from '../sites/blocks/differences/base.ts';
-import { Downloader } from '../sites/blocks/download.ts';
+import type { Downloader } from '../sites/blocks/download.ts';
 import { idOf } from '../sites/protocol/core/merge.ts';
 import type { WantedBlock } from '../sites/protocol/messages.ts';
 import type { BlockCache } from './block-cache.ts';
 import type { Fleet } from './fleet/fleet.ts';
 import type { SyncAnswer, VersionEntry } from './site/messages.ts';
-import { type Upstream, upstreamName } from './upstream.ts';
 import type { View } from './view.ts';
 
 /** The signal ends all searches. */
@@ -30,7 +29,7 @@ export type EdgeBasesOptions = CallOptions & {
   readonly kv: Kv;
   readonly view: View;
   readonly cache: BlockCache;
-  readonly upstream: Upstream;
+  readonly downloader: Downloader;
   readonly fleet: Fleet | undefined;
   readonly nodes: ManifestNodes;
   readonly clock: Clock;
@@ -42,8 +41,6 @@ const maxRememberedWaits = 1_024;
 
 export class EdgeBases {
   readonly #options: EdgeBasesOptions;
-  /** Samples have requests of their own, so that they do not wait for whole blocks. */
-  readonly #downloader: Downloader;
   readonly #buckets = new BoundedMap<BucketId, { candidates: Candidates; finder: BaseFinder }>(maxBuckets);
   /** The blocks of a version wait for the view only once. */
   readonly #waits = new BoundedMap<string, Promise<unknown>>(maxRememberedWaits);
@@ -51,10 +48,7 @@ export class EdgeBases {
   #maySearch = false;
 
   constructor(options: EdgeBasesOptions) {
-    const { upstream, clock, signal } = options;
-    const onBytes = (bytes: number) => upstream.noteBytes(bytes);
     this.#options = options;
-    this.#downloader = new Downloader({ peers: upstream.peers, site: upstreamName, clock, signal, onBytes });
   }
 
   noteAnswer({ forbidsBases }: SyncAnswer): void {
@@ -70,6 +64,7 @@ export class EdgeBases {
   /** Returns the block's base, if there is one. Rejects only if the site is unreachable, or if the edge is stopping. */
   async find({ name, bytes = 0, of }: Pick<WantedBlock, 'name' | 'bytes' | 'of'>): Promise<Base | undefined> {
     if (!this.#maySearch || of === undefined || bytes < minBlockBytes) return undefined;
+    if (!this.#options.downloader.wantsDifferences) return undefined;
     const { candidates, finder } = getOrCreate(this.#buckets, of.bucket, () => this.#openBucket(of.bucket));
     const version = await this.#awaitVersion(candidates, of).catch(throwIfBug);
     return version ? await finder.find(version, { ref: { name, bytes }, at: of.at }) : undefined;
@@ -86,7 +81,7 @@ export class EdgeBases {
   }
 
   #openBucket(bucket: BucketId) {
-    const { cache, nodes, clock, signal } = this.#options;
+    const { cache, nodes, downloader, clock, signal } = this.#options;
     const placeOf = ({ key, stamp, site }: VersionRecord, at: number) => ({ bucket, key, stamp, site, at });
     const readNode = ({ name }: BlockLocation, call: CallOptions) => nodes.read(name, () => this.#readNode(name, call));
     const receiver: Receiver = {
@@ -97,8 +92,8 @@ export class EdgeBases {
       read: (_, { name, bytes, from, to }, call) => this.#readCached(name, { from, to, of: bytes }, call),
       has: async ({ name, bytes }, call) =>
         cache.has(name) || (await this.#readCached(name, { from: 0, to: 0, of: bytes }, call)) !== undefined,
-      downloadEnd: (version, { ref, at }, bytes) =>
-        this.#downloader.downloadEnd({ ...ref, classId: 0, of: placeOf(version, at) }, bytes),
+      downloadEnd: (version, { ref, at }, bytes, call) =>
+        downloader.downloadEnd({ ...ref, classId: 0, of: placeOf(version, at) }, bytes, call),
     };
     const candidates = new Candidates(this.#options, bucket);
     return { candidates, finder: new BaseFinder({ candidates, receiver, clock, signal }) };

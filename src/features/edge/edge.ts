@@ -15,6 +15,8 @@ import type { ObjectContext } from '../../store/object/context.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import { VerifiedPlaces } from '../../store/replica/cached-copies.ts';
+import { Downloader } from '../sites/blocks/download.ts';
+import { WindowMemory } from '../sites/blocks/window.ts';
 import { forwardToHomes } from '../sites/requests/forward.ts';
 import { EdgeBases } from './bases.ts';
 import { BlockCache } from './block-cache.ts';
@@ -24,7 +26,7 @@ import { memberHandlers } from './fleet/handlers.ts';
 import { type MemberSettings, Membership, refuseFormerMember } from './fleet/membership.ts';
 import { forwardPermits, forwardWithPermits } from './forward-permits.ts';
 import { Pins } from './pins.ts';
-import { Upstream, type UpstreamOptions } from './upstream.ts';
+import { Upstream, type UpstreamOptions, upstreamName } from './upstream.ts';
 import { View } from './view.ts';
 
 export type EdgeOptions = UpstreamOptions & {
@@ -34,6 +36,8 @@ export type EdgeOptions = UpstreamOptions & {
   readonly home: Disk;
   readonly blocksDisk: Disk;
   readonly budgetBytes: number;
+  /** A quarter of this is for the blocks that arrive from the upstream. */
+  readonly memoryBytes: number;
   /** How long verified data is sent without another check. */
   readonly verifiedForMs: number;
   /** With these settings, the edge is a member of a fleet. */
@@ -74,7 +78,15 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const stopping = new AbortController();
   const nodes = present(context.nodes, 'the cache of manifests');
   const view = await View.open({ kv, edgeId: token.id, upstream, clock, runner });
-  const sources = { cache, upstream, fleet: membership?.fleet, nodes, clock, signal: stopping.signal };
+  const downloader = new Downloader({
+    peers: upstream.peers,
+    site: upstreamName,
+    clock,
+    memory: new WindowMemory(options.memoryBytes),
+    differences: 'auto',
+    onBytes: (bytes) => upstream.noteBytes(bytes),
+  });
+  const sources = { cache, upstream, downloader, fleet: membership?.fleet, nodes, clock, signal: stopping.signal };
   const bases = new EdgeBases({ ...sources, kv, view });
   const fetcher = new Fetcher({ ...sources, bases });
   stack.defer(async () => {

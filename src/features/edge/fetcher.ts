@@ -3,23 +3,22 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import { moveOut } from '../../base/block-memory.ts';
-import { hasName } from '../../base/block-name.ts';
 import type { Clock } from '../../base/clock.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { becauseOf } from '../../base/obstacles.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { type ManifestNodes, walkContent } from '../../store/object/content/manifest.ts';
 import type { BlockLocation } from '../../store/replica/block-store.ts';
-import { Downloader, maxManifestBytes, patiently } from '../sites/blocks/download.ts';
+import { type Downloader, maxManifestBytes, patiently } from '../sites/blocks/download.ts';
 import type { WantedBlock } from '../sites/protocol/messages.ts';
 import type { EdgeBases } from './bases.ts';
 import type { BlockCache } from './block-cache.ts';
 import type { Fleet } from './fleet/fleet.ts';
 import { SharedCache } from './fleet/shared-cache.ts';
-import { fetchQueue, RunningFetches } from './running-fetches.ts';
-import { type Upstream, upstreamName } from './upstream.ts';
+import { fetchQueue, maxWaitingFetches, RunningFetches } from './running-fetches.ts';
+import type { Upstream } from './upstream.ts';
 
 /** A block, and the version through which the edge may have it. `bytes` is undefined for a node of a manifest. */
 export type Wanted = Pick<WantedBlock, 'name' | 'bytes' | 'of'>;
@@ -48,6 +47,7 @@ type Range = { readonly from: number; readonly to: number };
 export type FetcherOptions = CallOptions & {
   readonly cache: BlockCache;
   readonly upstream: Upstream;
+  readonly downloader: Downloader;
   /** A member of a fleet asks the other members before the site. */
   readonly fleet?: Fleet | undefined;
   /** Without bases, all blocks arrive whole. */
@@ -59,6 +59,7 @@ export type FetcherOptions = CallOptions & {
 export const blocksPerPage = 64;
 const maxPrefetchedBlocksOfTeam = 512;
 const minChargedBytes = 32 * KiB;
+const maxChargedBytes = 8 * MiB;
 
 export class Fetcher {
   readonly cache: BlockCache;
@@ -68,10 +69,8 @@ export class Fetcher {
   /** The bytes of downloads whose blocks were cached when the download began. */
   fromDiskBytes = 0;
   readonly #options: FetcherOptions;
-  /** Small blocks have requests and memory of their own, so that they do not wait for a large model. */
-  readonly #lanes: Readonly<
-    Record<'small' | 'large', { readonly downloader: Downloader; readonly memory: TeamSemaphore }>
-  >;
+  /** Teams take turns here, because the downloader serves in order. Small blocks do not wait for a large model. */
+  readonly #turns: Readonly<Record<'small' | 'large', TeamSemaphore>>;
   /** Each team waits for its own permit, and then shares the transfer with the others. */
   readonly #fromSite: RunningFetches<Uint8Array | undefined>;
   readonly #transfers = new RunningFetches((block) => this.#transfer(block));
@@ -93,15 +92,15 @@ export class Fetcher {
     });
     this.shared = fleet && new SharedCache({ ...options, fleet, fromSite: this.#fromSite });
     this.#options = options;
-    const onBytes = (bytes: number) => upstream.noteBytes(bytes);
-    const onSaved = (bytes: number) => {
-      upstream.savedBytes += bytes;
-    };
-    const lane = (bytes: number) => ({
-      downloader: new Downloader({ ...options, peers: upstream.peers, site: upstreamName, onBytes, onSaved }),
-      memory: fetchQueue('blocks from the upstream', bytes),
+    const large = new TeamSemaphore('blocks from the upstream', {
+      // A block more than the window holds is ready to enter it.
+      get capacity() {
+        return options.downloader.windowBytes + maxChargedBytes;
+      },
+      capacityOfTeam: Infinity,
+      maxWaitersOfTeam: maxWaitingFetches,
     });
-    this.#lanes = { small: lane(16 * MiB), large: lane(128 * MiB) };
+    this.#turns = { small: fetchQueue('blocks from the upstream', 16 * MiB), large };
   }
 
   /**
@@ -186,26 +185,31 @@ export class Fetcher {
     return moveOut(bytes);
   }
 
-  #laneOf({ bytes = maxManifestBytes }: Wanted) {
-    return this.#lanes[bytes > MiB / 2 ? 'large' : 'small'];
-  }
-
-  /** A transfer that has begun keeps its memory until it ends, even if the signal aborts. */
+  /** A transfer that has begun keeps its permit until it ends, even if the signal aborts. */
   async #fetchWithPermit(block: Wanted, options: CallOptions): Promise<Uint8Array | undefined> {
     const { name, bytes = maxManifestBytes } = block;
-    using _ = await this.#laneOf(block).memory.acquire(Math.max(minChargedBytes, bytes), options);
+    const charged = Math.min(maxChargedBytes, Math.max(minChargedBytes, bytes));
+    using _ = await this.#turns[isSmall(block) ? 'small' : 'large'].acquire(charged, options);
     return this.cache.touch(name) ? undefined : await this.#transfers.join(block);
   }
 
   async #transfer(block: Wanted): Promise<Uint8Array | undefined> {
-    const { name } = block;
-    const { downloader } = this.#laneOf(block);
-    const base = await this.#options.bases?.find(block);
-    const content = await downloader.download({ ...block, classId: 0 }, base);
-    if (!hasName([content], name))
+    const { downloader, bases, signal } = this.#options;
+    const onSaved = (bytes: number) => {
+      this.upstream.savedBytes += bytes;
+    };
+    const options = { signal, base: await bases?.find(block), isSmall: isSmall(block), onSaved };
+    using arrived = await downloader.download({ ...block, classId: 0 }, options).catch((error: unknown) => {
+      if (!isCopysetError(error, 'block.damaged')) throw error;
       throw new CopysetError('block.unavailable', `the upstream sent wrong bytes for a block of "${block.of?.key}"`);
-    return (await this.cache.put(name, content)) ? undefined : content;
+    });
+    const isStored = await this.cache.put(block.name, arrived.content, { isCopy: false, table: arrived.seal(0).table });
+    return isStored ? undefined : moveOut(arrived.content);
   }
+}
+
+function isSmall({ bytes = maxManifestBytes }: Wanted): boolean {
+  return bytes <= MiB / 2;
 }
 
 /** The error for a block that is evicted or damaged again before it can be read. */

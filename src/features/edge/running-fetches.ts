@@ -71,7 +71,10 @@ export class RunningFetches<T> {
   }
 }
 
+/** This many fetches of one team may wait in a queue. */
+export const maxWaitingFetches = 16_384;
+
 /** Returns a queue for fetches. No client decides how long a fetch takes, so one team may use the whole capacity. */
 export function fetchQueue(name: string, capacity: number): TeamSemaphore {
-  return new TeamSemaphore(name, { capacity, capacityOfTeam: capacity, maxWaitersOfTeam: 16_384 });
+  return new TeamSemaphore(name, { capacity, capacityOfTeam: capacity, maxWaitersOfTeam: maxWaitingFetches });
 }

@@ -49,7 +49,7 @@ test('a write does not wait for another bucket, and a view ages although the clo
       addresses: [],
     };
   });
-  const peers: Peers = {
+  const peers: Pick<Peers, 'call'> = {
     call: (_, __, request, options = {}) => method.answer({ name: 'edge', number: 0 }, request, options),
   };
   const token = { id, name: 'edge', secret: '', addresses: [] };
@@ -98,7 +98,9 @@ test('a view ends equal if the bucket changes during scans, and if the change lo
       buckets,
     };
   });
-  const peers: Peers = { call: (_, __, request) => method.answer({ name: 'edge', number: 0 }, request, {}) };
+  const peers: Pick<Peers, 'call'> = {
+    call: (_, __, request) => method.answer({ name: 'edge', number: 0 }, request, {}),
+  };
   const token = { id, name: 'edge', secret: '', addresses: [] };
   const upstream = Object.assign(new Upstream({ token, clock, log }), { peers });
   const follow = async () => {

@@ -121,7 +121,7 @@ export type Question<Q, A> = {
 
 /** Sends the request to the site and waits for the whole answer. Rejects with `site.refused` if it is malformed. */
 export async function ask<Q, A>(
-  { peers, site }: { readonly peers: Peers; readonly site: string },
+  { peers, site }: { readonly peers: Pick<Peers, 'call'>; readonly site: string },
   question: Question<Q, A>,
   request: Q,
   options: PeerCallOptions = {},

@@ -56,8 +56,6 @@ export type ReplicationOptions = {
   readonly cluster?: SiteNodes | undefined;
   readonly context: ObjectContext;
   readonly peers: Peers;
-  /** With `isOff`, a link asks for no block as a difference from a similar one. */
-  readonly differences: { readonly isOff: boolean };
   /**
    * Resolves with undefined if this site belongs to no group, or was removed from it. It is called about once a second.
    */

@@ -10,6 +10,7 @@ import { systemClock } from '../../base/clock.ts';
 import { type Address, managedCatalog } from '../../base/config/value.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BackgroundJob, JobRunner } from '../../base/jobs/runner.ts';
+import { getOrCreate } from '../../base/memoize.ts';
 import { dayMs, GiB, hourMs, KiB, MiB } from '../../base/units.ts';
 import type { ConflictService } from '../../clients/admin/conflict-service.ts';
 import type { GroupService } from '../../clients/admin/group-service.ts';
@@ -34,8 +35,11 @@ import { Restorer } from './admin/undo/restore-versions.ts';
 import { undoService } from './admin/undo/undo-deletes.ts';
 import { unreplicatedService } from './admin/unreplicated.ts';
 import { loadVerification, verificationMethods, verifyWhatIsDue } from './admin/verify/start.ts';
-import { type DifferenceMode, DifferenceSender } from './blocks/differences/sender.ts';
+import type { DifferenceMode } from './blocks/answer.ts';
+import { DifferenceSender } from './blocks/differences/sender.ts';
+import { Downloader } from './blocks/download.ts';
 import { serveBlocks } from './blocks/serve-blocks.ts';
+import { WindowMemory } from './blocks/window.ts';
 import { Attachments } from './group/attachments/attachments.ts';
 import { Group } from './group/group.ts';
 import type { GroupParts, OtherCallers, SiteAddresses } from './group/parts.ts';
@@ -87,7 +91,9 @@ export type SiteSettings = {
   readonly keepTombstonesMs?: number | undefined;
   readonly undoWindowMs?: number | undefined;
   readonly massDeletePercent?: number | undefined;
-  /** Whether this process sends blocks to sites and edges as differences. The default is `auto`. */
+  /** A quarter of this is for the blocks that arrive from other sites. */
+  readonly memoryBytes: number;
+  /** Whether blocks cross this process's links as differences. The default is `auto`. */
   readonly differences?: DifferenceMode | undefined;
   /** How often each replica is compared with its home. With 0, that happens only on request. */
   readonly siteVerifyPeriodMs?: number | undefined;
@@ -171,6 +177,7 @@ function optionsOf(host: SitesHost, arbiter: Arbiter | undefined): SitesOptions 
     limits,
     arbiter,
     differences: new DifferenceSender(options.differences ?? 'auto', systemClock),
+    memoryBytes: options.memoryBytes,
     verifyPeriodMs: options.siteVerifyPeriodMs,
     findDoubtful: (blocks, each) => findDoubtful(storage, blocks, each),
     cluster,
@@ -273,7 +280,7 @@ const verifyPauseMs = { min: 1_000, max: 60_000 };
 /** The job that drops tombstones reads all of them, so it pauses much longer than it works. */
 const tombstonePauseMs = { min: 1_000, usual: 5 * 60_000, max: hourMs, perMsOfWork: 10 };
 
-type ReplicationParts = ReplicationOptions & { readonly differences: DifferenceSender };
+type ReplicationParts = ReplicationOptions & { readonly differences: DifferenceSender; readonly memoryBytes: number };
 type Parts = GuardParts & { readonly links: Links; readonly partSender: PartSender };
 
 /** Implements the contract in replication.ts. */
@@ -284,22 +291,39 @@ export function startReplication(options: ReplicationParts): Replication {
   const writer = new LogWriter({ kv, random, log, wallMs, signal: stopping.signal });
   const limits = { ...defaultLimits, ...options.limits };
   const onNewRoles = () => linking.wake();
+  const memory = new WindowMemory(options.memoryBytes);
+  const downloaders = new Map<string, Downloader>();
+  const newDownloader = (source: string) => {
+    const onBytes = (bytes: number) => {
+      parts.links.inboundFrom(source).receivedBytes += bytes;
+    };
+    const { peers, differences } = options;
+    return new Downloader({
+      peers,
+      site: source,
+      clock: context.clock,
+      memory,
+      differences: differences.mode,
+      onBytes,
+    });
+  };
   const site: SiteParts = {
     ...options,
     limits,
     writer,
     stopping: stopping.signal,
     signals: new LinkSignals(),
+    downloaderFor: (source) => getOrCreate(downloaders, source, () => newDownloader(source)),
     onNewRoles,
   };
-  const parts = withComponents(site);
+  const parts: Parts = withComponents(site);
   const jobs = options.runner.group();
   const linking = startJobs(parts, jobs);
   const restorer = new Restorer(parts);
   const unseenWrites = new UnseenWrites(parts);
   return {
-    methods: [...methodsOf(parts, options.differences), ...restorer.methods],
-    blockMethods: [],
+    methods: [...methodsOf(parts), ...restorer.methods],
+    blockMethods: [serveBlocks(context.blocks, options.differences)],
     undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService(parts.context) },
     kept: (call = {}) => readKept(parts, call),
     replicate: async (name, change, call = {}) =>
@@ -348,7 +372,7 @@ function flush(parts: Parts, name: string, { site, ...call }: PartnerOptions): P
   return withCurrentRoles(parts, name, confirm, call);
 }
 
-function methodsOf(parts: Parts, differences: DifferenceSender): PeerMethod[] {
+function methodsOf(parts: Parts): PeerMethod[] {
   const accept = answering(offerBucket, async (offer, peer, call) => {
     await acceptOffer(parts, { ...offer, self: (await requireGroup(parts, call)).self, from: peer.name }, call);
     return {};
@@ -357,10 +381,7 @@ function methodsOf(parts: Parts, differences: DifferenceSender): PeerMethod[] {
   return [
     ...serveLinks(parts),
     serveLogWatch(parts),
-    serveBlocks(parts.context.blocks, differences),
-    ...serveData(parts, (site, bytes) => {
-      parts.links.inboundFrom(site).receivedBytes += bytes;
-    }),
+    ...serveData(parts),
     accept,
     ...roles.map((serve) => serve(parts)),
     ...verificationMethods(parts),

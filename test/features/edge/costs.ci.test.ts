@@ -16,9 +16,9 @@ import { systemRandom } from '../../../src/base/random.ts';
 import { KiB, MiB } from '../../../src/base/units.ts';
 import { openS3Client } from '../../../src/clients/s3/open-s3-client.ts';
 import { upstreamName } from '../../../src/features/edge/upstream.ts';
-import { Downloader } from '../../../src/features/sites/blocks/download.ts';
 import { readBlocks } from '../../../src/features/sites/protocol/messages.ts';
 import { decodeNode } from '../../../src/store/object/content/manifest.ts';
+import { contentOf, downloaderOver } from '../../support/block-answers.ts';
 import { putHugeObject } from '../../support/huge-object.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { download, TestEdge } from '../../support/test-edge.ts';
@@ -40,12 +40,12 @@ const key = await createKey(site, 'reader', [{ Effect: 'Allow', Action: 's3:*', 
 const member = stack.use(await TestEdge.start(site.admin, 'gpu', [Bucket], { memberListen: anyPort, machine: 'a' }));
 
 const { peers } = stack.use(connectAsEdge(member.grant.token));
-const downloader = new Downloader({ peers, site: upstreamName, clock, onBytes: () => undefined });
+const downloader = downloaderOver(peers, { site: upstreamName });
 const { bucket, version } = (await askForPlan(member.grant.token, member.client(key), { Bucket, Key })).plan;
 const place = (at: number) => ({ classId: 0, of: { bucket, key: Key, stamp: version.stamp, site: version.site, at } });
 const root = present(version.manifest, 'the manifest');
 const readNode = async ({ name }: typeof root, at: number) =>
-  decodeNode(await downloader.download({ name, ...place(at) })).entries;
+  decodeNode(await contentOf(downloader, { name, ...place(at) })).entries;
 const leaves = await readNode(root, 0);
 const [firstBlock = root] = await readNode(leaves[0] ?? root, 0);
 
@@ -119,10 +119,12 @@ test('the site does not search a whole manifest for a node', async () => {
 });
 
 test('the site decodes no large request of an edge, and an edge with long keys sends none', async () => {
-  for (const method of ['sync', 'blocks', 'forward']) {
+  for (const method of ['sync', 'forward']) {
     const answer = Array.fromAsync(peers.call(upstreamName, method, new Uint8Array(65 * KiB)));
     await expect(answer).rejects.toMatchObject({ code: 'request.too_large' });
   }
+  const blocks = peers.callForBlocks(upstreamName, 'blocks', new Uint8Array(65 * KiB), { maxResponseBytes: KiB });
+  await expect(blocks).rejects.toMatchObject({ code: 'request.too_large' });
   await Promise.all(Array.from({ length: 256 }, () => downloader.downloadEnd({ ...firstBlock, ...place(0) }, 1)));
 });
 
@@ -132,7 +134,7 @@ test('the time for differences is charged to the edge that asks for them', async
   const request = readBlocks.request.encode({ blocks: [{ ...block, base: [{ ...block, to: block.bytes }] }] });
   // The servers in this process take the same reports, so one try may find nothing.
   const chargedTeams = async () => {
-    const answer = Buffer.concat(await Array.fromAsync(greedy.peers.call(upstreamName, 'blocks', request)));
+    const answer = await greedy.peers.callForBlocks(upstreamName, 'blocks', request, { maxResponseBytes: 2 * MiB });
     expect(answer.byteLength).toBeLessThan(KiB);
     const teams: string[] = [];
     threadTime.report((team) => teams.push(team));

@@ -12,10 +12,10 @@ import { memberKeyOf } from '../../../src/features/edge/fleet/membership.ts';
 import { syncEdge } from '../../../src/features/edge/site/messages.ts';
 import { parseToken } from '../../../src/features/edge/site/token.ts';
 import { upstreamName } from '../../../src/features/edge/upstream.ts';
-import { Downloader } from '../../../src/features/sites/blocks/download.ts';
 import { ask } from '../../../src/features/sites/peers.ts';
 import { listenRpc } from '../../../src/store/rpc/listen.ts';
 import { placesWith, readFiles, withCanary } from '../../store/encryption/support.ts';
+import { contentOf, downloaderOver } from '../../support/block-answers.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { download, statusOf, TestEdge } from '../../support/test-edge.ts';
 import { allow, hubRequests, model, publicPolicy, tokenOf } from '../hub/read-requests.ts';
@@ -136,10 +136,12 @@ test('a pass gives the blocks of a deleted version, but not if it is changed or 
   const otherBucket = (await askSite({ Bucket, Key })).plan.bucket;
   await root.deleteObject({ Bucket: 'second', Key });
   await using upstream = connectAsEdge(edge.grant.token);
-  const downloader = new Downloader({ peers: upstream.peers, site: upstreamName, clock, onBytes: () => undefined });
+  const downloader = downloaderOver(upstream.peers, { site: upstreamName });
   const place = { bucket, key: Key, stamp: version.stamp, site: version.site, at: 0, pass };
   const fetchWith = (change: object) =>
-    Promise.all(version.blocks.map((ref) => downloader.download({ ...ref, classId: 0, of: { ...place, ...change } })));
+    Promise.all(
+      version.blocks.map((ref) => contentOf(downloader, { ...ref, classId: 0, of: { ...place, ...change } })),
+    );
   expect(Buffer.concat(await fetchWith({})).equals(Body)).toBe(true);
   const forged = [undefined, pass.subarray(0, 5), Buffer.from(pass).fill(0, 0, 32)].map((each) => ({ pass: each }));
   for (const change of [...forged, { bucket: otherBucket }])

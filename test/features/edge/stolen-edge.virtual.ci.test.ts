@@ -14,16 +14,17 @@ import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
 import { type SyncRequest, syncEdge } from '../../../src/features/edge/site/messages.ts';
 import { serveEdges, type Upstream } from '../../../src/features/edge/site/serve-edges.ts';
 import { type EdgeToken, linkKeyOf, parseToken } from '../../../src/features/edge/site/token.ts';
-import { Downloader } from '../../../src/features/sites/blocks/download.ts';
+import { firstBodyAt } from '../../../src/features/sites/blocks/answer.ts';
 import { connectToPeers } from '../../../src/features/sites/group/wire/connect.ts';
 import { ask, type Peers } from '../../../src/features/sites/peers.ts';
-import { type BaseRange, readBlocks, sizeField } from '../../../src/features/sites/protocol/messages.ts';
+import { type BaseRange, readBlocks } from '../../../src/features/sites/protocol/messages.ts';
 import { forwardToHomes } from '../../../src/features/sites/requests/forward.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
 import { readerKeyOf, readerOf } from '../../../src/store/access/edge-keys.ts';
 import { issueTemporaryCredentials } from '../../../src/store/access/temporary-credentials.ts';
 import { versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { followAdvice } from '../../support/advice.ts';
+import { downloaderOver, contentOf as downloadWith } from '../../support/block-answers.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
 import { sha256Hex, sign } from '../../support/s3-signer.ts';
 import { download, statusOf, TestEdge } from '../../support/test-edge.ts';
@@ -33,6 +34,7 @@ const stack = new AsyncDisposableStack();
 const [clock, log] = [systemClock, createLog({ level: 'error', clock: systemClock, write: () => undefined })];
 const secret = randomBytes(100);
 const report = { budgetBytes: 0, usedBytes: 0, pinnedBytes: 0, missingBytes: 0, atMs: 0 };
+const anyAnswer = { maxResponseBytes: 2 ** 20 };
 let site: TestSite;
 let edge: TestEdge;
 let token: EdgeToken;
@@ -94,7 +96,7 @@ async function forward(
     headers: [['host', 'private.example'], ['content-length', '0'], ...session] as const,
   };
   const { headers } = key ? sign(key, { ...unsigned, payload: sha256Hex(''), amzDate: amzDate(Date.now()) }) : unsigned;
-  const own: Peers = { call: (to, name, ...rest) => peers.call(to, `edge-${name}`, ...rest) };
+  const own: Peers = { ...peers, call: (to, name, ...rest) => peers.call(to, `edge-${name}`, ...rest) };
   const send = forwardToHomes({ peers: own, awaitForwarded: async () => undefined, flush: async () => undefined });
   const request = { site: 'a', requestId: 'A', method, target, domains: [], clientAddress: '::1', isSecure: true };
   const reply = await send({ ...request, headers: headers.flat(), ...overrides }, (async function* () {})());
@@ -120,8 +122,10 @@ test("the edge's key is unknown at the upstream's S3 API and admin API", async (
 });
 
 test('the methods of sites are refused', async () => {
-  for (const method of ['blocks', 'versions', 'log', 'forward', 'offer', 'copies', 'failover', 'presence'])
+  for (const method of ['versions', 'log', 'forward', 'offer', 'copies', 'failover', 'presence'])
     await expect(Array.fromAsync(peers.call('a', method, new Uint8Array()))).rejects.toThrow('not a member');
+  const blocks = peers.callForBlocks('a', 'blocks', readBlocks.request.encode({ blocks: [] }), anyAnswer);
+  await expect(blocks).rejects.toMatchObject({ code: 'site.refused' });
 });
 
 test('records and blocks of other buckets are refused, even by name', async () => {
@@ -138,8 +142,9 @@ test('records and blocks of other buckets are refused, even by name', async () =
   if (ownVersion === undefined || foreign === undefined) throw new Error('no versions');
   expect(sealed?.checksum?.digest).toHaveLength(0);
   expect(sealed).toMatchObject({ blocks: [], encryption: { wrappedKey: new Uint8Array() } });
-  const call: Peers['call'] = (to, name, ...rest) => peers.call(to, `edge-${name}`, ...rest);
-  const downloader = new Downloader({ peers: { call }, site: 'a', clock, onBytes: () => undefined });
+  const downloader = downloaderOver({
+    callForBlocks: (to, name, ...rest) => peers.callForBlocks(to, `edge-${name}`, ...rest),
+  });
   const placeOf = (bucket: BucketId, { key, stamp, site } = ownVersion) => ({ bucket, key, stamp, site, at: 0 });
   const [name, { classId }] = [foreign.blocks[0]?.name ?? nameBlock([]), foreign];
   for (const at of [undefined, placeOf(own.bucket), placeOf(other.bucket, foreign), placeOf(own.bucket, foreign)]) {
@@ -149,7 +154,7 @@ test('records and blocks of other buckets are refused, even by name', async () =
       });
   }
   const granted = { name, ...ownVersion.blocks[0], classId, of: placeOf(own.bucket) };
-  expect(Buffer.from(await downloader.download(granted)).toString()).toBe('models');
+  expect((await downloadWith(downloader, granted)).toString()).toBe('models');
 });
 
 test('a difference is sent only from a base that the edge may read', async () => {
@@ -184,10 +189,10 @@ test('a difference is sent only from a base that the edge may read', async () =>
   const thief = await addEdge('two-buckets', ['models', 'open']);
   const answerFor = async (...base: BaseRange[]) => {
     const request = readBlocks.request.encode({ blocks: [{ ...wanted, classId: 0, base }] });
-    return Buffer.concat(await Array.fromAsync(thief.call('a', 'edge-blocks', request)));
+    return Buffer.from(await thief.callForBlocks('a', 'edge-blocks', request, anyAnswer)).subarray(firstBodyAt);
   };
   expect((await answerFor(own)).byteLength).toBeLessThan(100);
-  const plain = Buffer.concat([sizeField(wanted.bytes), contentOf('x1')]);
+  const plain = contentOf('x1');
   for (const range of [foreign, { ...foreign, of: own.of }, { ...foreign, of: undefined }, deleted, inOtherBucket]) {
     expect(await answerFor(range)).toEqual(plain);
     expect(await answerFor({ ...own, to: 999 }, { ...range, from: 999 })).toEqual(plain);
@@ -204,7 +209,7 @@ test('the change log does not show what was deleted before the theft', async () 
 
 test('an edge that does not read its answers gets only a few of them', async () => {
   const upstream = { parts: { context: {} }, find: async () => ({ removedAtMs: 0 }) } as unknown as Upstream;
-  const method = serveEdges(upstream).find(({ name }) => name === syncEdge.name);
+  const method = serveEdges(upstream).methods.find(({ name }) => name === syncEdge.name);
   const begin = async (name: string) =>
     method?.answer({ name, number: 0 }, syncEdge.request.encode({ report }), {})[Symbol.asyncIterator]().next();
   await expect(Promise.all(Array.from({ length: 20 }, () => begin('thief')))).rejects.toMatchObject({ code: 'busy' });

@@ -1,19 +1,13 @@
-/** An input is the answer to a request for a block with a base. Whatever it is, the download must succeed. */
+/** An input is the difference that answers a request for a block with a base. Whatever it is, the download must succeed. */
 import assert from 'node:assert/strict';
 import { present } from '../../../src/base/assert.ts';
 import { nameBlock } from '../../../src/base/block-name.ts';
-import { systemClock } from '../../../src/base/clock.ts';
 import { throwIfBug } from '../../../src/base/errors.ts';
 import { seededRandom } from '../../../src/base/random.ts';
+import { differenceSize, encodeAnswer, sizeField, sizeFieldBytes } from '../../../src/features/sites/blocks/answer.ts';
 import { decodeUnit, encodeUnit } from '../../../src/features/sites/blocks/differences/codec.ts';
-import { Downloader } from '../../../src/features/sites/blocks/download.ts';
-import type { Peers } from '../../../src/features/sites/peers.ts';
-import {
-  differenceSize,
-  readBlocks,
-  sizeField,
-  sizeFieldBytes,
-} from '../../../src/features/sites/protocol/messages.ts';
+import { readBlocks } from '../../../src/features/sites/protocol/messages.ts';
+import { contentOf, downloaderOver } from '../../support/block-answers.ts';
 import type { FuzzTarget } from '../target.ts';
 
 const bytes = 1001;
@@ -35,16 +29,15 @@ export const differences: FuzzTarget = {
       throwIfBug,
     );
     let calls = 0;
-    const cut = input.at(-1) ?? 0;
-    const peers: Peers = {
-      async *call(_site, _method, request) {
+    const downloader = downloaderOver({
+      async callForBlocks(_site, _method, request) {
         calls += 1;
-        if (readBlocks.request.decode(request).blocks[0]?.base === undefined) yield* [sizeField(bytes), content];
-        else yield* [sizeField(differenceSize), input.subarray(0, cut), input.subarray(cut)];
+        const isPlain = readBlocks.request.decode(request).blocks[0]?.base === undefined;
+        const piece = isPlain ? { size: bytes, body: content } : { size: differenceSize, body: input };
+        return Buffer.concat(encodeAnswer({ limitBytesPerSecond: Infinity, differences: 'auto' }, [piece]));
       },
-    };
-    const downloader = new Downloader({ peers, site: 'a', clock: systemClock, onBytes: () => undefined });
-    assert.equal(Buffer.compare(await downloader.download(wanted, base), content), 0, 'The block has wrong bytes');
+    });
+    assert.ok((await contentOf(downloader, wanted, { base })).equals(content), 'The block has wrong bytes');
     assert.ok(calls <= 2, 'The block was requested more than twice');
     return [calls === 1 ? 200 : 400];
   },

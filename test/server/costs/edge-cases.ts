@@ -9,12 +9,17 @@ import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { memberKeyOf } from '../../../src/features/edge/fleet/membership.ts';
 import { loadCall, readCall } from '../../../src/features/edge/fleet/messages.ts';
 import { parseToken } from '../../../src/features/edge/site/token.ts';
+import {
+  differenceSize,
+  maxBundle,
+  maxManifestBytes,
+  unavailableSize,
+} from '../../../src/features/sites/blocks/answer.ts';
 import { maxEdgeRequestBytes } from '../../../src/features/sites/peers.ts';
-import { differenceSize, unavailableSize, type WantedBlock } from '../../../src/features/sites/protocol/messages.ts';
+import type { WantedBlock } from '../../../src/features/sites/protocol/messages.ts';
 import { connectRpc } from '../../../src/store/rpc/connect.ts';
 import { times } from '../../support/costly/inputs.ts';
 import { asDifference } from '../../support/costly/stolen-edge.ts';
-import { maxDataBytes } from '../../support/costly/tenant.ts';
 import { type Case, withLargestHead } from './case.ts';
 import { hugeBytes, newName, type World } from './world.ts';
 
@@ -65,13 +70,13 @@ export const edgeCases: readonly Case[] = [
     const member = { name: '?', address: '127.0.0.1:1', unreachable, sentWrongBytes: [] };
     await expect(edge.sync({ member })).rejects.toThrow('The name of a member');
   }),
-  blocksCase('with the longest list', (last) => [times(listBytes / 120, () => last), last.bytes]),
-  blocksCase('with differences', (last) => [
-    times(maxDataBytes / last.bytes, () => asDifference(last)),
-    differenceSize,
+  blocksCase('with the longest list', (last) => [
+    times(maxBundle.blocks, () => ({ ...last, maxBytes: maxBundle.bytes / maxBundle.blocks })),
+    last.bytes,
   ]),
+  blocksCase('with differences', (last) => [[asDifference(last)], differenceSize]),
   blocksCase('with a search of the manifest', (last) => [
-    times(listBytes / 120, () => ({ ...last, bytes: undefined })),
+    times(maxBundle.bytes / maxManifestBytes, () => ({ ...last, bytes: undefined })),
     unavailableSize,
   ]),
   edgeCase('edge-forward', 'for a read plan', async ({ edge, tenant, bucket }) => {

@@ -1,15 +1,24 @@
 /**
- * The links between simulated sites. They delay calls, deliver answers in small pieces, and break at any point. They
+ * The links between simulated sites. They delay calls and answers, and break at any point. They
  * can also lose an answer, and deliver a request twice or long after its caller has given up.
  */
 import { raceAbort, throwIfAborted } from '../../../src/base/async/abort.ts';
+import { concatBytes } from '../../../src/base/bytes.ts';
 import { type Clock, deadline } from '../../../src/base/clock.ts';
 import { CopysetError, fromWire, throwIfBug, toWire } from '../../../src/base/errors.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
-import type { Peer, PeerCallOptions, PeerMethod, Peers } from '../../../src/features/sites/peers.ts';
+import { firstBodyAt } from '../../../src/features/sites/blocks/answer.ts';
+import type { BlockMethod, Peer, PeerCallOptions, PeerMethod, Peers } from '../../../src/features/sites/peers.ts';
+import { answerOf } from '../../support/block-answers.ts';
 import type { Running, SimSite } from './site.ts';
 
-type Call = { readonly from: Peer; readonly site: string; readonly method: string; readonly request: Uint8Array };
+type Call = {
+  readonly from: Peer;
+  readonly site: string;
+  readonly method: string;
+  readonly request: Uint8Array;
+  readonly isForBlocks: boolean;
+};
 
 /** The real connections give up after this time without a byte. */
 const stallMs = 30_000;
@@ -32,7 +41,7 @@ export class Network {
   duplicateRate = 0;
   /** The chance that a call fails, and its request is delivered up to 15 seconds later. */
   lateRate = 0;
-  /** The chance that a piece of a block is changed on its way. */
+  /** The chance that an answer with blocks is changed on its way. */
   flipRate = 0;
   /** The rate at which one answer carries blocks. */
   bytesPerSecond = Number.POSITIVE_INFINITY;
@@ -58,9 +67,17 @@ export class Network {
   }
 
   peersOf(from: SimSite): Peers {
+    const caller = () => ({ name: from.name, number: from.number });
     return {
       call: (site, method, request, options = {}) =>
-        this.#call(from, { from: { name: from.name, number: from.number }, site, method, request }, options),
+        this.#call(from, { from: caller(), site, method, request, isForBlocks: false }, options),
+      callForBlocks: async (site, method, request, options) => {
+        const pieces = this.#call(from, { from: caller(), site, method, request, isForBlocks: true }, options);
+        const answer = concatBytes(...(await Array.fromAsync(pieces)));
+        if (answer.byteLength <= options.maxResponseBytes) return answer;
+        throw new CopysetError('request.too_large', `an answer has more than ${options.maxResponseBytes} bytes`);
+      },
+      limitOf: () => undefined,
     };
   }
 
@@ -101,13 +118,10 @@ export class Network {
         throw fromWire(toWire(error));
       });
       if (next.done === true) return;
-      const cut = handler.isBulk === true ? random.integer(next.value.byteLength) : 0;
-      for (const piece of [next.value.subarray(0, cut), next.value.subarray(cut)].filter(({ length }) => length > 0)) {
-        if (handler.isBulk === true && Number.isFinite(this.bytesPerSecond))
-          await clock.sleep((1000 * piece.byteLength) / this.bytesPerSecond, { signal });
-        await travel('answer');
-        yield handler.isBulk === true ? this.#carryBlocks(piece) : piece;
-      }
+      if (call.isForBlocks && Number.isFinite(this.bytesPerSecond))
+        await clock.sleep((1000 * blockBytesOf(next.value)) / this.bytesPerSecond, { signal });
+      await travel('answer');
+      if (next.value.byteLength > 0) yield call.isForBlocks ? this.#carryBlocks(next.value) : next.value;
     }
   }
 
@@ -122,10 +136,12 @@ export class Network {
     await Array.fromAsync(answer).catch(throwIfBug);
   }
 
-  #handlerOf({ nodes, methods }: Running, { from, site, method }: Call): PeerMethod {
+  #handlerOf({ nodes, methods }: Running, { from, site, method, isForBlocks }: Call): PeerMethod {
     if (!this.accepts(site, from))
       throw new CopysetError('site.refused', `Site ${site} does not accept site ${from.name}`);
-    const handler = [...pick(this.#random, nodes).methods, ...methods].find(({ name }) => name === method);
+    const node = pick(this.#random, nodes);
+    const served = isForBlocks ? node.blockMethods.map(inOnePiece) : [...node.methods, ...methods];
+    const handler = served.find(({ name }) => name === method);
     if (handler === undefined)
       throw new CopysetError('site.refused', `Site ${site} does not know the call "${method}"`);
     return handler;
@@ -136,12 +152,26 @@ export class Network {
   }
 
   #carryBlocks(piece: Uint8Array): Uint8Array {
-    this.blockBytes += piece.byteLength;
+    this.blockBytes += blockBytesOf(piece);
     if (this.#random.float() >= this.flipRate) return piece;
     const changed = Uint8Array.from(piece);
     changed[piece.byteLength - 1] = (piece.at(-1) as number) ^ 1;
     return changed;
   }
+}
+
+/** The head of an answer does not count, because the blocks of a simulation are tiny. */
+function blockBytesOf(answer: Uint8Array): number {
+  return answer.byteLength - firstBodyAt;
+}
+
+function inOnePiece(method: BlockMethod): PeerMethod {
+  return {
+    name: method.name,
+    async *answer(peer, request, { signal }) {
+      yield await answerOf(method, peer, request, { signal });
+    },
+  };
 }
 
 function unreachable(site: string): CopysetError {

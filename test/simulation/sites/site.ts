@@ -136,6 +136,7 @@ export class SimSite {
         peers: peersOf(this),
         // zstd runs outside the simulated time.
         differences: new DifferenceSender('off', context.clock),
+        memoryBytes: 2 ** 29,
         readGroup: async () => groupOf(this),
         isCoordinator: () => true,
         isSpaceNeeded: () => this.isSpaceNeeded,

@@ -12,6 +12,7 @@ import { MemoryCache } from '../../../src/store/cache/memory-cache.ts';
 import { findRepair } from '../../../src/store/catalog/repair-queue.ts';
 import { findObject } from '../../../src/store/object/objects.ts';
 import { checkCodedBlock } from '../../../src/store/replica/coded/check-block.ts';
+import { answerOf, contentOf, downloaderOver } from '../../support/block-answers.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import { forgeFragment, fragmentOf, startCodedStorage } from '../../support/coded-blocks.ts';
 import type { MemoryStorageOptions } from '../../support/memory-storage.ts';
@@ -80,24 +81,25 @@ test('a copy in parts, as `aws s3 mv` makes it, fails until the repair', async (
   await copyPart();
 });
 
-test('a block is queued for repair when a replica or an edge rejects it and asks again', async () => {
-  const { context, block, isQueued } = await startWithWrongFragment(2 * MiB, largeBlocks);
+const peer: Peer = { name: 'replica', number: 2 };
+
+test('a replica or an edge that has received a wrong fragment gets the block, and it is queued for repair', async () => {
+  const { context, block, body, isQueued } = await startWithWrongFragment(2 * MiB, largeBlocks);
   const method = serveBlocks(context.blocks, new DifferenceSender('off', context.clock));
-  const request = readBlocks.request.encode({ blocks: [{ ...block, bytes: 2 * MiB, from: 0 }] });
-  for (const expected of [false, true]) {
-    await Array.fromAsync(method.answer({ name: 'replica' } as Peer, request, {}));
-    expect(await isQueued()).toBe(expected);
-  }
+  const downloader = downloaderOver({ callForBlocks: (_site, _method, request) => answerOf(method, peer, request) });
+  expect((await contentOf(downloader, { ...block, bytes: 2 * MiB })).equals(body)).toBe(true);
+  expect(await isQueued()).toBe(true);
 });
 
-test('many peers that ask again do not each get a whole block into memory', async () => {
+test('many peers that suspect a block do not each get a whole block into memory', async () => {
   const { context, block, repairBlock } = await startWithWrongFragment(2 * MiB, largeBlocks);
   await repairBlock();
   const method = serveBlocks(context.blocks, new DifferenceSender('off', context.clock));
   const read = vi.spyOn(context.blocks, 'read');
-  const request = readBlocks.request.encode({ blocks: [{ ...block, bytes: 2 * MiB, from: 2 * MiB - 1 }] });
-  const ask = (name: string) => Array.fromAsync(method.answer({ name } as Peer, request, {}));
-  for (let round = 0; round < 2; round++) await Promise.all('abcdefghijkl'.split('').map(ask));
+  const request = readBlocks.request.encode({
+    blocks: [{ ...block, bytes: 2 * MiB, from: 2 * MiB - 1, isSuspect: true }],
+  });
+  await Promise.all(Array.from({ length: 12 }, () => answerOf(method, peer, request)));
   expect(read.mock.calls.filter(([, options]) => options?.range === undefined)).toHaveLength(8);
 });
 

@@ -1,16 +1,18 @@
 /** Calls a site with the token of an edge, and asks for more than a real edge would. */
 import { present } from '../../../src/base/assert.ts';
+import { giveAtEnd } from '../../../src/base/block-memory.ts';
 import { systemClock as clock } from '../../../src/base/clock.ts';
 import { silentLog as log } from '../../../src/base/observe/log.ts';
 import { type SyncRequest, syncEdge } from '../../../src/features/edge/site/messages.ts';
 import { parseToken } from '../../../src/features/edge/site/token.ts';
 import { Upstream, upstreamName } from '../../../src/features/edge/upstream.ts';
+import { decodeAnswer, maxAnswerBytes } from '../../../src/features/sites/blocks/answer.ts';
 import { ask } from '../../../src/features/sites/peers.ts';
 import { maxBaseRanges, readBlocks, type WantedBlock } from '../../../src/features/sites/protocol/messages.ts';
 import { forwardToHomes } from '../../../src/features/sites/requests/forward.ts';
 import { versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { times } from './inputs.ts';
-import { maxDataBytes, type Tenant } from './tenant.ts';
+import type { Tenant } from './tenant.ts';
 
 const report = { budgetBytes: 0, usedBytes: 0, pinnedBytes: 0, missingBytes: 0, atMs: 0 };
 
@@ -49,17 +51,13 @@ export class StolenEdge {
     return { name, bytes, from: 0, ...place };
   }
 
-  /** Reads at most `maxDataBytes` of the answer. `firstSize` is the size field of the first block. */
+  /** `firstSize` is the size field of the first block. */
   async readBlocks(blocks: readonly WantedBlock[], signal?: AbortSignal) {
     const request = readBlocks.request.encode({ blocks });
-    let firstSize: number | undefined;
-    let bytes = 0;
-    for await (const piece of this.#upstream.peers.call(upstreamName, readBlocks.name, request, { signal })) {
-      firstSize ??= Buffer.from(piece).readUInt32BE();
-      bytes += piece.byteLength;
-      if (bytes > maxDataBytes) break;
-    }
-    return { firstSize, bytes };
+    const options = { signal, maxResponseBytes: maxAnswerBytes(blocks) };
+    const answer = await this.#upstream.peers.callForBlocks(upstreamName, readBlocks.name, request, options);
+    using _ = giveAtEnd([answer]);
+    return { firstSize: decodeAnswer(upstreamName, answer, blocks.length).pieces[0]?.size, bytes: answer.byteLength };
   }
 
   /** Forwards a request that has no body. */

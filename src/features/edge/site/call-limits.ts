@@ -6,14 +6,11 @@ import type { PeerMethod } from '../../sites/peers.ts';
 
 type CallLimit = { readonly running: number; readonly waiting: number };
 
-/**
- * A machine makes one call to sync and twelve for blocks at a time. The rest is for calls on connections that broke.
- */
+/** A machine makes one call to sync at a time. The rest is for calls on connections that broke. */
 export const callLimits = {
   syncsOfSingleEdge: { running: 8, waiting: 0 },
   syncsOfMembers: { running: 32, waiting: 2 * maxMembers },
   scansOfMembers: { running: 8, waiting: 2 * maxMembers },
-  blocks: { running: 64, waiting: 16 * maxMembers },
 } as const satisfies Record<string, CallLimit>;
 
 const unreadMs = 5_000;

@@ -4,7 +4,7 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { hex, utf8 } from '../../../base/bytes.ts';
+import { hex, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { nodeName, readValue } from '../../../base/config/value.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
@@ -36,27 +36,28 @@ import {
 import type { Forward } from '../../../store/object/forwarded-request.ts';
 import type { OtherCallers } from '../../sites/group/parts.ts';
 import type { Caller } from '../../sites/group/wire/answer.ts';
-import type { BlockMethod, Peer, PeerMethod } from '../../sites/peers.ts';
-import { maxEdgeRequestBytes } from '../../sites/peers.ts';
+import { type BlockMethod, maxEdgeRequestBytes, type Peer, type PeerMethod } from '../../sites/peers.ts';
 import { refuseWhileStarting } from '../../sites/requests/forward.ts';
 import { machinesOf, readEdgeStatus, readReports } from './edge-status.ts';
 import { findGrantable, grantOf, namesOf, refuseSuccessors } from './grants.ts';
 import { edgeMethodPrefix } from './messages.ts';
 import type { Roster } from './roster.ts';
-import type { EdgesParts, Upstream } from './serve-edges.ts';
+import type { EdgeMethods, EdgesParts, Upstream } from './serve-edges.ts';
 import { linkKeyOf, printToken } from './token.ts';
 import { keepPins, type WarmedEdge, warmUp } from './warm-up.ts';
 
 /** A removed edge that calls within this time is told to delete its data. */
 const keepRemovedMs = 30 * dayMs;
-const methodNames = ['sync', 'blocks', 'forward'].map((name) => edgeMethodPrefix + name);
+const streamedNames = ['sync', 'forward'].map((name) => edgeMethodPrefix + name);
+const blocksName = `${edgeMethodPrefix}blocks`;
+const methodNames = [...streamedNames, blocksName];
 
 export class Edges implements OtherCallers, Upstream {
   readonly parts: EdgesParts;
   readonly reportedMs = new Map<string, number>();
   readonly rosters = new Map<string, Roster>();
   readonly methods: readonly PeerMethod[];
-  readonly blockMethods: readonly BlockMethod[] = [];
+  readonly blockMethods: readonly BlockMethod[];
   /** The server sets this when its S3 API has started. */
   s3: Forward = refuseWhileStarting;
   /** The callers by their TLS identity. */
@@ -68,24 +69,29 @@ export class Edges implements OtherCallers, Upstream {
   constructor(parts: EdgesParts) {
     this.parts = parts;
     // The code that answers edges is loaded when the first one calls.
-    let loading: Promise<PeerMethod[]> | undefined;
+    let loading: Promise<EdgeMethods> | undefined;
     const load = () => {
       loading ??= import('./serve-edges.ts').then(({ serveEdges }) => serveEdges(this));
       return loading;
     };
     const sentTo = ({ name: id }: Peer) => parts.sentToEdges?.with({ edge: this.#names.get(id) ?? id });
-    this.methods = methodNames.map((name) => ({
+    this.methods = streamedNames.map((name) => ({
       name,
-      isBulk: name.endsWith('blocks'),
       maxRequestBytes: maxEdgeRequestBytes,
       async *answer(peer, ...call) {
-        const method = (await load()).find((each) => each.name === name);
+        const method = (await load()).methods.find((each) => each.name === name);
         for await (const piece of method?.answer(peer, ...call) ?? []) {
           sentTo(peer)?.add(piece.byteLength);
           yield piece;
         }
       },
     }));
+    const answer: BlockMethod['answer'] = async (peer, ...call) => {
+      const pieces = await (await load()).blocks.answer(peer, ...call);
+      sentTo(peer)?.add(totalBytes(pieces));
+      return pieces;
+    };
+    this.blockMethods = [{ name: blocksName, answer }];
   }
 
   async refresh(options: CallOptions): Promise<boolean> {

@@ -31,7 +31,14 @@ import type { Forward } from '../../../store/object/forwarded-request.ts';
 import { serveBlocks } from '../../sites/blocks/serve-blocks.ts';
 import type { GroupParts } from '../../sites/group/parts.ts';
 import { peersOf } from '../../sites/group/site-list.ts';
-import { answering, type CallerAddress, decodeMessage, type Peer, type PeerMethod } from '../../sites/peers.ts';
+import {
+  answering,
+  type BlockMethod,
+  type CallerAddress,
+  decodeMessage,
+  type Peer,
+  type PeerMethod,
+} from '../../sites/peers.ts';
 import type { WantedBlock } from '../../sites/protocol/messages.ts';
 import { answerForwarded } from '../../sites/requests/forward.ts';
 import type { SharedListener } from '../../sites/start.ts';
@@ -70,10 +77,12 @@ export type Upstream = {
   open(edge: EdgeRecord): EdgeSecret;
 };
 
-export function serveEdges(edges: Upstream): PeerMethod[] {
+export type EdgeMethods = { readonly methods: readonly PeerMethod[]; readonly blocks: BlockMethod };
+
+export function serveEdges(edges: Upstream): EdgeMethods {
   const { context, clock } = edges.parts;
   const s3: Forward = (...request) => edges.s3(...request);
-  // A check can hold a large record and the nodes of a manifest. `callLimits` bounds the queue.
+  // A check can hold a large record and the nodes of a manifest. The transport bounds the edge's calls, and so this queue.
   const checks = new TeamSemaphore('checks of blocks', {
     capacity: Infinity,
     capacityOfTeam: 32,
@@ -99,11 +108,7 @@ export function serveEdges(edges: Upstream): PeerMethod[] {
     };
     yield* answerForwarded(serve, clock).answer(peer, message, options);
   };
-  return [
-    serveSyncs(edges),
-    limited({ ...blocks, name: edgeMethodPrefix + blocks.name }, callLimits.blocks, clock),
-    { name: `${edgeMethodPrefix}forward`, answer: forward },
-  ];
+  return { methods: [serveSyncs(edges), { name: `${edgeMethodPrefix}forward`, answer: forward }], blocks };
 }
 
 /** The syncs of one edge share their reads of the catalog. Scans wait apart, so that they delay no other member. */
@@ -188,7 +193,7 @@ async function sync(
   const { accountId } = edges.parts.account.current;
   const { pins = noSitePins } = edge;
   const lacksPins = request.report.pins !== undefined && request.report.pins.revision !== pins.revision;
-  const forbidsBases = edges.parts.differences.isOff || undefined;
+  const forbidsBases = edges.parts.differences.mode === 'off' || undefined;
   const upstream = { ...routes, accountId, moves, list, forbidsBases, pins: lacksPins ? pins : undefined };
   return { ...changes, ...upstream, isRemoved: false, buckets, ...(!changes.hasMore && page) };
 }

@@ -1,138 +1,196 @@
 /**
- * Downloads blocks from another site. Small blocks are requested together, and several requests run at once, so that
- * the delay of the link does not limit the rate. If a connection breaks, each block continues at the byte where it
- * stopped, or at the last whole unit of a difference.
+ * Downloads blocks from another site. A block waits for room in the window (window.ts), and is then requested in as
+ * many pieces as the link's speed calls for (transfer.ts, lane.ts). On a fast link, that is one piece. A data thread
+ * then computes the block's name and checksums, and the main thread never touches its bytes.
  */
-import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
-import { runForTeam } from '../../../base/async/current-team.ts';
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { Semaphore } from '../../../base/async/semaphore.ts';
+import { give, moveOut } from '../../../base/block-memory.ts';
+import { nameBlock, requireKnownName } from '../../../base/block-name.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { isCopysetError } from '../../../base/errors.ts';
-import { MiB } from '../../../base/units.ts';
-import { maxEdgeRequestBytes, type Peers } from '../peers.ts';
-import { readBlocks, type WantedBlock } from '../protocol/messages.ts';
-import { AnswerReader } from './answer-reader.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import { KiB, MiB } from '../../../base/units.ts';
+import type { BlockToWrite } from '../../../store/replica/block-store.ts';
+import { checksumTable, sealAt } from '../../../store/volume/stored-form.ts';
+import type { Peers } from '../peers.ts';
+import type { WantedBlock } from '../protocol/messages.ts';
+import { type DifferenceMode, maxManifestBytes, type Terms } from './answer.ts';
 import type { Base } from './differences/base.ts';
-import { type ReceiveOptions, Transfer } from './transfer.ts';
+import { Lane } from './lane.ts';
+import { LinkBucket, type Pay } from './limit.ts';
+import { fastBytesPerSecond, LinkMeter } from './link-meter.ts';
+import { type Received, Transfer } from './transfer.ts';
+import { Window, type WindowMemory } from './window.ts';
 
-export const maxRequests = 6;
-const maxBlocksPerRequest = 256;
-const maxBytesPerRequest = MiB;
-/** The size of a request itself. It leaves room for the offsets at which a retry continues. */
-const maxRequestBytes = maxEdgeRequestBytes - 8 * maxBlocksPerRequest;
-/**
- * A difference takes far less time than a round trip, so a large block with a base counts as this share of its size.
- * With a smaller share, a link's 64 MiB would not use all requests if the sender answers with plain blocks.
- */
-const differenceShare = 0.1;
-/** A manifest block has at most 4,096 entries of 41 bytes. */
-export const maxManifestBytes = MiB / 4;
+export { maxManifestBytes };
+
+const smallMemoryBytes = 32 * MiB;
+/** A tiny block counts as this large, which limits how many are on their way. */
+const minChargedBytes = 8 * KiB;
 /** A link that is cut for longer than this gives up the partial blocks that it has in memory. */
 const patienceMs = 60_000;
 const retryPauseMs = 250;
 
-export type DownloadOptions = ReceiveOptions & {
-  readonly peers: Peers;
+type DownloaderOptions = {
+  readonly peers: Pick<Peers, 'callForBlocks' | 'limitOf'>;
   readonly site: string;
+  readonly clock: Clock;
+  readonly memory: WindowMemory;
+  /** This end's option. */
+  readonly differences: DifferenceMode;
+  /** Called for all bytes of blocks and differences that have crossed the link. */
   readonly onBytes: (bytes: number) => void;
+  /** Called only while a bandwidth limit applies. By default, the downloader has a `LinkBucket` of its own. */
+  readonly pay?: Pay | undefined;
 };
 
-type Wanted = Omit<WantedBlock, 'from' | 'base'>;
+/** `bytes` is undefined for a manifest block. */
+type Wanted = Pick<WantedBlock, 'name' | 'bytes' | 'classId' | 'of'>;
 
+type DownloadOptions = CallOptions & {
+  /** With a base, the block may come as a difference. A base that is invalid, lost or damaged only costs time. */
+  readonly base?: Base | undefined;
+  /** Small blocks have memory and connections of their own, so they never wait behind the others. */
+  readonly isSmall?: boolean | undefined;
+  /** Works like the downloader's `onBytes`, for this block. */
+  readonly onBytes?: ((bytes: number) => void) | undefined;
+  /** Called if the block was rebuilt and verified, with the bytes by which its difference was smaller. */
+  readonly onSaved?: ((bytes: number) => void) | undefined;
+};
+
+/** A verified block. It keeps its memory and its place in the window until it is disposed of. */
+export type ArrivedBlock = Disposable & {
+  readonly content: Uint8Array;
+  /** Uses the name and the checksums that are known already. */
+  seal(classId: number): BlockToWrite;
+};
+
+/** A process has one downloader for each site from which it gets blocks. */
 export class Downloader {
-  readonly #options: DownloadOptions;
-  readonly #waiting: Transfer[] = [];
-  #requests = 0;
-  #isScheduled = false;
+  readonly #options: DownloaderOptions;
+  readonly #meter: LinkMeter;
+  readonly #window: Window;
+  /** The callers bound this queue. */
+  readonly #smallMemory = new Semaphore('small blocks from another site', smallMemoryBytes, Infinity);
+  readonly #lanes: Readonly<Record<'small' | 'large', Lane>>;
+  /** What the source has said in its last answer. */
+  #terms: Terms = { limitBytesPerSecond: Infinity, differences: 'auto' };
 
-  constructor(options: DownloadOptions) {
+  constructor(options: DownloaderOptions) {
+    const { clock, memory, pay = new LinkBucket(clock).pay } = options;
     this.#options = options;
+    this.#meter = new LinkMeter(clock);
+    this.#window = new Window(memory, this.#meter);
+    const onTerms = (terms: Terms) => {
+      this.#terms = terms;
+    };
+    const lane = (isSmall: boolean) =>
+      new Lane({ ...options, isSmall, pay, onTerms, meter: this.#meter, limit: () => this.#limit });
+    this.#lanes = { small: lane(true), large: lane(false) };
+  }
+
+  /** The recent rate of plain content while requests were running, or 0 if it is unknown. */
+  get bytesPerSecond(): number {
+    return Math.min(this.#meter.bytesPerSecond, this.#limit);
+  }
+
+  /** The bytes of large blocks that may be on their way or in memory now. */
+  get windowBytes(): number {
+    return this.#window.bytes;
+  }
+
+  /** Whether a search for a base is worthwhile now. With `auto`, a link counts as slow until it has proven fast. */
+  get wantsDifferences(): boolean {
+    if (this.#mode !== 'auto') return this.#mode === 'always';
+    return this.bytesPerSecond <= fastBytesPerSecond;
+  }
+
+  /** `off` at either end wins, and then `always`. */
+  get #mode(): DifferenceMode {
+    const modes = [this.#options.differences, this.#terms.differences];
+    return modes.includes('off') ? 'off' : modes.includes('always') ? 'always' : 'auto';
+  }
+
+  get #limit(): number {
+    const { peers, site } = this.#options;
+    return Math.min(peers.limitOf(site) ?? Infinity, this.#terms.limitBytesPerSecond);
   }
 
   /**
-   * Resolves with the bytes that the other site sent, which the caller must verify. Rejects with `block.unavailable` if
-   * that site cannot read the block. The caller limits how many bytes it requests at once.
+   * Waits for room, in the order of the calls, and fetches the block. A call that waits holds no memory. Never wait for
+   * a download while you hold the result of another.
    *
-   * With a base, the block may come as a difference. A base that is invalid, lost or damaged only costs time.
+   * Rejects with `block.unavailable` only if the source cannot read the block, and with `block.damaged` if it sends
+   * wrong bytes twice. An outage of up to a minute is waited out.
    */
-  download(wanted: Wanted, base?: Base): Promise<Uint8Array> {
-    return this.#enqueue(new Transfer({ ...wanted, from: 0 }, wanted.bytes ?? maxManifestBytes, base));
+  async download(wanted: Wanted, options: DownloadOptions = {}): Promise<ArrivedBlock> {
+    const { name, bytes = maxManifestBytes } = wanted;
+    requireKnownName(name);
+    const chargedBytes = Math.max(minChargedBytes, bytes);
+    using held = new DisposableStack();
+    if (options.isSmall !== true) held.use(await this.#window.enter(chargedBytes, options));
+    else held.use(await this.#smallMemory.acquire(Math.min(smallMemoryBytes, chargedBytes), options));
+    const { content, arrival } = await this.#fetchVerified(wanted, options);
+    held.defer(() => give(content));
+    if (options.isSmall !== true) this.#meter.delivered.add(chargedBytes);
+    const kept = held.move();
+    const known = () => ({ blockBytes: content.byteLength, table: checksumTable([content], arrival?.checksums) });
+    return {
+      content,
+      seal: (classId) => sealAt({ name, classId, fragment: 0 }, [content], known()),
+      [Symbol.dispose]: () => kept.dispose(),
+    };
   }
 
-  /** Works like `download` for at most the last `bytes` of a block. They cannot be verified. */
-  downloadEnd(wanted: Wanted & { readonly bytes: number }, bytes: number): Promise<Uint8Array> {
+  /** Fetches at most the last `bytes` of a block, like a small block. They cannot be verified. */
+  async downloadEnd(wanted: Wanted & { readonly bytes: number }, bytes: number, options: CallOptions = {}) {
     const from = Math.max(0, wanted.bytes - bytes);
-    return this.#enqueue(new Transfer({ ...wanted, from }, wanted.bytes - from, undefined));
+    const { content } = await this.#fetch({ ...wanted, from }, { ...options, base: undefined, isSmall: true });
+    return moveOut(content);
   }
 
-  #enqueue(transfer: Transfer): Promise<Uint8Array> {
-    this.#waiting.push(transfer);
-    if (!this.#isScheduled) {
-      this.#isScheduled = true;
-      // The short pause lets the blocks of neighboring versions join the same request.
-      this.#options.clock.timer(1, () => {
-        this.#isScheduled = false;
-        this.#startRequests();
-      });
-    }
-    return raceAbort(transfer.result.promise, this.#options.signal);
+  async #fetchVerified({ name, bytes, classId, of }: Wanted, options: DownloadOptions): Promise<Received> {
+    const attempt = async (base: Base | undefined, isSuspect?: true) => {
+      const received = await this.#fetch({ name, bytes, classId, of, from: 0, isSuspect }, { ...options, base });
+      if ((received.arrival?.name ?? nameBlock([received.content])) === name) return received;
+      give(received.content);
+      return undefined;
+    };
+    // A difference must never stop a link, so after any failure but that of the connection, the block comes plain.
+    const unlessPassing = (error: unknown) => {
+      throwIfAborted(options.signal);
+      throwIfBug(error);
+      if (isPassing(error) || options.base === undefined) throw error;
+      return undefined;
+    };
+    const received = (await attempt(options.base).catch(unlessPassing)) ?? (await attempt(undefined, true));
+    if (received === undefined)
+      throw new CopysetError('block.damaged', `site ${this.#options.site} sent wrong bytes for block ${name}`);
+    if (received.savedBytes !== undefined) options.onSaved?.(Math.max(0, received.savedBytes));
+    return received;
   }
 
-  #startRequests(): void {
-    while (this.#requests < maxRequests && this.#waiting.length > 0) {
-      const transfers = this.#waiting.splice(0, countForRequest(this.#waiting));
-      this.#requests += 1;
-      void patiently(this.#options, (onProgress) => this.#requestWithFallback(transfers, onProgress))
-        .catch((error: unknown) => {
-          for (const { result } of transfers) result.reject(error);
-        })
-        .finally(() => {
-          this.#requests -= 1;
-          this.#startRequests();
-        });
-    }
-  }
-
-  /** A difference must never stop a link, so after any failure but that of the connection, the blocks come plain. */
-  async #requestWithFallback(transfers: Transfer[], onProgress: () => void): Promise<void> {
-    try {
-      await this.#request(transfers, onProgress);
-    } catch (error) {
-      throwIfAborted(this.#options.signal);
-      if (isPassing(error) || !transfers.some(({ hasBase }) => hasBase)) throw error;
-      for (const transfer of transfers) transfer.dropBase();
-      // Each large block now gets its own request, so one that is damaged in its middle cannot fail the others.
-      this.#waiting.unshift(...transfers.splice(0));
-    }
-  }
-
-  /**
-   * Makes one request. Each transfer leaves the list when it has ended, so a retry requests only the unfinished ones.
-   */
-  async #request(transfers: Transfer[], onProgress: () => void): Promise<void> {
-    const { peers, site, signal, onBytes } = this.#options;
-    if (transfers.length === 0) return;
-    const request = readBlocks.request.encode({ blocks: transfers.map((transfer) => transfer.request) });
-    await using answer = new AnswerReader(site, peers.call(site, readBlocks.name, request, { signal }), (bytes) => {
-      onBytes(bytes);
-      onProgress();
+  #fetch(wanted: WantedBlock, { base, isSmall, onBytes, signal }: DownloadOptions): Promise<Received> {
+    const { site, clock } = this.#options;
+    const lane = this.#lanes[isSmall === true ? 'small' : 'large'];
+    const transfer = new Transfer(wanted, base, { site, clock, signal });
+    return patiently({ clock, signal }, async (onProgress) => {
+      for (;;) {
+        const mayUseBase = base !== undefined && this.wantsDifferences && !this.#isProbing;
+        const request = transfer.nextRequest({ requestBytes: lane.requestBytes, mayUseBase });
+        const piece = await lane.request(request, { signal });
+        onProgress();
+        this.#options.onBytes(piece.body.byteLength);
+        onBytes?.(piece.body.byteLength);
+        const received = await transfer.add(request, piece);
+        if (received !== undefined) return received;
+      }
     });
-    for (let [transfer] = transfers; transfer !== undefined; [transfer] = transfers) {
-      await runForTeam(transfer.team, () => transfer.receive(answer, this.#options));
-      transfers.shift();
-    }
-    if (await answer.hasMore()) throw answer.malformed('more bytes than were requested');
   }
-}
 
-function countForRequest(waiting: readonly Transfer[]): number {
-  let bytes = 0;
-  let requestBytes = 0;
-  const beyond = waiting.findIndex(({ maxBytes, hasBase, request }, at) => {
-    requestBytes += readBlocks.request.encode({ blocks: [request] }).byteLength;
-    bytes += hasBase && maxBytes > maxBytesPerRequest ? differenceShare * maxBytes : maxBytes;
-    return at === maxBlocksPerRequest || bytes > maxBytesPerRequest || requestBytes > maxRequestBytes;
-  });
-  return beyond < 0 ? waiting.length : Math.max(1, beyond);
+  get #isProbing(): boolean {
+    return this.#mode === 'auto' && this.#limit > fastBytesPerSecond && this.#meter.needsProbe;
+  }
 }
 
 function isPassing(error: unknown): boolean {

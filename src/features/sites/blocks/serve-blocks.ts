@@ -1,33 +1,34 @@
 /** The source's side of the transfer of blocks. It sends only bytes that it has verified. */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { mapBounded } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { give, giveAtEnd, moveOut } from '../../../base/block-memory.ts';
-import { BoundedMap } from '../../../base/bounded-map.ts';
-import { concatBytes } from '../../../base/bytes.ts';
+import { concatBytes, copyOf } from '../../../base/bytes.ts';
 import { isCodedClass } from '../../../base/erasure-code.ts';
-import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { BlockStore } from '../../../store/replica/block-store.ts';
-import { decodeMessage, type Peer, type PeerMethod } from '../peers.ts';
+import { type BlockMethod, decodeMessage, type Peer } from '../peers.ts';
+import { type BaseRange, readBlocks, type WantedBlock } from '../protocol/messages.ts';
 import {
-  type BaseRange,
   differenceSize,
-  readBlocks,
-  sizeField,
+  encodeAnswer,
+  maxAnswerBytes,
+  maxBundle,
+  maxContentBytes,
+  maxManifestBytes,
+  type Piece,
   unavailableSize,
-  type WantedBlock,
-} from '../protocol/messages.ts';
+} from './answer.ts';
 import { type Base, isValidBase } from './differences/base.ts';
 import { unitBytes } from './differences/codec.ts';
 import type { DifferenceSender, UnitEncoder } from './differences/sender.ts';
 
-/** An answer holds about this much memory at a time. In a difference, each piece becomes one unit. */
-const pieceBytes = unitBytes;
 /** Small blocks are read in parallel, because a volume may be on another node or in a storage engine. */
 const maxBlocksAtOnce = 32;
-const maxRememberedBlocks = 4096;
 /** Limits the whole blocks that are in memory for a check. A larger block is checked alone. */
 const maxCheckedBytes = 16 * MiB;
+const unavailable: Piece = { size: unavailableSize, body: new Uint8Array(0) };
 
 /**
  * Checks a requested block, and returns the block to send. If the result is undefined, the block counts as unavailable.
@@ -35,7 +36,7 @@ const maxCheckedBytes = 16 * MiB;
 type Admit = (block: WantedBlock) => Promise<WantedBlock | undefined>;
 
 /** A block that the caller may have. Without an encoder, it is sent plain. */
-type Outgoing = WantedBlock & { readonly encode?: UnitEncoder | undefined };
+type Outgoing = WantedBlock & { readonly maxBytes: number; readonly encode: UnitEncoder | undefined };
 
 type AdmittedRange = BaseRange & { readonly classId: number };
 
@@ -44,29 +45,43 @@ export function serveBlocks(
   blocks: BlockStore,
   differences: DifferenceSender,
   admitFor?: (peer: Peer, options: CallOptions) => Promise<Admit>,
-): PeerMethod {
-  const checkIfRepeated = repeatCheck(blocks);
+): BlockMethod {
+  const checks = new Semaphore('checks of suspect blocks', maxCheckedBytes, 0);
   return {
     name: readBlocks.name,
-    isBulk: true,
-    async *answer(peer, bytes, options) {
-      const request = decodeMessage(readBlocks.request, bytes, { site: peer.name, method: readBlocks.name });
+    async answer(peer, message, { signal, reserve, afterResponse, limitBytesPerSecond = Infinity }) {
+      const options = { signal };
+      const wanted = decodeRequest(peer, message);
       const admit: Admit = (await admitFor?.(peer, options)) ?? (async (block) => block);
-      const encodes = differences.encodesFor(peer, options.limitBytesPerSecond);
-      const prepare = async (wanted: WantedBlock): Promise<Outgoing | undefined> => {
-        const block = await admit(wanted);
+      const prepare = async (each: WantedBlock): Promise<Outgoing | undefined> => {
+        const block = await admit(each);
         if (block === undefined) return undefined;
-        if (isCodedClass(block.classId)) await checkIfRepeated(peer, block, options);
-        const base = encodes ? await admitBase(blocks, block, admit) : undefined;
-        return { ...block, encode: base && differences.encoderFor(base, options) };
+        const base = differences.mode === 'off' ? undefined : await admitBase(blocks, block, admit);
+        // The caller may not know the limit yet.
+        const maxBytes = Math.min(block.maxBytes || Infinity, Math.ceil(limitBytesPerSecond));
+        return { ...block, maxBytes, encode: base && differences.encoderFor(base, options) };
       };
-      for (const wanted of inGroups(request.blocks)) {
-        const group = await Promise.all(wanted.map(prepare));
-        const pieces = readGroup(blocks, group, options);
-        yield* group.some((block) => block?.encode !== undefined) ? pieces : differences.measure(peer, pieces);
-      }
+      const outgoing = await mapBounded(wanted, maxBlocksAtOnce, prepare);
+      await reserve(maxAnswerBytes(outgoing.filter((block) => block !== undefined)));
+      const isBundle = wanted.length > 1;
+      const pieces = await mapBounded(outgoing, maxBlocksAtOnce, async (block) => {
+        const piece = block === undefined ? unavailable : await readPiece({ blocks, checks }, block, options);
+        if (isBundle) return { ...piece, body: moveOut(piece.body) };
+        afterResponse(() => give(piece.body));
+        return piece;
+      });
+      const answer = encodeAnswer({ limitBytesPerSecond, differences: differences.mode }, pieces);
+      return isBundle ? [concatBytes(...answer)] : [concatBytes(...answer.slice(0, -1)), ...answer.slice(-1)];
     },
   };
+}
+
+function decodeRequest({ name: site }: Peer, message: Uint8Array): readonly WantedBlock[] {
+  const { blocks } = decodeMessage(readBlocks.request, message, { site, method: readBlocks.name });
+  const bytes = blocks.reduce((sum, block) => sum + maxContentBytes(block), 0);
+  if (blocks.length > maxBundle.blocks || (blocks.length > 1 && bytes > maxBundle.bytes))
+    throw new CopysetError('request.too_large', `a request for ${blocks.length} blocks has ${bytes} bytes`);
+  return blocks;
 }
 
 /**
@@ -95,80 +110,50 @@ function readBaseRange(blocks: BlockStore, { name, classId, bytes, from, to }: A
   return blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true, mayBeGone: true });
 }
 
-async function* readGroup(blocks: BlockStore, group: readonly (Outgoing | undefined)[], options: CallOptions) {
-  const beginnings = await Promise.all(group.map((block) => readBeginning(blocks, block, options)));
-  yield concatBytes(...beginnings.flat());
-  // A block that is larger than one piece is alone in its group. If it was readable, its other pieces follow.
-  const [block] = group as [Outgoing];
-  if (beginnings[0]?.length === 1) return;
-  for (let from = pieceEnd(block.from); from < (block.bytes ?? 0); from = pieceEnd(from))
-    yield await readPiece(blocks, { ...block, from }, options);
-}
-
-/**
- * A peer rejects a block with a wrong fragment, and asks for it again and again. The returned function therefore reads
- * a block without a range when it is requested a second time, which queues such a fragment for repair.
- */
-function repeatCheck(blocks: BlockStore) {
-  const requested = new BoundedMap<string, true>(maxRememberedBlocks);
-  const memory = new Semaphore('checks of repeated blocks', maxCheckedBytes, 0);
-  return async (peer: Peer, { name, classId, bytes }: WantedBlock, { signal }: CallOptions): Promise<void> => {
-    const key = `${peer.name} ${name}`;
-    if (!requested.has(key)) return void requested.set(key, true);
-    // Without memory, the check is left to the peer's next attempt.
-    using permit = memory.tryAcquire(Math.min(bytes || pieceBytes, maxCheckedBytes));
-    if (permit === undefined) return;
-    requested.delete(key);
-    // If the block is unreadable, the transfer that follows reports it.
-    await blocks.read({ name, classId, bytes }, { signal, skipsTiers: true }).then(give, throwIfBug);
-  };
-}
-
-/** Groups consecutive blocks that together fit into one piece. */
-function* inGroups(wanted: readonly WantedBlock[]): Generator<WantedBlock[]> {
-  let group: WantedBlock[] = [];
-  let bytes = 0;
-  for (const block of wanted) {
-    const size = Math.max(1, block.bytes ?? pieceBytes);
-    if (group.length > 0 && (group.length === maxBlocksAtOnce || bytes + size > pieceBytes)) {
-      yield group;
-      group = [];
-      bytes = 0;
-    }
-    group.push(block);
-    bytes += size;
-  }
-  if (group.length > 0) yield group;
-}
-
-/** Returns the size field and the first piece. For a block that cannot be read, it returns only the size field. */
-async function readBeginning(
-  blocks: BlockStore,
-  block: Outgoing | undefined,
-  options: CallOptions,
-): Promise<Uint8Array[]> {
-  if (block === undefined) return [sizeField(unavailableSize)];
+/** The body may be in block memory. Replication reads each block once, so it bypasses the cache tiers. */
+async function readPiece(
+  { blocks, checks }: { readonly blocks: BlockStore; readonly checks: Semaphore },
+  block: Outgoing,
+  { signal }: CallOptions,
+): Promise<Piece> {
+  const { name, classId, bytes = 0, from, maxBytes, encode } = block;
+  const reading = { signal, skipsTiers: true };
   try {
-    const piece = await readPiece(blocks, block, options);
-    const size = block.encode === undefined ? (block.bytes ?? block.from + piece.byteLength) : differenceSize;
-    return [sizeField(size), piece];
+    if (bytes === 0) {
+      const body = await blocks.read({ name, classId }, reading);
+      if (body.byteLength <= maxManifestBytes) return { size: body.byteLength, body };
+      give(body);
+      throw new CopysetError('request.invalid', `block ${name} is too large to be requested without its size`);
+    }
+    if (from >= bytes) return { size: bytes, body: unavailable.body };
+    if (encode !== undefined) return { size: differenceSize, body: await readUnits(blocks, block, encode, reading) };
+    const range = { from, to: Math.min(bytes, from + maxBytes), of: bytes };
+    // Only a read without a range finds a wrong fragment, leaves it out, and queues it for repair. Without memory, that
+    // is left to the caller's next attempt.
+    const isChecked = block.isSuspect === true && isCodedClass(classId);
+    using check = isChecked ? checks.tryAcquire(Math.min(bytes, maxCheckedBytes)) : undefined;
+    const content = await blocks.read({ name, classId, bytes }, check ? reading : { ...reading, range });
+    if (check === undefined) return { size: bytes, body: content };
+    using _ = giveAtEnd([content]);
+    return { size: bytes, body: copyOf(content.subarray(range.from, range.to)) };
   } catch (error) {
-    if (!isCopysetError(error, 'block.unavailable')) throw error;
-    return [sizeField(unavailableSize)];
+    if (isCopysetError(error, 'block.unavailable')) return unavailable;
+    throw error;
   }
 }
 
-/** Replication reads each block once, so it bypasses the cache tiers. */
-async function readPiece(blocks: BlockStore, block: Outgoing, { signal }: CallOptions): Promise<Uint8Array> {
-  const { name, classId, bytes, from, encode } = block;
-  if (bytes === undefined || bytes === 0)
-    return moveOut(await blocks.read({ name, classId }, { signal, skipsTiers: true })).subarray(from);
-  const range = { from, to: Math.min(bytes, pieceEnd(from)), of: bytes };
-  const piece = await blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true });
-  using _ = giveAtEnd([piece]);
-  return encode === undefined ? moveOut(piece) : await encode(piece, range);
-}
-
-function pieceEnd(from: number): number {
-  return (Math.floor(from / pieceBytes) + 1) * pieceBytes;
+/** Encodes at least one unit, and goes on while another one like the last would fit into `maxBytes`. */
+async function readUnits(blocks: BlockStore, block: Outgoing, encode: UnitEncoder, { signal }: CallOptions) {
+  const { name, classId, bytes = 0 } = block;
+  const units: Uint8Array[] = [];
+  let leftBytes = block.maxBytes;
+  for (let { from } = block; from < bytes && (units.at(-1)?.byteLength ?? 0) <= leftBytes; from += unitBytes) {
+    const range = { from, to: Math.min(bytes, from + unitBytes), of: bytes };
+    const content = await blocks.read({ name, classId, bytes }, { signal, range, skipsTiers: true });
+    using _ = giveAtEnd([content]);
+    const unit = await encode(content, range);
+    units.push(unit);
+    leftBytes -= unit.byteLength;
+  }
+  return concatBytes(...units);
 }

@@ -1,111 +1,107 @@
-/** Receives one block, plain or as a difference, in as many answers as it takes. */
+/** Puts one block together from the pieces that its requests bring: all of it, ranges, or units of a difference. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { currentTeam } from '../../../base/async/current-team.ts';
 import { Steps } from '../../../base/async/steps.ts';
-import { hasName } from '../../../base/block-name.ts';
+import { giveAtEnd } from '../../../base/block-memory.ts';
+import { asBuffer, copyInto } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { differenceSize, sizeFieldBytes, unavailableSize, type WantedBlock } from '../protocol/messages.ts';
-import type { AnswerReader } from './answer-reader.ts';
+import type { Arrival } from '../../../store/rpc/blocks/arrival-checksums.ts';
+import type { WantedBlock } from '../protocol/messages.ts';
+import { differenceSize, malformed, sizeFieldBytes, unavailableSize } from './answer.ts';
 import { type Base, isValidBase, readBase } from './differences/base.ts';
 import { decodeUnit, unitBytes } from './differences/codec.ts';
+import type { ReceivedPiece } from './lane.ts';
 
-/** A link that breaks this often within one unit may never deliver it. Plain bytes continue where they stopped. */
-const maxTriesPerUnit = 3;
-
-export type ReceiveOptions = CallOptions & {
-  readonly clock: Clock;
-  /** Called for each block that was rebuilt and verified, with the bytes by which its difference was smaller. */
-  readonly onSaved?: ((bytes: number) => void) | undefined;
+/** `content` has the bytes from the wanted offset on, and may be in block memory. It is not verified. */
+export type Received = {
+  readonly content: Uint8Array;
+  readonly arrival?: Arrival | undefined;
+  /** The bytes by which differences were smaller than the content. It is undefined if none has come. */
+  readonly savedBytes?: number | undefined;
 };
 
+type TransferOptions = CallOptions & { readonly site: string; readonly clock: Clock };
+
+/** Each request that fails halves the next one, down to this size, so that a link that keeps breaking still delivers. */
+const minRequestBytes = 4096;
+/** A difference has at least one whole unit, so a request is plain after this many failures in a row. */
+const maxTriesPerUnit = 3;
+
 export class Transfer {
-  /** The result has the bytes from `wanted.from` to the end of the block. */
-  readonly result = Promise.withResolvers<Uint8Array>();
-  /** The size of the result, or its limit if the block's size is not known. */
-  readonly maxBytes: number;
-  /** One request can carry the blocks of several teams. */
-  readonly team = currentTeam();
   readonly #wanted: WantedBlock;
-  #base: Base | undefined;
+  readonly #base: Base | undefined;
+  readonly #options: TransferOptions;
   #content: Uint8Array | undefined;
   #received = 0;
-  /** Whether a part of the content has come in a difference. */
-  #isRebuilt = false;
-  #savedBytes = 0;
-  #unitTries = 0;
+  #savedBytes: number | undefined;
+  /** The number of requests since the last piece. */
+  #tries = 0;
+  #lastRequestBytes = 0;
+  /** Each failure lowers this limit for requests, and each piece doubles it. */
+  #maxRequestBytes = Infinity;
 
   /** Only the transfer of a whole block may have a base. */
-  constructor(wanted: Omit<WantedBlock, 'base'>, maxBytes: number, base: Base | undefined) {
-    this.maxBytes = maxBytes;
+  constructor(wanted: WantedBlock, base: Base | undefined, options: TransferOptions) {
     this.#wanted = wanted;
     this.#base = base && isValidBase(base.ranges, wanted.bytes) ? base : undefined;
+    this.#options = options;
   }
 
-  /** The request for the bytes that are still missing. */
-  get request(): WantedBlock {
-    const base = this.#unitTries < maxTriesPerUnit ? this.#base?.ranges : undefined;
-    return { ...this.#wanted, from: this.#wanted.from + this.#received, base };
+  /** Returns the request for the next bytes. */
+  nextRequest({ requestBytes, mayUseBase }: { requestBytes: number; mayUseBase: boolean }): WantedBlock {
+    const { bytes = 0 } = this.#wanted;
+    const from = this.#wanted.from + this.#received;
+    if (this.#tries > 0) this.#maxRequestBytes = Math.max(minRequestBytes, Math.ceil(this.#lastRequestBytes / 2));
+    const maxBytes = Math.min(requestBytes, this.#maxRequestBytes);
+    this.#lastRequestBytes = Math.min(maxBytes, bytes - from);
+    this.#tries += 1;
+    const base = mayUseBase ? this.#base?.ranges : undefined;
+    if (base === undefined) return { ...this.#wanted, from, maxBytes };
+    if (from % unitBytes === 0 && this.#tries <= maxTriesPerUnit) return { ...this.#wanted, from, maxBytes, base };
+    // A difference can continue at the next unit.
+    return { ...this.#wanted, from, maxBytes: Math.min(maxBytes, unitBytes - (from % unitBytes)) };
   }
 
-  get hasBase(): boolean {
-    return this.#base !== undefined;
+  /** Takes the answer to `request`, and with it the memory of the body. Resolves with undefined if bytes are missing. */
+  async add(request: WantedBlock, { size, body, arrival }: ReceivedPiece): Promise<Received | undefined> {
+    const { site } = this.#options;
+    const { name, bytes = body.byteLength, from } = this.#wanted;
+    if (size === bytes && this.#received === 0 && body.byteLength === bytes - from) return { content: body, arrival };
+    using _ = giveAtEnd([body]);
+    if (size === unavailableSize) throw new CopysetError('block.unavailable', `site ${site} cannot read block ${name}`);
+    if (body.byteLength === 0) throw malformed(site, `no bytes of block ${name}`);
+    this.#tries = 0;
+    this.#maxRequestBytes *= 2;
+    this.#content ??= Buffer.allocUnsafeSlow(bytes - from);
+    const content = this.#content;
+    if (size === differenceSize && request.base !== undefined) await this.#addUnits(content, body);
+    else if (size === bytes && this.#received + body.byteLength <= content.byteLength) this.#append(content, body);
+    else throw malformed(site, `${body.byteLength} of ${size} bytes for block ${name}`);
+    return this.#received < content.byteLength ? undefined : { content, savedBytes: this.#savedBytes };
   }
 
-  /** Forgets the base, and all bytes that may depend on it. */
-  dropBase(): void {
-    if (this.#isRebuilt) this.#received = 0;
-    this.#base = undefined;
-    this.#isRebuilt = false;
+  #append(content: Uint8Array, bytes: Uint8Array): void {
+    copyInto(content, bytes, this.#received);
+    this.#received += bytes.byteLength;
   }
 
-  /** Reads this block's part of an answer, and settles the result. If it rejects, the block can be requested again. */
-  async receive(answer: AnswerReader, options: ReceiveOptions): Promise<void> {
-    const { name } = this.#wanted;
-    const size = await answer.readSize();
-    if (size === unavailableSize)
-      return this.result.reject(new CopysetError('block.unavailable', `site ${answer.site} cannot read block ${name}`));
-    const content = await (size === differenceSize ? this.#readUnits(answer, options) : this.#readPlain(answer, size));
-    if (this.#isRebuilt) {
-      if (!hasName([content], name)) throw answer.malformed(`a wrong difference for ${name}`);
-      options.onSaved?.(Math.max(0, this.#savedBytes));
-    }
-    this.result.resolve(content);
-  }
-
-  async #readPlain(answer: AnswerReader, size: number): Promise<Uint8Array> {
-    const { name, bytes, from } = this.#wanted;
-    const expected = bytes ?? this.#content?.byteLength ?? Math.min(size, this.maxBytes);
-    if (size !== expected) throw answer.malformed(`${size} bytes for block ${name}`);
-    this.#content ??= Buffer.allocUnsafeSlow(size - from);
-    while (this.#received < this.#content.byteLength)
-      this.#received += await answer.readSome(this.#content.subarray(this.#received));
-    return this.#content;
-  }
-
-  async #readUnits(answer: AnswerReader, { clock, signal }: ReceiveOptions): Promise<Uint8Array> {
-    const base = this.request.base && this.#base;
-    if (base === undefined) throw answer.malformed('a difference that was not requested');
-    const { maxBytes: of } = this;
-    this.#content ??= Buffer.allocUnsafeSlow(of);
-    this.#isRebuilt = true;
+  async #addUnits(content: Uint8Array, body: Uint8Array): Promise<void> {
+    const { site, clock, signal } = this.#options;
+    const of = content.byteLength;
     const steps = new Steps(clock);
-    while (this.#received < of) {
-      this.#unitTries += 1;
+    for (let at = 0; at < body.byteLength; ) {
       const unit = { from: this.#received, to: Math.min(of, this.#received + unitBytes), of };
       const bytes = unit.to - unit.from;
-      const frameBytes = await answer.readSize();
-      if (frameBytes > bytes) throw answer.malformed(`a frame of ${frameBytes} bytes for a unit of ${bytes}`);
-      const sent = await answer.read(frameBytes || bytes);
-      const similar = frameBytes === 0 ? undefined : await readBase(base, unit, { signal });
+      const frameBytes = at + sizeFieldBytes <= body.byteLength ? asBuffer(body).readUInt32BE(at) : Infinity;
+      const end = at + sizeFieldBytes + (frameBytes || bytes);
+      if (bytes === 0 || frameBytes > bytes || end > body.byteLength) throw malformed(site, 'a malformed difference');
+      const sent = body.subarray(at + sizeFieldBytes, end);
+      const similar = frameBytes === 0 ? undefined : await readBase(this.#base as Base, unit, { signal });
       if (steps.isPauseDue()) await steps.pause({ signal });
-      const content = frameBytes === 0 ? sent : await rebuild(sent, similar);
-      this.#content.set(content, unit.from);
-      this.#received = unit.to;
-      this.#savedBytes += bytes - sent.byteLength - sizeFieldBytes;
-      this.#unitTries = 0;
+      this.#append(content, frameBytes === 0 ? sent : await rebuild(sent, similar));
+      this.#savedBytes = (this.#savedBytes ?? 0) + bytes - (end - at);
+      at = end;
     }
-    return this.#content;
   }
 }
 

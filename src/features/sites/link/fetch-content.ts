@@ -12,6 +12,7 @@ import { give } from '../../../base/block-memory.ts';
 import type { BlockName } from '../../../base/block-name.ts';
 import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { MiB } from '../../../base/units.ts';
 import { classOf } from '../../../store/catalog/records/bucket.ts';
 import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
 import { stagedBlockCodec, stagedBlockKey, stagedBlocksFrom } from '../../../store/catalog/records/link.ts';
@@ -23,7 +24,7 @@ import { WriteSession } from '../../../store/object/content/write-session.ts';
 import { BaseFinder } from '../blocks/bases/base-finder.ts';
 import { mayHaveBase } from '../blocks/bases/candidates.ts';
 import { siteReceiver } from '../blocks/bases/site-receiver.ts';
-import { Downloader, maxManifestBytes } from '../blocks/download.ts';
+import { type Downloader, maxManifestBytes } from '../blocks/download.ts';
 import { idOf } from '../protocol/core/merge.ts';
 import type { LinkRun } from './link-run.ts';
 
@@ -50,14 +51,11 @@ export class ContentFetcher {
   readonly #bases: BaseFinder;
 
   constructor(run: LinkRun, call: CallOptions) {
-    const { peers, source, context, inbound, onSaved } = run.parts;
-    const onBytes = (bytes: number) => {
-      inbound.receivedBytes += bytes;
-    };
+    const { source, context, downloaderFor } = run.parts;
     this.classId = classOf(run.bucket);
     this.#run = run;
     this.#call = call;
-    this.#downloader = new Downloader({ peers, site: source, clock: context.clock, onBytes, onSaved, ...call });
+    this.#downloader = downloaderFor(source);
     const receiver = siteReceiver(context, this.#downloader, this.classId);
     this.#bases = new BaseFinder({ candidates: run.parts.candidates, receiver, clock: context.clock, ...call });
   }
@@ -141,21 +139,17 @@ export class ContentFetcher {
   }
 
   async #download(session: WriteSession, version: VersionRecord, { name, bytes, at }: PlacedBlock): Promise<void> {
-    const { source, differences } = this.#run.parts;
-    const wantsBase = !differences.isOff && bytes !== undefined && at !== undefined && mayHaveBase(version);
+    const { onSaved } = this.#run.parts;
+    const wantsBase =
+      this.#downloader.wantsDifferences && bytes !== undefined && at !== undefined && mayHaveBase(version);
     const base = wantsBase ? await this.#bases.find(version, { ref: { name, bytes }, at }) : undefined;
-    const content = await this.#downloader
-      .download({ name, bytes, classId: version.classId }, base)
+    const isSmall = bytes === undefined || version.bytes <= MiB;
+    using arrived = await this.#downloader
+      .download({ name, bytes, classId: version.classId }, { ...this.#call, base, isSmall, onSaved })
       .catch((error: unknown) => {
         throw isCopysetError(error, 'block.unavailable') ? unreadable(version, error) : error;
       });
-    // A block is stored under the hash of its content, so wrong bytes only become garbage.
-    const { ref } = await session.write([content], { ...this.#call, isBackground: true });
-    if (ref.name !== name)
-      throw new CopysetError(
-        'block.damaged',
-        `site ${source} sent wrong bytes for a block of s3://${this.#run.bucket.name}/${version.key}`,
-      );
+    await session.writeSealed(arrived.seal(session.classId), { ...this.#call, isBackground: true });
   }
 }
 

@@ -184,8 +184,8 @@ class Pipeline {
 
   /** Waits for the earlier units if one brings the version's likely base. Nothing that they need is held meanwhile. */
   async #awaitBase(version: VersionRecord): Promise<void> {
-    const { candidates, differences } = this.#run.parts;
-    if (differences.isOff) return;
+    const { candidates, source, downloaderFor } = this.#run.parts;
+    if (!downloaderFor(source).wantsDifferences) return;
     if (await candidates.isWorthWaiting(version, [...this.#arriving.values()], this.#abort)) await this.#committed;
   }
 

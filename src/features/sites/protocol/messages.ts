@@ -253,31 +253,18 @@ export const wantedFields = {
   of: optional(5, placeField),
   /** Similar bytes that the caller has; see differences/base.ts. */
   base: optional(6, listField(recordField(defineRecord('range of a base', 1, baseRangeFields)))),
+  /** The source sends about this many bytes at most, and may send fewer. A manifest block always comes whole. */
+  maxBytes: optional(7, uintField),
+  /** The caller has received wrong bytes for this block, so the source compares its fragments with its name. */
+  isSuspect: optional(8, flagField),
 };
 
 export type WantedBlock = RecordOf<typeof wantedFields>;
 
-/**
- * Requests blocks. The answer is a stream with these fields for each block:
- *
- *     size     4 bytes, big-endian: the size of the whole block, or `unavailableSize` if the source cannot read it
- *     content  the bytes from the requested offset to the end of the block
- *
- * For a block with a base, the size may be `differenceSize`. The units of docs/formats/differences.md then follow.
- */
+/** Requests one block, or a bundle of small ones. blocks/answer.ts describes the answer. */
 export const readBlocks = {
   name: 'blocks',
   request: defineRecord('blocks request', 1, {
     blocks: required(1, listField(recordField(defineRecord('wanted block', 1, wantedFields)))),
   }),
 };
-
-export const sizeFieldBytes = 4;
-export const unavailableSize = 0xffff_ffff;
-export const differenceSize = 0xffff_fffe;
-
-export function sizeField(size: number): Uint8Array {
-  const field = Buffer.alloc(sizeFieldBytes);
-  field.writeUInt32BE(size);
-  return field;
-}

@@ -22,7 +22,7 @@ const serve: Forward = async ({ requestId }, _, { onTeam, signal } = {}) => {
 };
 const home = answerForwarded(serve, clock);
 
-function senderTo(peers: Peers) {
+function senderTo(peers: Pick<Peers, 'call'>) {
   const forward = forwardToHomes({ peers, awaitForwarded: async () => undefined, flush: async () => undefined });
   const head = { site: 'a', method: 'GET', target: '/', headers: [], domains: [], isSecure: false };
   return (team: string | undefined, clientAddress = '192.0.2.1') =>

@@ -76,7 +76,7 @@ const reachMs = 5000;
 const maxRequests = 1024;
 
 export type ForwarderOptions = {
-  readonly peers: Peers;
+  readonly peers: Pick<Peers, 'call'>;
   readonly awaitForwarded: Replication['awaitForwarded'];
   readonly flush: Replication['flush'];
 };

@@ -6,13 +6,14 @@ import { systemClock } from '../../../../src/base/clock.ts';
 import { CopysetError } from '../../../../src/base/errors.ts';
 import { seededRandom } from '../../../../src/base/random.ts';
 import { KiB, MiB } from '../../../../src/base/units.ts';
+import { decodeAnswer, encodeAnswer } from '../../../../src/features/sites/blocks/answer.ts';
 import type { Base } from '../../../../src/features/sites/blocks/differences/base.ts';
 import { DifferenceSender } from '../../../../src/features/sites/blocks/differences/sender.ts';
-import { Downloader } from '../../../../src/features/sites/blocks/download.ts';
 import { serveBlocks } from '../../../../src/features/sites/blocks/serve-blocks.ts';
 import type { Peers } from '../../../../src/features/sites/peers.ts';
-import { type BaseRange, readBlocks, sizeField } from '../../../../src/features/sites/protocol/messages.ts';
+import { type BaseRange, readBlocks } from '../../../../src/features/sites/protocol/messages.ts';
 import { findRepair } from '../../../../src/store/catalog/repair-queue.ts';
+import { answerOf, contentOf, downloaderOver } from '../../../support/block-answers.ts';
 import { startCodedStorage } from '../../../support/coded-blocks.ts';
 
 const storage = await startCodedStorage('2+2');
@@ -37,47 +38,52 @@ for (let at = after.length - 1; at >= 0; at -= 200) after[at] = ~(before[at] ?? 
 const [similar, block] = [await store(before), await store(after)];
 
 type Faults = {
-  /** Changes the first answer. */
-  readonly change?: (answer: Buffer) => Buffer;
-  /** Returns the number of bytes after which the connection of a call breaks. Calls count from 0. */
-  readonly cutAt?: (call: number, answer: Buffer) => number | undefined;
+  /** Changes the body of the first answer. */
+  readonly change?: (body: Buffer) => Buffer;
+  /** Whether the connection of a call breaks. Calls count from 0. */
+  readonly breaks?: (call: number, answer: Uint8Array) => boolean;
   /** Whether the call reaches a node that ignores bases. */
   readonly isPlain?: (call: number) => boolean;
+  /** The sender's bandwidth limit, which shortens its answers. */
+  readonly limitBytesPerSecond?: number;
 };
 
-function connect({ change, cutAt, isPlain }: Faults = {}) {
+function connect({ change, breaks, isPlain, limitBytesPerSecond }: Faults = {}) {
   const counts = { offsets: [] as (number | undefined)[], bytes: 0, saved: 0 };
-  const peers: Peers = {
-    async *call(_site, _method, request) {
-      const call = counts.offsets.push(readBlocks.request.decode(request).blocks[0]?.from) - 1;
-      const method = serveBlocks(blocks, new DifferenceSender(isPlain?.(call) ? 'off' : 'always', systemClock));
-      const sent = Buffer.concat(await Array.fromAsync(method.answer(peer, request, {})));
-      const answer = call === 0 && change ? change(sent) : sent;
-      const end = cutAt?.(call, answer);
-      yield* [answer.subarray(0, 3), answer.subarray(3, 6), answer.subarray(6, end)];
-      if (end !== undefined) throw new CopysetError('site.unreachable', 'The link was cut');
-    },
+  const method = serveBlocks(blocks, new DifferenceSender('always', systemClock));
+  const callForBlocks: Peers['callForBlocks'] = async (site, _method, request, { maxResponseBytes }) => {
+    const { blocks: wanted } = readBlocks.request.decode(request);
+    const call = counts.offsets.push(wanted[0]?.from) - 1;
+    const asked = wanted.map((each) => (isPlain?.(call) ? { ...each, base: undefined } : each));
+    const answer = await answerOf(method, peer, readBlocks.request.encode({ blocks: asked }), { limitBytesPerSecond });
+    expect(answer.byteLength).toBeLessThanOrEqual(maxResponseBytes);
+    if (breaks?.(call, answer)) throw new CopysetError('site.unreachable', 'The link was cut');
+    if (call > 0 || change === undefined) return answer;
+    const { terms, pieces } = decodeAnswer(site, answer, wanted.length);
+    const changed = pieces.map(({ size, body }) => ({ size, body: change(Buffer.from(body)) }));
+    return Buffer.concat(encodeAnswer(terms, changed));
   };
   const counter = (name: 'bytes' | 'saved') => (bytes: number) => {
     counts[name] += bytes;
   };
-  const listeners = { onBytes: counter('bytes'), onSaved: counter('saved') };
-  const downloader = new Downloader({ peers, site: 'a', clock: withoutPauses, ...listeners });
+  const options = { clock: withoutPauses, onBytes: counter('bytes'), pay: async () => undefined };
+  const downloader = downloaderOver({ callForBlocks }, options);
   /** Downloads a block and checks its bytes. `share` is the part of its size that has crossed the link. */
   const fetch = async (base: Partial<Base> = {}, wanted = block) => {
-    const content = await downloader.download(wanted, { ranges: [similar], read, ...base });
+    const content = await contentOf(downloader, wanted, {
+      base: { ranges: [similar], read, ...base },
+      onSaved: counter('saved'),
+    });
     expect(hash('sha1', content)).toBe(hash('sha1', atReceiver.get(wanted.name) ?? ''));
     return { ...counts, share: counts.bytes / wanted.bytes };
   };
   return { downloader, fetch };
 }
 
-const inSecondUnit = (call: number, answer: Buffer) => (call === 0 ? 8 + answer.readUInt32BE(4) + 10 : undefined);
-
 test('a block of odd length comes as a small difference, and the rest counts as saved', async () => {
   const { share, bytes, saved } = await connect().fetch();
   expect(share).toBeLessThan(0.01);
-  expect(bytes + saved).toBe(4 + block.bytes);
+  expect(bytes + saved).toBe(block.bytes);
 });
 
 test('a short base of two coded blocks is joined, and aligned at the end', async () => {
@@ -92,7 +98,7 @@ test('a short base of two coded blocks is joined, and aligned at the end', async
 
 test('an unrelated base costs four bytes for each MiB', async () => {
   expect(await connect().fetch({ ranges: [{ ...similar, to: 2 * MiB }] })).toMatchObject({
-    bytes: block.bytes + 16,
+    bytes: block.bytes + 12,
     saved: 0,
   });
 });
@@ -105,39 +111,50 @@ test('small blocks with and without bases share an answer', async () => {
   expect(last).toMatchObject({ offsets: [0], share: expect.closeTo(1, 1) });
 });
 
-test('large differences share an answer, but after a failure each block is requested alone', async () => {
-  const fetchTwo = async ({ fetch } = connect()) => (await Promise.all([fetch(), fetch()]))[1].offsets;
-  expect(await fetchTwo()).toEqual([0]);
-  expect(await fetchTwo(connect({ change: (answer) => answer.fill(0, 8, 16) }))).toEqual([0, 0, 0]);
-});
-
 test('the end of a block can be fetched alone, also over a link that breaks', async () => {
-  const { downloader } = connect({ cutAt: (call) => [50][call] });
+  const { downloader } = connect({ breaks: (call) => call === 0 });
   expect([...(await downloader.downloadEnd(block, 2000))]).toEqual([...after.subarray(-2000)]);
 });
 
-test('a difference resumes at a whole unit', async () => {
-  const { offsets, share } = await connect({ cutAt: inSecondUnit }).fetch();
-  expect(offsets).toEqual([0, MiB]);
+test('a difference that exceeds a request continues at the next unit', async () => {
+  const { offsets, share } = await connect({ limitBytesPerSecond: 2_000 }).fetch();
+  expect(offsets).toEqual([0, MiB, 2 * MiB]);
   expect(share).toBeLessThan(0.01);
 });
 
-test('a transfer resumes between nodes of which only one sends differences', async () => {
-  expect((await connect({ cutAt: inSecondUnit, isPlain: (call) => call === 1 }).fetch()).offsets).toEqual([0, MiB]);
-  const { fetch } = connect({ cutAt: (call) => [1004][call], isPlain: (call) => call === 0 });
-  expect((await fetch()).offsets).toEqual([0, 1000]);
+test('after plain bytes, a difference continues at the next unit', async () => {
+  const { offsets, share } = await connect({ limitBytesPerSecond: 800 * KiB, isPlain: (call) => call === 0 }).fetch();
+  expect(offsets).toEqual([0, 800 * KiB, MiB]);
+  expect(share).toBeCloseTo(0.5, 1);
 });
 
 test('a link that never delivers a whole unit still delivers the block', async () => {
+  const unrelated = await store(random.bytes(100 * KiB));
+  const { fetch } = connect({ breaks: (_, answer) => answer.byteLength > 20 * KiB });
+  expect((await fetch({ ranges: [{ ...similar, to: unrelated.bytes }] }, unrelated)).share).toBe(1);
+});
+
+test('a block that has wrong bytes is requested once more, and then counts as damaged', async () => {
   const small = await store(after.subarray(0, 100));
-  const { offsets } = await connect({ cutAt: () => 24 }).fetch({ ranges: [{ ...similar, to: 100 }] }, small);
-  expect(offsets).toEqual([0, 0, 0, 0, 20, 40, 60, 80]);
+  const flip = (body: Buffer) => body.fill(~(body[0] ?? 0) & 255, 0, 1);
+  expect((await connect({ change: flip }).fetch({ ranges: [] }, small)).offsets).toEqual([0, 0]);
+  const wrong = encodeAnswer({ limitBytesPerSecond: Infinity, differences: 'auto' }, [
+    { size: 100, body: before.subarray(0, 100) },
+  ]);
+  const downloader = downloaderOver({ callForBlocks: async () => Buffer.concat(wrong) });
+  await expect(downloader.download(small)).rejects.toMatchObject({ code: 'block.damaged' });
+});
+
+test('the sender refuses a bundle of large blocks', async () => {
+  const method = serveBlocks(blocks, new DifferenceSender('off', systemClock));
+  const answer = answerOf(method, peer, readBlocks.request.encode({ blocks: [block, block] }));
+  await expect(answer).rejects.toMatchObject({ code: 'request.too_large' });
 });
 
 test.each<[string, Faults, Partial<Base>]>([
-  ['a malformed frame', { change: (answer) => answer.fill(7, 8, 12) }, {}],
-  ['a frame of 4 GiB', { change: (answer) => answer.fill(255, 4, 8), cutAt: (call) => [8][call] }, {}],
-  ['an answer that ends early', { change: (answer) => answer.subarray(0, -1) }, {}],
+  ['a malformed frame', { change: (body) => body.fill(7, 4, 8) }, {}],
+  ['a frame of 4 GiB', { change: (body) => body.fill(255, 0, 4) }, {}],
+  ['a difference that ends early', { change: (body) => body.subarray(0, -1) }, {}],
   [
     "the loss of the receiver's base",
     {},
@@ -145,7 +162,8 @@ test.each<[string, Faults, Partial<Base>]>([
   ],
   ["damage to the receiver's base", {}, { read: async ({ from, to }) => new Uint8Array(to - from) }],
 ])('after %s, the block comes plain', async (_, faults, base) => {
-  expect(await connect(faults).fetch(base)).toMatchObject({ offsets: [0, 0], saved: 0 });
+  const { offsets, saved } = await connect(faults).fetch(base);
+  expect([offsets.slice(0, 2), saved]).toEqual([[0, 0], 0]);
 });
 
 test.each([threeCopies, storage.classId])(
@@ -153,7 +171,7 @@ test.each([threeCopies, storage.classId])(
   async (classId) => {
     const gone = { ...similar, classId, name: nameBlock([]) };
     expect(await connect().fetch({ ranges: [gone] }, await store(after, classId))).toMatchObject({
-      offsets: [0],
+      bytes: block.bytes + 12,
       saved: 0,
     });
     await storage.settle();
@@ -168,8 +186,6 @@ test.each<[string, BaseRange[]]>([
   ['runs backwards', [{ ...similar, from: 2, to: 1 }]],
 ])('the sender ignores a base that %s', async (_, base) => {
   const method = serveBlocks(blocks, new DifferenceSender('always', systemClock));
-  const [first] = await Array.fromAsync(
-    method.answer(peer, readBlocks.request.encode({ blocks: [{ ...block, base }] }), {}),
-  );
-  expect(first?.subarray(0, 4)).toEqual(Uint8Array.from(sizeField(block.bytes)));
+  const answer = await answerOf(method, peer, readBlocks.request.encode({ blocks: [{ ...block, base }] }));
+  expect(decodeAnswer('a', answer, 1).pieces[0]?.size).toBe(block.bytes);
 });

@@ -138,6 +138,7 @@ export class ServerParts {
         context,
         dataKey,
         differences: new DifferenceSender('auto', clock),
+        memoryBytes: 2 ** 29,
         account,
         findDoubtful: (blocks, call) => findDoubtful(storage, blocks, call),
         node: cluster.name,

@@ -29,7 +29,7 @@ import { absent, type Stored, unchanged } from '../../../../store/catalog/stored
 import { type NewVersion, type PutVersion, putVersion, reloadBucket } from '../../../../store/catalog/versions.ts';
 import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../../store/object/content/write-session.ts';
-import { Downloader, maxManifestBytes } from '../../blocks/download.ts';
+import { type Downloader, maxManifestBytes } from '../../blocks/download.ts';
 import { adoptBlock, type Block } from '../../link/fetch-content.ts';
 import { withNewObjects } from '../../link/losses.ts';
 import { decodeMessage, type PeerMethod } from '../../peers.ts';
@@ -124,12 +124,9 @@ export class Restorer {
   /** Resolves with one result for each restoration. Like a client's write, it waits for the standby. */
   restore(batch: Batch, options: CallOptions): Promise<Result[]> {
     const parts = this.#parts;
-    const { kv, clock } = parts.context;
+    const { kv } = parts.context;
     const { bucket, from: site } = batch;
-    const downloader =
-      site === undefined
-        ? undefined
-        : new Downloader({ peers: parts.peers, site, clock, onBytes: () => undefined, ...options });
+    const downloader = site === undefined ? undefined : parts.downloaderFor(site);
     const work = async () => {
       if (isReplicated(bucket) && isWriter(bucket.sites)) await seeEarlierWrites(parts, bucket, options);
       const stored = await findBucket(kv, bucket.name, options);
@@ -225,13 +222,13 @@ export class Restorer {
 
   async #storeContent(session: WriteSession, { version, downloader }: Task, options: CallOptions): Promise<void> {
     const { blocks } = this.#parts.context;
-    const fetch = ({ name, bytes }: Block) =>
-      downloader?.download({ name, bytes, classId: version.classId }) ??
-      blocks.read({ name, classId: version.classId }, { ...options, skipsTiers: true });
     const store = async (block: Block) => {
       using _ = await this.#memory.acquire(Math.min(this.#memory.capacity, block.bytes ?? maxManifestBytes), options);
       if (await adoptBlock(session, block, options)) return;
-      const pieces = [await fetch(block)];
+      const wanted = { ...block, classId: version.classId };
+      using arrived = await downloader?.download(wanted, options);
+      if (arrived !== undefined) return void (await session.writeSealed(arrived.seal(session.classId), options));
+      const pieces = [await blocks.read(wanted, { ...options, skipsTiers: true })];
       using _pieces = giveAtEnd(pieces);
       const { ref } = await session.write(pieces, options);
       if (ref.name !== block.name) throw new CopysetError('block.damaged', 'a block arrived with wrong bytes');

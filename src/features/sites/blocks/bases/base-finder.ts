@@ -191,7 +191,7 @@ class Samples {
     const compare = async (block: PlacedRef) => {
       const own = await this.#readIn(base, block, options).catch(throwIfBug);
       if (own?.byteLength !== sampleBytes) return undefined;
-      const download = () => this.#receiver.downloadEnd(this.#version, block, sampleBytes);
+      const download = () => this.#receiver.downloadEnd(this.#version, block, sampleBytes, options);
       const sample = await getOrCreate(this.#downloads, block, download);
       return sample.reduce((equal, byte, at) => equal + Number(byte === own[at]), 0) / sampleBytes;
     };

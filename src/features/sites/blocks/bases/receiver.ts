@@ -14,7 +14,7 @@ export type Receiver = {
   /** Reads a part of one of the version's blocks. The bytes need not be verified. */
   read(version: VersionRecord, range: BaseRange, options: CallOptions): Promise<Uint8Array | undefined>;
   /** Fetches the last bytes of a block from the sender. */
-  downloadEnd(version: VersionRecord, block: PlacedRef, bytes: number): Promise<Uint8Array>;
+  downloadEnd(version: VersionRecord, block: PlacedRef, bytes: number, options: CallOptions): Promise<Uint8Array>;
   /** Whether the block is here. A site needs no such check, because it has all blocks of its versions. */
   has?(range: BaseRange, options: CallOptions): Promise<boolean>;
   /** An edge must name the version and the offset of each block. */

@@ -30,6 +30,7 @@ export function siteReceiver(
       blocks
         .read({ name, bytes, classId: version.classId }, { ...quietly, range: { from, to, of: bytes }, signal })
         .then(moveOut),
-    downloadEnd: (version, { ref }, bytes) => downloader.downloadEnd({ ...ref, classId: version.classId }, bytes),
+    downloadEnd: (version, { ref }, bytes, call) =>
+      downloader.downloadEnd({ ...ref, classId: version.classId }, bytes, call),
   };
 }

@@ -4,7 +4,7 @@ import { type CallOptions, raceAbort } from '../../../../base/async/abort.ts';
 import { eachBounded } from '../../../../base/async/promises.ts';
 import { Semaphore } from '../../../../base/async/semaphore.ts';
 import type { BlockName } from '../../../../base/block-name.ts';
-import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
+import { isCopysetError } from '../../../../base/errors.ts';
 import { getOrCreate } from '../../../../base/memoize.ts';
 import { KiB, MiB } from '../../../../base/units.ts';
 import { idOfWhole } from '../../../../store/catalog/early-parts.ts';
@@ -16,7 +16,7 @@ import { scanRecords } from '../../../../store/catalog/stored.ts';
 import { removeParts } from '../../../../store/catalog/uploads.ts';
 import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../../store/object/content/write-session.ts';
-import { Downloader, maxManifestBytes } from '../../blocks/download.ts';
+import { type Downloader, maxManifestBytes } from '../../blocks/download.ts';
 import { adoptBlock, type Block } from '../../link/fetch-content.ts';
 import { answering, type PeerMethod } from '../../peers.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
@@ -30,12 +30,10 @@ const minChargedBytes = 256 * KiB;
 const maxVerifiedBlocks = 131_072;
 const chargedBytes = ({ bytes = maxManifestBytes }: Block) => Math.max(minChargedBytes, bytes);
 
-/** `countBytes` is called for all bytes of blocks that arrive from a site. */
-export function serveData(parts: SiteParts, countBytes: (site: string, bytes: number) => void): PeerMethod[] {
+export function serveData(parts: SiteParts): PeerMethod[] {
   const { kv, clock } = parts.context;
   const receivers = new Map<string, DataReceiver>();
-  const receiverFor = (site: string) =>
-    getOrCreate(receivers, site, () => new DataReceiver(parts, site, (bytes) => countBytes(site, bytes)));
+  const receiverFor = (site: string) => getOrCreate(receivers, site, () => new DataReceiver(parts, site));
   return [
     answeringLong(clock, storeData, async (request, peer, options) => {
       const bucket = await findAgreed(parts, request, peer, options);
@@ -54,7 +52,6 @@ export function serveData(parts: SiteParts, countBytes: (site: string, bytes: nu
 type Task = {
   readonly request: DataRequest;
   readonly session: WriteSession;
-  readonly downloader: Downloader;
   /** The blocks that earlier calls of the same write have verified. They need not be read again. */
   readonly verified: ReadonlySet<BlockName>;
   readonly call: CallOptions;
@@ -64,24 +61,16 @@ type Task = {
 /** Receives the data of one home. It shares no queue with the links, which must never wait for this data. */
 class DataReceiver {
   readonly #parts: SiteParts;
-  readonly #newDownloader: (options: CallOptions) => Downloader;
-  /**
-   * Small objects share a downloader. Each large object has its own, so that it does not queue behind other objects.
-   */
-  readonly #smallDownloader: Downloader;
+  readonly #downloader: Downloader;
   readonly #memory = {
-    small: new Semaphore('small objects for a standby', 16 * MiB, Number.POSITIVE_INFINITY),
-    large: new Semaphore('blocks for a standby', 2 * windowBytes, Number.POSITIVE_INFINITY),
     local: new Semaphore('blocks that a standby already has', 32 * MiB, Number.POSITIVE_INFINITY),
   };
   /** The last task that stores each block. A second task for the same block waits, and then finds it in this site. */
   readonly #storing = new Map<string, Promise<unknown>>();
 
-  constructor(parts: SiteParts, site: string, onBytes: (bytes: number) => void) {
-    const { peers, context } = parts;
+  constructor(parts: SiteParts, site: string) {
     this.#parts = parts;
-    this.#newDownloader = ({ signal }) => new Downloader({ peers, site, clock: context.clock, onBytes, signal });
-    this.#smallDownloader = this.#newDownloader({ signal: parts.stopping });
+    this.#downloader = parts.downloaderFor(site);
   }
 
   /** Resolves when all blocks of the content are verified and durable, and an early part protects them. */
@@ -95,7 +84,6 @@ class DataReceiver {
       request,
       session,
       call,
-      downloader: laneOf(request) === 'small' ? this.#smallDownloader : this.#newDownloader(call),
       verified: request.isWhole ? await this.#findVerified(request, session.classId, call) : new Set(),
       onDownloaded: () => onProgress?.(++downloaded),
     });
@@ -153,16 +141,14 @@ class DataReceiver {
   }
 
   async #adoptOrDownload(task: Task, block: Block): Promise<void> {
-    const { request, session, downloader, call } = task;
+    const { request, session, call } = task;
     const withMemory = <T>(memory: Semaphore, work: () => Promise<T>) =>
       memory.use(Math.min(memory.capacity, chargedBytes(block)), work, call);
     const isVerified = task.verified.has(block.name);
     if (await withMemory(this.#memory.local, () => adoptBlock(session, block, { ...call, isVerified }))) return;
-    const { ref } = await withMemory(this.#memory[laneOf(request)], async () =>
-      session.write([await downloader.download({ ...block, classId: request.classId })], call),
-    );
-    // A block is stored under the hash of its content, so wrong bytes only become garbage.
-    if (ref.name !== block.name) throw new CopysetError('block.damaged', 'a block arrived with wrong bytes');
+    const options = { ...call, isSmall: laneOf(request) === 'small' };
+    using arrived = await this.#downloader.download({ ...block, classId: request.classId }, options);
+    await session.writeSealed(arrived.seal(session.classId), call);
     task.onDownloaded();
   }
 }
