@@ -18,7 +18,7 @@ const unimportant = { homeEpoch: 0, isNull: true, isDeleteMarker: false, modifie
 const version = { ...name, ...unimportant, classId: 0, blocks: [block, block], bytes: 2 * block.bytes };
 
 test('the blocks of a version that the view lacks wait for it once, and then get their base', async () => {
-  const base = { ranges: [], read: async () => undefined };
+  const base = { classId: 0, ranges: [], read: async () => undefined };
   const search = vi.spyOn(BaseFinder.prototype, 'find').mockResolvedValue(base);
   onTestFinished(() => search.mockRestore());
   const kv = new MemoryKv({ random: seededRandom(1) });

@@ -10,7 +10,6 @@ import { systemClock } from '../../base/clock.ts';
 import { type Address, managedCatalog } from '../../base/config/value.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BackgroundJob, JobRunner } from '../../base/jobs/runner.ts';
-import { getOrCreate } from '../../base/memoize.ts';
 import { dayMs, GiB, hourMs, KiB, MiB } from '../../base/units.ts';
 import type { ConflictService } from '../../clients/admin/conflict-service.ts';
 import type { GroupService } from '../../clients/admin/group-service.ts';
@@ -37,9 +36,8 @@ import { unreplicatedService } from './admin/unreplicated.ts';
 import { loadVerification, verificationMethods, verifyWhatIsDue } from './admin/verify/start.ts';
 import type { DifferenceMode } from './blocks/answer.ts';
 import { DifferenceSender } from './blocks/differences/sender.ts';
-import { Downloader } from './blocks/download.ts';
+import { Intakes } from './blocks/intakes.ts';
 import { serveBlocks } from './blocks/serve-blocks.ts';
-import { WindowMemory } from './blocks/window.ts';
 import { Attachments } from './group/attachments/attachments.ts';
 import { Group } from './group/group.ts';
 import type { GroupParts, OtherCallers, SiteAddresses } from './group/parts.ts';
@@ -59,10 +57,10 @@ import type { SiteParts } from './protocol/parts.ts';
 import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
 import { answerForwarded, forwardToHomes, refuseWhileStarting } from './requests/forward.ts';
 import { type GuardParts, guardStore } from './requests/guard.ts';
+import { Announcer } from './requests/standby/announcer.ts';
 import { sendDataFirst } from './requests/standby/data-first.ts';
-import { serveData } from './requests/standby/data-receiver.ts';
 import { DataSender } from './requests/standby/data-sender.ts';
-import { PartSender } from './requests/standby/part-sender.ts';
+import { serveData } from './requests/standby/serve-data.ts';
 import { withCurrentRoles } from './roles/agree.ts';
 import { serveEnlisting } from './roles/become-writer.ts';
 import { acceptOffer, setRoles } from './roles/bucket-sites.ts';
@@ -281,7 +279,7 @@ const verifyPauseMs = { min: 1_000, max: 60_000 };
 const tombstonePauseMs = { min: 1_000, usual: 5 * 60_000, max: hourMs, perMsOfWork: 10 };
 
 type ReplicationParts = ReplicationOptions & { readonly differences: DifferenceSender; readonly memoryBytes: number };
-type Parts = GuardParts & { readonly links: Links; readonly partSender: PartSender };
+type Parts = GuardParts & { readonly links: Links; readonly announcer: Announcer };
 
 /** Implements the contract in replication.ts. */
 export function startReplication(options: ReplicationParts): Replication {
@@ -291,32 +289,15 @@ export function startReplication(options: ReplicationParts): Replication {
   const writer = new LogWriter({ kv, random, log, wallMs, signal: stopping.signal });
   const limits = { ...defaultLimits, ...options.limits };
   const onNewRoles = () => linking.wake();
-  const memory = new WindowMemory(options.memoryBytes);
-  const downloaders = new Map<string, Downloader>();
-  const newDownloader = (source: string) => {
-    const onBytes = (bytes: number) => {
-      parts.links.inboundFrom(source).receivedBytes += bytes;
-    };
-    const { peers, differences } = options;
-    return new Downloader({
-      peers,
-      site: source,
-      clock: context.clock,
-      memory,
-      differences: differences.mode,
-      onBytes,
-    });
-  };
   const site: SiteParts = {
     ...options,
     limits,
     writer,
     stopping: stopping.signal,
     signals: new LinkSignals(),
-    downloaderFor: (source) => getOrCreate(downloaders, source, () => newDownloader(source)),
     onNewRoles,
   };
-  const parts: Parts = withComponents(site);
+  const parts = withComponents(site, options);
   const jobs = options.runner.group();
   const linking = startJobs(parts, jobs);
   const restorer = new Restorer(parts);
@@ -347,20 +328,26 @@ export function startReplication(options: ReplicationParts): Replication {
       await writer.catchUp(call).catch(throwIfBug);
       return readStatus(parts, parts.links.problems(), call);
     },
-    receivedBytes: () => parts.links.receivedBytes(),
+    receivedBytes: () => parts.intakes.receivedBytes,
     stop: async () => {
       stopping.abort(new CopysetError('closed', 'replication is stopping'));
       await jobs.stop();
       await Promise.all([parts.links.run(undefined, []), parts.exchange.run(undefined), writer.settled()]);
-      await parts.sender.settled();
+      await Promise.all([parts.announcer.settled(), parts.intakes.settled()]);
     },
   };
 }
 
-function withComponents(site: SiteParts): Parts {
-  const sender = new DataSender(site);
-  const senders = { sender, partSender: new PartSender(site, sender) };
-  return { ...site, ...senders, catchUp: new CatchUp(site), exchange: new RoleExchange(site), links: new Links(site) };
+function withComponents(site: SiteParts, { memoryBytes, differences }: ReplicationParts): Parts {
+  const parts = { ...site, intakes: new Intakes(site, { memoryBytes, differences: differences.mode }) };
+  const senders = { sender: new DataSender(site), announcer: new Announcer(site) };
+  return {
+    ...parts,
+    ...senders,
+    catchUp: new CatchUp(site),
+    exchange: new RoleExchange(site),
+    links: new Links(parts),
+  };
 }
 
 function flush(parts: Parts, name: string, { site, ...call }: PartnerOptions): Promise<void> {

@@ -1,28 +1,74 @@
 /**
- * An *early part* records data that a standby has received before the home committed its version. It is stored as a
- * part that belongs to no upload, so that garbage collection protects its blocks, and deletes the record in the end if
- * nobody else does.
+ * An *early part* records data that a replica has received before it commits the version. It is stored as a part that
+ * belongs to no upload, so that garbage collection protects its blocks, and deletes the record in the end if nobody
+ * else does. There are two kinds:
  *
- * The early part that has the whole content of a version gets its id from that content, so the link can find it. The
- * link commits the version in place of the part, as the completion of an upload does, and need not look at any block.
+ * - The part of a *task* has a few blocks that one node has fetched. It only saves fetching them again. Its id comes
+ *   from the bucket and the key, so the link can delete these parts when it has committed a version of that key.
+ * - The part that has the whole content of a version gets its id from that content, so the link can find it. The link
+ *   commits the version in place of the part, as the completion of an upload does, and need not look at any block.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { hex, utf8 } from '../../base/bytes.ts';
+import { concatBytes, hex, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import { type BucketId, idBytes, type UploadId } from '../../base/ids.ts';
-import type { Commit, Kv } from '../kv/kv.ts';
-import { partCodec, partsOf } from './records/part.ts';
+import { dayMs, hourMs } from '../../base/units.ts';
+import type { Commit, Kv, Put } from '../kv/kv.ts';
+import { type PartRecord, partCodec, partKey, partsOf } from './records/part.ts';
 import { type Content, haveSameBlocks } from './records/version.ts';
 import { unchanged } from './stored.ts';
 
-/** The content of a version, with the placement class that it has in the standby. */
+/** How long the early parts of one id are kept after the newest of them was written. */
+export const earlyPartsMs = { usual: dayMs, ifSpaceIsNeeded: hourMs } as const;
+
+/** The content of a version, with the placement class that it has in the replica. */
 export type EarlyContent = Content & { readonly bucketId: BucketId };
 
 /** Returns the upload id of the early parts that have exactly this content. Each write has its own part number. */
-export function idOfWhole({ bucketId, classId, blocks, manifest }: EarlyContent): UploadId {
+function idOfWhole({ bucketId, classId, blocks, manifest }: EarlyContent): UploadId {
   const names = [bucketId, classId, manifest?.name, ...blocks.map(({ name }) => name)];
-  return hex(sha256(utf8(names.join(' '))).subarray(0, idBytes)) as UploadId;
+  return hex(digestOf(names)) as UploadId;
+}
+
+/** Returns the upload id of the early parts of all tasks for this key. */
+export function idOfTasks({ bucketId, key }: Pick<PartRecord, 'bucketId' | 'key'>): UploadId {
+  return hex(digestOf(['tasks', bucketId, key])) as UploadId;
+}
+
+function digestOf(words: readonly unknown[]): Uint8Array {
+  return sha256(utf8(words.join(' '))).subarray(0, idBytes);
+}
+
+type NewPart = EarlyContent & Pick<PartRecord, 'key' | 'bytes' | 'modifiedAtMs'>;
+
+/** `number` is from 0 to 65,535. A part of the same content and number is replaced. */
+export function putOfWhole(part: NewPart, number: number): Put {
+  const uploadId = idOfWhole(part);
+  return { key: partKey(uploadId, number), value: encodePart(part, uploadId, number) };
+}
+
+/** An object can need more tasks than there are part numbers, so the key ends with a digest of the task's blocks. */
+export function putOfTask(part: NewPart): Put {
+  const uploadId = idOfTasks(part);
+  const key = concatBytes(partKey(uploadId, 0), digestOf([part.classId, ...part.blocks.map(({ name }) => name)]));
+  return { key, value: encodePart(part, uploadId, 0) };
+}
+
+function encodePart(part: NewPart, uploadId: UploadId, number: number): Uint8Array {
+  const { bucketId, key, bytes, modifiedAtMs, classId, blocks, manifest, manifestDepth } = part;
+  const content = { classId, blocks, manifest, manifestDepth };
+  return partCodec.encode({
+    ...content,
+    uploadId,
+    bucketId,
+    key,
+    number,
+    bytes,
+    etag: '',
+    modifiedAtMs,
+    isEarly: true,
+  });
 }
 
 /** The content is compared, because an id is short enough that a client could make two contents with the same one. */

@@ -18,7 +18,6 @@ const lastingKinds: readonly RecordKind[] = [
   'object',
   'part',
   'upload',
-  'staged',
   'bucket',
   'accessKey',
   'dataKey',

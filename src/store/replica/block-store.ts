@@ -74,6 +74,8 @@ export type ConfirmOptions = CallOptions & {
   readonly alsoOn?: Copyset;
 };
 
+export type KeepOptions = CallOptions & { readonly classId: number; readonly quorum?: number | undefined };
+
 export type BlockStore = {
   /** The algorithm that names new blocks. */
   seal(pieces: readonly Uint8Array[], classId: ClassId): SealedBlock;
@@ -114,9 +116,10 @@ export type BlockStore = {
   confirm(block: BlockRef, options: ConfirmOptions): Promise<WrittenBlock>;
   /**
    * Works like `confirm`, but reads nothing, and therefore does not notice a damaged copy. Resolves with undefined
-   * unless every member of the current copyset says soon that it has the block.
+   * unless every member of the current copyset says soon that it has the block. With `quorum`, the members that a write
+   * would need are enough.
    */
-  keep(block: BlockRef, options: CallOptions & { readonly classId: number }): Promise<WrittenBlock | undefined>;
+  keep(block: BlockRef, options: KeepOptions): Promise<WrittenBlock | undefined>;
   /** Returns the precondition that makes a commit fail if the layout of this class has changed. */
   guard(classId: number, options?: GuardOptions): Promise<PlacementGuard>;
   /** Whether the block's copyset is still the one that it was written to. */

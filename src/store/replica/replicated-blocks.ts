@@ -28,6 +28,7 @@ import type {
   FileRangeOptions,
   FoundBlock,
   GuardOptions,
+  KeepOptions,
   LoadOptions,
   WrittenBlock,
 } from './block-store.ts';
@@ -44,7 +45,8 @@ import {
 } from './coded/read-coded.ts';
 import { slowSlots } from './coded/slot-health.ts';
 import { writeCoded } from './coded/write-coded.ts';
-import { wanted } from './core/wanted.ts';
+import { type WantedSlot, wanted } from './core/wanted.ts';
+import { isQuorum, startWriteSet } from './core/write-set.ts';
 import type { Layouts } from './layouts.ts';
 import { leftInPageCache, type ReadRequest, readCopies } from './read-copies.ts';
 import { readOrSalvage } from './salvage.ts';
@@ -60,8 +62,11 @@ export type ReplicatedBlocksOptions = {
 
 type ReadOptions = CallOptions & Pick<ReadRequest, 'range' | 'prefersPageCache'> & { readonly mayBeGone?: boolean };
 
-/** After this long, reading and writing a block with a quorum is faster than waiting for a slow volume. */
-const keepTimeoutMs = 250;
+/**
+ * After the first time, reading and writing a block with a quorum is faster than waiting for a slow volume. A quorum
+ * gets longer, because a write would wait for it too.
+ */
+const keepTimeoutMs = { ofAll: 250, ofQuorum: 2_000 };
 
 export class ReplicatedBlocks implements BlockStore {
   readonly #layouts: Layouts;
@@ -211,23 +216,36 @@ export class ReplicatedBlocks implements BlockStore {
     });
   }
 
-  async keep(ref: BlockRef, { classId, signal }: CallOptions & { readonly classId: number }) {
+  async keep(ref: BlockRef, { classId, quorum, signal }: KeepOptions): Promise<WrittenBlock | undefined> {
     const { registry, clock } = this.#write;
     const layout = await this.#layouts.current(classId, { signal });
     const copyset = copysetOf(layout, ref.name);
     // A volume that hangs would cost every block of the object the whole timeout.
-    const answersSoon = (id: VolumeId) => registry.isAvailable(id) && registry.get(id)?.isUnreliable === false;
-    if (copyset.length < layout.copies || !copyset.every(answersSoon)) return undefined;
-    using limit = deadline(clock, keepTimeoutMs, 'asking the volumes for a block', { signal });
+    const answering = copyset.filter((id) => registry.isAvailable(id) && registry.get(id)?.isUnreliable === false);
+    const isEnough = (volumes: readonly VolumeId[]) =>
+      quorum === undefined ? volumes.length >= layout.copies : this.#isQuorum(layout, copyset, quorum, volumes);
+    if (!isEnough(answering)) return undefined;
+    const timeoutMs = quorum === undefined ? keepTimeoutMs.ofAll : keepTimeoutMs.ofQuorum;
+    using limit = deadline(clock, timeoutMs, 'asking the volumes for a block', { signal });
     const call = { signal: limit.signal, keep: true };
     const places = wanted(layout, ref.name);
-    const copies = await Promise.all(
-      places.map(async ({ volume: id, address }) => id && registry.volume(id)?.stat(address, call).catch(throwIfBug)),
-    );
+    const ask = async ({ volume: id, address }: WantedSlot) => {
+      if (id === undefined || !answering.includes(id)) return [];
+      const copy = await registry.volume(id)?.stat(address, call).catch(throwIfBug);
+      return !copy || copy.isDamaged ? [] : [id];
+    };
+    const keeping = (await Promise.all(places.map(ask))).flat();
     throwIfAborted(signal);
-    if (copies.some((copy) => !copy || copy.isDamaged)) return undefined;
+    if (!isEnough(keeping)) return undefined;
     const slots = layout.coded && places.map(({ volume }) => volume);
-    return { ref, classId, copyset, slots, missing: () => [] };
+    return { ref, classId, copyset, slots, missing: () => copyset.filter((id) => !keeping.includes(id)) };
+  }
+
+  #isQuorum(layout: ClassLayout, targets: Copyset, quorum: number, volumes: readonly VolumeId[]): boolean {
+    const { registry } = this.#write;
+    const coded = layout.coded && { code: codeOf(layout.classId), isOffline: (id: VolumeId) => registry.hasFailed(id) };
+    const rule = { targets, coded, quorum: Math.min(quorum, layout.copies), nodeOf: registry.nodeOf };
+    return isQuorum(startWriteSet({ ...rule, domainOf: (id) => registry.domainOf(id) }), volumes);
   }
 
   guard(classId: number, options: GuardOptions = {}): ReturnType<Layouts['guard']> {

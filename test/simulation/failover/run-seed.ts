@@ -1,7 +1,7 @@
 /**
  * One seed of the simulation of multi-primary buckets and failovers. Clients write in three sites whose clocks are up
  * to ten minutes apart, while faults strike and an operator does what the status says. ledger.ts checks every commit.
- * In the end all sites must be equal, and no tombstone, log or staged block may be left.
+ * In the end all sites must be equal, and no tombstone or log may be left.
  *
  *     node test/simulation/failover/run-seed.ts 17         # replays seed 17 with a trace
  *     node test/simulation/failover/run-seed.ts 1 5000     # runs these seeds, one after the other

@@ -62,7 +62,7 @@ export async function findUnverified(group: Group): Promise<string | undefined> 
 /** Returns the records that are left in a group that needs none, or undefined. */
 export function findLeftovers({ world }: Group, { keepsTombstones }: { readonly keepsTombstones: boolean }) {
   for (const site of world.sites.values()) {
-    const kinds = ['staged', 'bucketLog', ...(keepsTombstones ? [] : (['tombstone'] as const))] as const;
+    const kinds = ['bucketLog', ...(keepsTombstones ? [] : (['tombstone'] as const))] as const;
     const kind = kinds.find((each) => countRecords(site, each) > 0);
     if (kind !== undefined) return `site ${site.name} keeps records of the kind ${kind}`;
   }

@@ -8,6 +8,7 @@ import { loadVerification } from '../../../src/features/sites/admin/verify/start
 import { idOf } from '../../../src/features/sites/protocol/core/merge.ts';
 import type { Replication, VerifyRequest } from '../../../src/features/sites/replication.ts';
 import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
+import { allParts, partCodec } from '../../../src/store/catalog/records/part.ts';
 import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
 import { boundsOf } from '../../../src/store/kv/draft.ts';
 import { ascend } from '../../../src/store/kv/ordered-map.ts';
@@ -78,6 +79,12 @@ export async function areInSync(world: World, replicas = world.replicas): Promis
 export function countRecords({ disks }: SimSite, kind: keyof typeof keyPrefixes): number {
   const prefix = keyPrefixes[kind].charCodeAt(0);
   return [...ascend(disks.file.state.entries, boundsOf(Uint8Array.of(prefix), Uint8Array.of(prefix + 1)))].length;
+}
+
+/** The size of the data that the site's parts protect. */
+export function earlyBytes({ disks }: SimSite): number {
+  const parts = [...ascend(disks.file.state.entries, boundsOf(allParts.from, allParts.to))];
+  return parts.reduce((sum, { value }) => sum + partCodec.decode(value).bytes, 0);
 }
 
 export function countBlocks({ disks }: SimSite): number {

@@ -2,10 +2,12 @@
  * One seed of the simulation of sites. Clients write to the home while faults strike, garbage is collected everywhere,
  * and an operator does what the status says. In the end all sites must be equal and nothing may be left behind.
  */
+
 import { present } from '../../../src/base/assert.ts';
 import { throwIfBug } from '../../../src/base/errors.ts';
 import { pick } from '../../../src/base/random.ts';
 import { counted, versionCharge } from '../../../src/store/catalog/charges.ts';
+import { earlyPartsMs } from '../../../src/store/catalog/early-parts.ts';
 import { quotaUsage, setQuota } from '../../../src/store/catalog/quotas.ts';
 import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
 import type { Simulation } from '../seed-workers.ts';
@@ -91,6 +93,24 @@ class Story {
     await this.#end();
     this.#isOver = true;
     await Promise.all(others);
+    await this.#expireEarlyParts();
+  }
+
+  /** Replicas keep the data of writes that never ended for a day. They are down meanwhile, which takes no time. */
+  async #expireEarlyParts(): Promise<void> {
+    const world = this.#world;
+    const sites = [...world.sites.values()];
+    const keeping = sites.filter((site) => site !== world.home && countRecords(site, 'part') > 0);
+    if (keeping.length === 0) return;
+    for (const site of sites) site.crash();
+    await world.clock.sleep(earlyPartsMs.usual);
+    for (const site of keeping) {
+      const { storage } = await site.start();
+      await world.until('no early part is left behind', async () => {
+        await storage.collector.collect();
+        return countRecords(site, 'part') === 0 && (countRecords(site, 'object') > 0 || countBlocks(site) === 0);
+      });
+    }
   }
 
   async #end(): Promise<void> {
@@ -106,8 +126,6 @@ class Story {
     // Unfinished uploads and versions that were set aside keep their blocks.
     const leftoversOf = (site: SimSite) => ({
       blocks: countRecords(site, 'object') + countRecords(site, 'part') > 0 ? 0 : countBlocks(site),
-      staged: countRecords(site, 'staged'),
-      earlyParts: site === home ? 0 : countRecords(site, 'part'),
       batches: countRecords(site, 'bucketLog'),
     });
     const leftovers = () => [...world.sites.values()].map(leftoversOf);
@@ -151,7 +169,6 @@ class Story {
     }
   }
 
-  /** A standby that needs space gives up the data of writes that are not committed yet. */
   async #collect({ storage }: Running): Promise<void> {
     const isSpaceNeeded = this.#world.random.float() < 0.5;
     this.tally.collected(await storage.collector.collect({ isSpaceNeeded: () => isSpaceNeeded }));

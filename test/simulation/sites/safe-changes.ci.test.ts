@@ -301,12 +301,12 @@ test('a scan ends although the home needs space and keeps overwriting', () =>
     expect([(await sites.store('b').headBucket(bucket)).replicaOf?.isIncomplete, sites.scans]).toEqual([false, 1]);
   }));
 
-test('a staged block that the replica has lost is fetched again', () =>
+test('a block that came early and that the replica has lost is fetched again', () =>
   tell({}, async (sites) => {
     await withReplica(sites);
     sites.network.bytesPerSecond = 1_000;
     await sites.put('large', 30_000);
-    await sites.until('blocks are staged', () => countRecords(sites.site('b'), 'staged') > 3);
+    await sites.until('blocks have arrived', () => countRecords(sites.site('b'), 'part') > 0);
     sites.site('b').crash();
     await loseBlocks(sites.site('b'));
     await sites.site('b').start();

@@ -4,11 +4,12 @@ import { present } from '../../../src/base/assert.ts';
 import type { PooledBuffer } from '../../../src/base/byte-source.ts';
 import { KiB } from '../../../src/base/units.ts';
 import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
-import { stagedBlockCodec } from '../../../src/store/catalog/records/link.ts';
+import { allParts, partCodec } from '../../../src/store/catalog/records/part.ts';
+import { deleteRange } from '../../../src/store/catalog/stored.ts';
 import type { CompletedPart, UploadPath } from '../../../src/store/object/store.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import { safetensorsOf } from '../../support/safetensors.ts';
-import { countBlocks, countRecords } from './checks.ts';
+import { countBlocks, countRecords, earlyBytes } from './checks.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';
 import { contentOf } from './story.ts';
 import { bucket, type WorldOptions } from './world.ts';
@@ -91,8 +92,14 @@ function untilNoParts(sites: RolesStory): Promise<void> {
   return sites.until('the standby has no early parts', () => countRecords(sites.site('b'), 'part') === 0);
 }
 
-function untilTwoParts(sites: RolesStory): Promise<void> {
-  return sites.until('the standby has both parts', () => countRecords(sites.site('b'), 'part') === 2, 300_000);
+function untilArrived(sites: RolesStory, content: Uint8Array = large): Promise<void> {
+  return sites.until('the standby has both parts', () => earlyBytes(sites.site('b')) >= content.byteLength, 300_000);
+}
+
+/** Does what the collector does with early parts after an hour if it needs space. */
+async function giveUpEarlyParts(sites: RolesStory): Promise<void> {
+  await deleteRange(present(sites.site('b').running, 'a site').storage.kv, allParts, [], {});
+  await collectForSpace(sites);
 }
 
 async function collectForSpace(sites: RolesStory, site = 'b'): Promise<void> {
@@ -101,11 +108,11 @@ async function collectForSpace(sites: RolesStory, site = 'b'): Promise<void> {
   for (let pass = 0; pass < 3; pass++) await collector.collect({ isSpaceNeeded: () => true });
 }
 
-/** A link stages every block of a large version that it fetches or checks itself. */
-function addStagedKeysTo(keys: Set<string>): NonNullable<WorldOptions['onCommit']> {
-  return (_site, { put = [] }) => {
-    for (const { key, value } of put)
-      if (key[0] === keyPrefixes.staged.charCodeAt(0)) keys.add(stagedBlockCodec.decode(value).key);
+/** Counts the early parts that are made for the whole of the large content. */
+function countWholeParts(count: { parts: number }): NonNullable<WorldOptions['onCommit']> {
+  return ({ name }, { put = [] }) => {
+    const parts = put.filter(({ key }) => name === 'b' && key[0] === keyPrefixes.part.charCodeAt(0));
+    count.parts += parts.filter(({ value }) => partCodec.decode(value).bytes === large.byteLength).length;
   };
 }
 
@@ -167,7 +174,7 @@ test('a safetensors file crosses the link once, before its completion', () =>
     sites.network.bytesPerSecond = 15 * KiB;
     await sites.client('a').changeBucket(bucket, { options: { blockBytes: 64 * KiB } });
     const complete = await putParts(sites, model, 1_100 * KiB);
-    await untilTwoParts(sites);
+    await untilArrived(sites, model);
     await complete();
     await expectInStandby(sites, model);
     expect(sites.network.blockBytes).toBeLessThan(1.1 * model.byteLength);
@@ -199,7 +206,7 @@ test('no request waits for the data that an undo brings back from a third site',
 test('parts cross the link as they arrive, survive garbage collection, and make the completion fast', () =>
   tell(async (sites) => {
     const complete = await putParts(sites, large);
-    await untilTwoParts(sites);
+    await untilArrived(sites);
     await sites.collect('b');
     const beganMs = sites.time.nowMs;
     await complete();
@@ -208,58 +215,45 @@ test('parts cross the link as they arrive, survive garbage collection, and make 
   }));
 
 test('the link commits a version whose data came first without a look at its blocks', () => {
-  const checked = new Set<string>();
+  const count = { parts: 0 };
   return tell(
     async (sites) => {
       await Promise.all([putLarge(sites), putLarge(sites)]);
-      expect([...checked]).toEqual([]);
+      expect(count.parts).toBe(2);
       await untilNoParts(sites);
     },
-    { onCommit: addStagedKeysTo(checked) },
+    { onCommit: countWholeParts(count) },
   );
 });
 
 test('parts that the standby has given up for space are sent again, and no request waits for them', () =>
   tell(async (sites) => {
     const complete = await putParts(sites, large);
-    await untilTwoParts(sites);
-    await collectForSpace(sites);
+    await untilArrived(sites);
+    await giveUpEarlyParts(sites);
     expect(countBlocks(sites.site('b'))).toBe(0);
     await expectNoWaits(sites, complete);
     await expectInStandby(sites);
   }));
 
 test('the link checks the blocks of a version whose early part was given up while the version waited', () => {
-  const checked = new Set<string>();
+  const count = { parts: 0 };
   return tell(
     async (sites) => {
       const complete = await putParts(sites, large);
-      await untilTwoParts(sites);
+      await untilArrived(sites);
       // The first version bypasses the guard, so the link needs its data before it can commit the second one.
       await sites.put('ahead', 200 * KiB);
       const completing = complete();
       await sites.until('the home has committed the upload', () => sites.keys('a').includes(target.key));
       await sites.clock.sleep(5_000);
-      await Promise.all([collectForSpace(sites), completing]);
-      expect(checked).toContain(target.key);
+      await Promise.all([giveUpEarlyParts(sites), completing]);
+      expect(count.parts).toBe(2);
       await expectInStandby(sites);
     },
-    { onCommit: addStagedKeysTo(checked) },
+    { onCommit: countWholeParts(count) },
   );
 });
-
-test.each(['has arrived', 'is on its way'])('an abort frees the data that %s', (state) =>
-  tell(async (sites) => {
-    const { upload } = await putParts(sites, large);
-    await (state === 'has arrived' ? untilTwoParts(sites) : sites.clock.sleep(10_000));
-    await sites.client('a').abortUpload(upload);
-    await sites.clock.sleep(3_000);
-    const { blockBytes } = sites.network;
-    await sites.clock.sleep(120_000);
-    await sites.collect('b');
-    expect([countBlocks(sites.site('b')), sites.network.blockBytes]).toEqual([0, blockBytes]);
-  }),
-);
 
 test('the parts of an upload that will never be completed do not cross the link', () =>
   tell(async (sites) => {

@@ -6,7 +6,6 @@ import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { LogBatch } from '../../../store/catalog/records/bucket-log.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import { readLog } from '../protocol/messages.ts';
-import { unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
 import { receive, type Step } from './receive.ts';
 import { beginScan, continueScan, endScan, isOutdatedVersion } from './scan.ts';
@@ -26,7 +25,6 @@ export async function replicate(run: LinkRun, onScan: (event: 'began' | 'ended')
 }
 
 async function scanAndFollow(run: LinkRun, onScan: (event: 'began' | 'ended') => void): Promise<never> {
-  await unstage(run);
   for (let needsScan = run.link.applied === undefined; ; ) {
     if (needsScan) {
       await beginScan(run);
@@ -68,8 +66,6 @@ async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: 
     outcome.isTrimmed = isTrimmed;
     if (isTrimmed) return;
     if (batches.length === 0 && run.link.applied?.sequence === after.sequence) {
-      // No version is on its way, so any staged block was left by a process that ran the link earlier.
-      await unstage(run, { all: true });
       run.parts.onProgress();
       await run.parts.findWatch?.()?.untilChanged(run.bucket.id, after, call);
     }

@@ -13,9 +13,9 @@ import { asRead, readRecord, type Stored, unchanged } from '../../../store/catal
 import type { Commit } from '../../../store/kv/kv.ts';
 import type { Candidates } from '../blocks/bases/candidates.ts';
 import { patiently } from '../blocks/download.ts';
+import type { BlockParts } from '../blocks/intakes.ts';
 import type { Question } from '../peers.ts';
 import { type BucketRequest, confirmCatalog } from '../protocol/messages.ts';
-import type { SiteParts } from '../protocol/parts.ts';
 import type { LinkEnds } from '../protocol/problems.ts';
 import { askAbout } from '../roles/agree.ts';
 import { assertLinkChange } from '../roles/link-invariants.ts';
@@ -23,20 +23,13 @@ import { askLong } from '../roles/long-calls.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
 import type { LogWatch } from './log-watch.ts';
 
-/**
- * The resources that all links from one site share. Links that wait for memory get it in the order of their requests.
- */
-export class Inbound {
-  /** Small versions have their own memory, so that they never wait for the large blocks of another bucket. */
-  readonly smallBytes = new Semaphore('small versions from another site', 32 * MiB, Number.POSITIVE_INFINITY);
-  readonly largeBytes = new Semaphore('blocks from another site', 64 * MiB, Number.POSITIVE_INFINITY);
-  receivedBytes = 0;
+/** Returns the memory for the small versions from one site. Its links get it in the order of their requests. */
+export function newSmallMemory(): Semaphore {
+  return new Semaphore('small versions from another site', 32 * MiB, Number.POSITIVE_INFINITY);
 }
 
-export type LinkParts = SiteParts & {
-  readonly inbound: Inbound;
-  /** The last task that stores each block. A second task for the same block waits, and then finds it in this site. */
-  readonly storing: Map<string, { readonly source: string; readonly ended: Promise<unknown> }>;
+export type LinkParts = BlockParts & {
+  readonly smallMemory: Semaphore;
   /** The versions that may serve as bases. The list outlives a run, so that a failure causes no scan of the catalog. */
   readonly candidates: Candidates;
   /** The bucket's record when the link was started. The link ends when this site's role in the bucket changes. */

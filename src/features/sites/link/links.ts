@@ -3,6 +3,7 @@
  * from each of its sources. All jobs of a bucket are restarted when this site's role in it changes.
  */
 
+import type { Semaphore } from '../../../base/async/semaphore.ts';
 import { hex } from '../../../base/bytes.ts';
 import type { BucketId } from '../../../base/ids.ts';
 import type { BackgroundJob, JobRules } from '../../../base/jobs/runner.ts';
@@ -10,11 +11,11 @@ import { getOrCreate } from '../../../base/memoize.ts';
 import type { Issue } from '../../../clients/admin/issues.ts';
 import { rolesCodec } from '../../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, sourcesOf } from '../../../store/catalog/replicated.ts';
+import type { BlockParts } from '../blocks/intakes.ts';
 import type { GroupView } from '../peers.ts';
-import type { SiteParts } from '../protocol/parts.ts';
 import { RoleKeeper } from '../roles/role-keeper.ts';
 import { Link } from './link.ts';
-import { Inbound, type LinkParts } from './link-run.ts';
+import { newSmallMemory } from './link-run.ts';
 import { LogWatch } from './log-watch.ts';
 import { watchUnseenWrites } from './unseen-writes.ts';
 
@@ -39,14 +40,13 @@ function inWaves(): () => Pick<JobRules, 'firstPauseMs'> {
 type Job = { readonly bucket?: BucketId; readonly job: LogWatch | Link | RoleKeeper | BackgroundJob };
 
 export class Links {
-  readonly #parts: SiteParts;
+  readonly #parts: BlockParts;
   /** The running jobs. Each key contains everything that its job depends on, so a change of that restarts the job. */
   readonly #running = new Map<string, Job>();
-  readonly #inbound = new Map<string, Inbound>();
-  readonly #storing: LinkParts['storing'] = new Map();
+  readonly #smallMemory = new Map<string, Semaphore>();
   #linkCount = 0;
 
-  constructor(parts: SiteParts) {
+  constructor(parts: BlockParts) {
     this.#parts = parts;
   }
 
@@ -57,14 +57,6 @@ export class Links {
     for (const [name] of unwanted) this.#running.delete(name);
     await Promise.all(unwanted.map(([, { job }]) => job.stop()));
     for (const [name, start] of wanted) getOrCreate(this.#running, name, start);
-  }
-
-  inboundFrom(site: string): Inbound {
-    return getOrCreate(this.#inbound, site, () => new Inbound());
-  }
-
-  receivedBytes(): ReadonlyMap<string, number> {
-    return new Map([...this.#inbound].map(([site, { receivedBytes }]) => [site, receivedBytes]));
   }
 
   /** Returns the problems with the arbiter, by bucket. */
@@ -93,9 +85,9 @@ export class Links {
       for (const { site } of parts.isCoordinator() ? (bucket.unseenWrites ?? []) : [])
         wanted.set(`unseen ${id} ${site}`, () => ({ bucket: id, job: watchUnseenWrites(parts, bucket.name, site) }));
       for (const source of parts.isCoordinator() ? sourcesOf(sites) : []) {
-        const inbound = this.inboundFrom(source);
+        const smallMemory = getOrCreate(this.#smallMemory, source, newSmallMemory);
         const findWatch = () => this.#running.get(`watch ${source}`)?.job as LogWatch | undefined;
-        const link = { self, periodMs, findWatch, inbound, storing: this.#storing, source, bucket };
+        const link = { self, periodMs, findWatch, smallMemory, source, bucket };
         wanted.set(`link ${part} ${source}`, () => ({
           bucket: id,
           job: new Link({ ...parts, ...link, start: nextLink() }),

@@ -17,16 +17,15 @@ import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
 import type { VersionRecord } from '../../../store/catalog/records/version.ts';
 import type { WriteSession } from '../../../store/object/content/write-session.ts';
 import { mayHaveBase } from '../blocks/bases/candidates.ts';
+import { maxSmallBytes } from '../blocks/carrier.ts';
 import { idOf } from '../protocol/core/merge.ts';
 import { operationsOf, planChanges, readLocal } from './apply-changes.ts';
-import { ContentFetcher, unstage } from './fetch-content.ts';
+import { ContentFetcher } from './fetch-content.ts';
 import { type LinkCommit, type LinkRun, maxTries, tooManyConflicts } from './link-run.ts';
 
 /** A change, and the fields that the link's record has once the change is applied. */
 export type Step = { readonly change: BucketChange; readonly link: NonNullable<LinkCommit['link']> };
 
-/** A version up to this size is held in memory until it commits. Larger ones are staged. */
-const maxSmallBytes = MiB;
 const maxUnitsAhead = 48;
 const maxRecordBytesPerUnit = 256 * KiB;
 const maxContentBytesPerUnit = 4 * MiB;
@@ -56,9 +55,9 @@ function isSmall({ bytes, manifest }: VersionRecord): boolean {
   return bytes <= maxSmallBytes && manifest === undefined;
 }
 
-/** Whether the home may have sent the version's data before it committed the version; see standby/data-sender.ts. */
-function mayBeEarly({ parts, bucket: { sites } }: LinkRun, version: VersionRecord | undefined): boolean {
-  return sites.standby?.site === sites.self && (version?.bytes ?? 0) > parts.limits.maxBytesAfterCommit;
+/** The intake makes early parts for a large version, and for data that its source has sent ahead. */
+function mayHaveEarlyParts({ parts }: LinkRun, version: VersionRecord | undefined): version is VersionRecord {
+  return version !== undefined && (!isSmall(version) || version.bytes > parts.limits.maxBytesAfterCommit);
 }
 
 /** Whether the step removes a version of the key that the previous step has written. The two must commit together. */
@@ -78,7 +77,7 @@ function* cutIntoUnits(run: LinkRun, steps: readonly Step[]): Generator<Step[]> 
   for (const step of steps) {
     const { version } = step.change;
     const bytes = bucketChangeCodec.encode(step.change).byteLength;
-    const own = operationsOf(bucket, step.change) + (mayBeEarly(run, version) ? operationsForEarlyPart : 0);
+    const own = operationsOf(bucket, step.change) + (mayHaveEarlyParts(run, version) ? operationsForEarlyPart : 0);
     // An overwrite must be one commit, as it was in the source. So a version needs room for a tombstone after it.
     const needed = own + (version === undefined ? 0 : operationsOf(bucket, { removed: version }));
     const isFull = operations + needed > maxOperations || recordBytes + bytes > maxRecordBytesPerUnit;
@@ -105,10 +104,9 @@ type Unit = {
   readonly tasks: InFlight;
   /** The ids of the versions whose blocks this unit fetches. */
   readonly fetched: Set<string>;
-  /** The contents that are already here as early parts, by the ids of their versions. */
+  /** The contents that early parts protect when the tasks have ended, by the ids of their versions. */
   readonly early: Map<string, EarlyContent>;
   session?: WriteSession;
-  hasStaged: boolean;
   failure?: { readonly error: unknown };
 };
 
@@ -143,7 +141,6 @@ class Pipeline {
       tasks: new InFlight(),
       fetched: new Set(),
       early: new Map(),
-      hasStaged: false,
     };
     await this.#requestBlocks(unit).catch((error: unknown) => {
       unit.failure ??= { error };
@@ -168,13 +165,17 @@ class Pipeline {
       if (unit.failure !== undefined) throw unit.failure.error;
     };
     for (const version of versions.filter((each) => !isSmall(each))) {
-      unit.hasStaged = true;
       if (mayHaveBase(version)) await this.#awaitBase(version);
-      await this.#fetcher.stage(version, track);
+      // The next version follows as soon as all blocks of this one have been requested.
+      const dealt = Promise.withResolvers<void>();
+      unit.early.set(idOf(version), this.#contentOf(version));
+      const receiving = this.#fetcher.receive(version, dealt.resolve);
+      track(receiving);
+      await Promise.race([dealt.promise, receiving]);
     }
     const small = versions.filter(isSmall);
     const bytes = small.reduce((sum, version) => sum + version.bytes, 0);
-    unit.resources.use(await this.#run.parts.inbound.smallBytes.acquire(bytes, this.#abort));
+    unit.resources.use(await this.#run.parts.smallMemory.acquire(bytes, this.#abort));
     const session = this.#fetcher.newSession();
     unit.session = session;
     unit.resources.defer(session.end);
@@ -184,8 +185,8 @@ class Pipeline {
 
   /** Waits for the earlier units if one brings the version's likely base. Nothing that they need is held meanwhile. */
   async #awaitBase(version: VersionRecord): Promise<void> {
-    const { candidates, source, downloaderFor } = this.#run.parts;
-    if (!downloaderFor(source).wantsDifferences) return;
+    const { candidates } = this.#run.parts;
+    if (!this.#fetcher.intake.pool.wantsDifferences) return;
     if (await candidates.isWorthWaiting(version, [...this.#arriving.values()], this.#abort)) await this.#committed;
   }
 
@@ -208,14 +209,19 @@ class Pipeline {
     return [...missing.values()];
   }
 
-  /** Notes which of the versions have early parts, and returns the versions that must still be fetched. */
+  /** Notes the versions whose data the home has sent to its standby first, and returns the others. */
   async #withoutEarly({ early }: Unit, versions: readonly VersionRecord[]): Promise<VersionRecord[]> {
     const run = this.#run;
-    for (const version of versions.filter((each) => mayBeEarly(run, each))) {
-      const content = { ...version, bucketId: run.bucket.id, classId: this.#fetcher.classId };
+    const isStandby = run.bucket.sites.standby?.site === run.bucket.sites.self;
+    for (const version of versions.filter((each) => isStandby && mayHaveEarlyParts(run, each))) {
+      const content = this.#contentOf(version);
       if (await hasArrivedEarly(run.parts.context.kv, content, run.call)) early.set(idOf(version), content);
     }
     return versions.filter((version) => !early.has(idOf(version)));
+  }
+
+  #contentOf(version: VersionRecord): EarlyContent {
+    return { ...version, bucketId: this.#run.bucket.id, classId: this.#fetcher.classId };
   }
 
   async #complete(unit: Unit): Promise<void> {
@@ -227,11 +233,18 @@ class Pipeline {
       await this.#commitInParts(unit, unit.steps);
       for (const { change } of unit.steps) if (change.version) this.#run.parts.candidates.note(change.version);
       this.#run.parts.onProgress();
-      if (unit.hasStaged) await unstage(this.#run);
+      await this.#forgetTasks(unit);
     } catch (error) {
       this.#failure = { error };
       this.#abort.abort(error);
     }
+  }
+
+  async #forgetTasks({ steps }: Unit): Promise<void> {
+    const { bucket, call } = this.#run;
+    for (const { version } of steps.map(({ change }) => change))
+      if (mayHaveEarlyParts(this.#run, version))
+        await this.#fetcher.intake.forget({ bucketId: bucket.id, key: version.key }, call);
   }
 
   /**

@@ -46,7 +46,7 @@ import { countVersions, lookUpVersions, readHead, readTombstones, readVersions }
 import { diverged, unreadableInSource } from '../protocol/problems.ts';
 import { checkFloor } from '../roles/detect-restore.ts';
 import { type LocalVersion, readLocal, withSettings } from './apply-changes.ts';
-import { unreadableVersion, unstage } from './fetch-content.ts';
+import { unreadableVersion } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
 import { receive, type Step } from './receive.ts';
 import { discardLocalState, setAside } from './rejoin.ts';
@@ -119,7 +119,6 @@ export async function continueScan(run: LinkRun): Promise<void> {
   }
   if (run.link.scan?.phase === 'add') {
     if (!(await addVersions(run))) return;
-    await unstage(run, { all: true });
     await enter(run, { phase: 'remove' });
   }
   if (run.link.scan?.phase === 'remove') {

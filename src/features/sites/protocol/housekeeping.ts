@@ -8,14 +8,7 @@ import { idKey, type RecordKind, rangeOf } from '../../../store/catalog/codec/ke
 import { absenceCheck } from '../../../store/catalog/confirm-reads.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { allLogHeads, logCursorKey } from '../../../store/catalog/records/bucket-log.ts';
-import { stagedBlockCodec, stagedBlocksFrom } from '../../../store/catalog/records/link.ts';
-import {
-  isReplicated,
-  isWriter,
-  type ReplicatedBucket,
-  readersOf,
-  sourcesOf,
-} from '../../../store/catalog/replicated.ts';
+import { isReplicated, isWriter, type ReplicatedBucket, readersOf } from '../../../store/catalog/replicated.ts';
 import { deleteRange, emptyRange, type KeyRange, readRecord, unchanged } from '../../../store/catalog/stored.ts';
 import type { Expectation, Kv } from '../../../store/kv/kv.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
@@ -52,10 +45,6 @@ export async function deleteLeftovers(context: ObjectContext, options: CallOptio
   for (const [kind, isUser] of recordUsers) {
     for await (const { id, range } of groupsOf(kv, kind, options)) await deleteUnused(range, { id, isUser });
   }
-  for await (const { id, range, source } of groupsOf(kv, 'staged', options)) {
-    const isUser = (bucket: BucketRecord) => isReplicated(bucket) && sourcesOf(bucket.sites).includes(source ?? '');
-    await deleteUnused(range, { id, isUser });
-  }
   if ((await kv.get(logCursorKey, options)) === undefined) return;
   if ((await kv.range({ ...allLogHeads, limit: 1 }, options)).entries.length === 0)
     await kv.commit({ expect: [emptyRange(allLogHeads)], delete: [logCursorKey] }, options);
@@ -79,16 +68,15 @@ async function expectUnused(
   return isUser(stored.record) ? undefined : [unchanged(stored)];
 }
 
-/** Yields the range of each bucket that has records of this kind. Staged blocks have a range for each source. */
+/** Yields the range of each bucket that has records of this kind. */
 async function* groupsOf(kv: Kv, kind: RecordKind, options: CallOptions) {
   const all = rangeOf(kind);
   for (let { from } = all; ; ) {
     const [first] = (await kv.range({ from, to: all.to, limit: 1 }, options)).entries;
     if (first === undefined) return;
     const id = hex(first.key.subarray(1, 9)) as BucketId;
-    const source = kind === 'staged' ? stagedBlockCodec.decode(first.value).source : undefined;
-    const range = source === undefined ? rangeOf(kind, idKey(id)) : stagedBlocksFrom(id, source);
-    yield { id, source, range };
+    const range = rangeOf(kind, idKey(id));
+    yield { id, range };
     from = range.to;
   }
 }

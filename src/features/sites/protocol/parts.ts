@@ -1,6 +1,5 @@
 /** The components that the jobs and the calls of bucket replication share. */
 
-import type { Downloader } from '../blocks/download.ts';
 import type { ReplicationLimits, ReplicationOptions } from '../replication.ts';
 import type { LinkSignals } from './link-signals.ts';
 import type { LogWriter } from './log/log-writer.ts';
@@ -11,8 +10,6 @@ export type SiteParts = ReplicationOptions & {
   /** The signal aborts when the process stops. */
   readonly stopping: AbortSignal;
   readonly signals: LinkSignals;
-  /** Returns this process's downloader for the blocks from that site. */
-  readonly downloaderFor: (site: string) => Downloader;
   /** Makes the jobs of this process read the buckets now, because a bucket's roles have changed. */
   readonly onNewRoles: () => void;
 };

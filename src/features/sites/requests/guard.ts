@@ -32,6 +32,7 @@ import { readRecord } from '../../../store/catalog/stored.ts';
 import { findUnseenWrite, type Keys } from '../../../store/catalog/unseen-writes.ts';
 import { bucketInfo } from '../../../store/object/info.ts';
 import type { BucketChange, BucketInfo, ObjectPath, ObjectStore, WriteOptions } from '../../../store/object/store.ts';
+import type { BlockParts } from '../blocks/intakes.ts';
 import { isSiteFailure } from '../peers.ts';
 import { hasKeptHistory } from '../protocol/core/roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
@@ -42,7 +43,7 @@ import { mayAnswer } from '../roles/link-reports.ts';
 import type { RoleExchange } from '../roles/role-exchange.ts';
 import type { DataSender } from './standby/data-sender.ts';
 
-export type GuardParts = SiteParts & {
+export type GuardParts = BlockParts & {
   readonly catchUp: CatchUp;
   readonly exchange: RoleExchange;
   readonly sender: DataSender;

@@ -32,7 +32,6 @@ export const keyPrefixes = {
   volumePosition: 'W',
   jobPosition: 'X',
   dataKey: 'Y',
-  staged: 'Z',
   bucketCount: 'a',
   damage: 'b',
   catalogCopy: 'c',

@@ -2,22 +2,11 @@
  * The records of links. A link replicates one bucket from a source site to a reading site; see
  * features/sites/link/link.ts. features/sites/roles/link-invariants.ts asserts the invariants of these records.
  */
-import { encodeBlockName } from '../../../base/block-name.ts';
 import type { BucketId } from '../../../base/ids.ts';
-import {
-  blockNameField,
-  bytesField,
-  enumField,
-  flagField,
-  idField,
-  recordField,
-  textField,
-  uintField,
-} from '../codec/fields.ts';
-import { idKey, keyOf, rangeOf, terminator, textKey, uint16Key } from '../codec/keys.ts';
+import { bytesField, enumField, flagField, idField, recordField, textField, uintField } from '../codec/fields.ts';
+import { idKey, keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 import { logPositionField } from './log-position.ts';
-import { versionKeyParts, versionNameFields } from './version.ts';
 
 const scanFields = {
   /**
@@ -150,27 +139,3 @@ export function linkReportKey(bucket: BucketId, { from, to }: { readonly from: s
 export function linkReportsFrom(bucket: BucketId, source: string): { from: Uint8Array; to: Uint8Array } {
   return rangeOf('linkReport', idKey(bucket), textKey(source), terminator);
 }
-
-const stagedFields = {
-  ...versionNameFields,
-  name: required(4, blockNameField),
-  classId: required(5, uintField),
-  /** The site from which the block was fetched. Each link deletes only its own records. */
-  source: required(6, textField),
-};
-
-/** A block that has arrived before the rest of its version. The record protects it from garbage collection. */
-export type StagedBlock = RecordOf<typeof stagedFields>;
-export const stagedBlockCodec = defineRecord('staged block', 1, stagedFields);
-
-export function stagedBlockKey(bucket: BucketId, block: StagedBlock): Uint8Array {
-  const version = versionKeyParts(bucket, block).slice(1);
-  const content = [encodeBlockName(block.name), uint16Key(block.classId)];
-  return keyOf('staged', idKey(bucket), textKey(block.source), terminator, ...version, ...content);
-}
-
-export function stagedBlocksFrom(bucket: BucketId, source: string): { from: Uint8Array; to: Uint8Array } {
-  return rangeOf('staged', idKey(bucket), textKey(source), terminator);
-}
-
-export const allStagedBlocks = rangeOf('staged');

@@ -27,7 +27,7 @@ const fields = {
   manifest: optional(10, blockRefField),
   manifestDepth: optional(11, uintField),
   checksum: optional(12, checksumField),
-  /** The part belongs to an upload or another write in the bucket's home; see early-parts.ts. */
+  /** The part has data of another site, and belongs to no upload; see early-parts.ts. */
   isEarly: optional(13, flagField),
   /** The CRC64NVME from which the default checksum of the object is computed. Clients do not see it. */
   crc64: optional(20, bytesField),

@@ -21,8 +21,9 @@ import type { BucketId, UploadId, VolumeId } from '../../../base/ids.ts';
 import { once } from '../../../base/memoize.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import { absenceCheck, beginReads } from '../../catalog/confirm-reads.ts';
+import { earlyPartsMs } from '../../catalog/early-parts.ts';
 import { abortStrandedUploads } from '../../catalog/parts.ts';
-import { allParts, partCodec } from '../../catalog/records/part.ts';
+import { allParts, type PartRecord, partCodec } from '../../catalog/records/part.ts';
 import { type RepairRecord, repairCodec } from '../../catalog/records/repair-entry.ts';
 import { allUploads, uploadCodec, uploadKey } from '../../catalog/records/upload.ts';
 import { dequeueRepair } from '../../catalog/repair-queue.ts';
@@ -94,8 +95,6 @@ type RaisedBarrier = { readonly barrier: WriteBarrier; readonly readSince: Revis
 
 /** How long a finished upload is remembered, so that a repeated completion request gets the same answer. */
 const finishedUploadsMs = 24 * 60 * 60 * 1000;
-/** How long a standby keeps the data of a write that the home has not finished, unless the space is needed. */
-const earlyPartsMs = 24 * 60 * 60 * 1000;
 const maxOrphansPerPass = 100_000;
 
 export class Collector {
@@ -283,29 +282,34 @@ export class Collector {
     }
   }
 
-  #isPastGrace(sinceMs: number): boolean {
-    const { clock, graceMs } = this.#options;
-    return clock.wallMs() - sinceMs >= graceMs || isMisdated(sinceMs, clock);
-  }
-
-  /** Deletes the parts that an upload left behind when it ended. */
+  /** Deletes the parts that an upload left behind when it ended, and the early parts that no link has used. */
   async #removeOrphanParts(isSpaceNeeded: boolean, call: CallOptions): Promise<void> {
-    const { kv, clock } = this.#options;
+    const { kv, clock, graceMs } = this.#options;
     const confirm = await beginReads(kv, call);
+    const earlyMs = isSpaceNeeded ? earlyPartsMs.ifSpaceIsNeeded : earlyPartsMs.usual;
+    const isOld = ({ modifiedAtMs, isEarly }: PartRecord) =>
+      clock.wallMs() - modifiedAtMs >= (isEarly === true ? earlyMs : graceMs) || isMisdated(modifiedAtMs, clock);
     const orphans: UploadId[] = [];
-    // Parts are sorted by upload, so each upload needs to be checked only once.
-    let checked: UploadId | undefined;
-    for await (const { record } of scanRecords(kv, partCodec, allParts, call)) {
-      if (record.uploadId === checked || !this.#isPastGrace(record.modifiedAtMs)) continue;
-      const isRecent = clock.wallMs() - record.modifiedAtMs < earlyPartsMs && !isMisdated(record.modifiedAtMs, clock);
-      if (record.isEarly === true && isRecent && !isSpaceNeeded) continue;
-      checked = record.uploadId;
-      if ((await kv.get(uploadKey(record.bucketId, record.key, record.uploadId), call)) !== undefined) continue;
-      if (orphans.push(record.uploadId) === maxOrphansPerPass) break;
+    for await (const { bucketId, key, uploadId } of uploadsWithOnly(kv, isOld, call)) {
+      if ((await kv.get(uploadKey(bucketId, key, uploadId), call)) !== undefined) continue;
+      if (orphans.push(uploadId) === maxOrphansPerPass) break;
     }
     if (orphans.length > 0) await confirm();
     for (const id of orphans) await removeParts(kv, id, call);
   }
+}
+
+/** Yields one part of each upload whose parts all pass the test. Parts are sorted by their uploads. */
+async function* uploadsWithOnly(kv: Kv, test: (part: PartRecord) => boolean, call: CallOptions) {
+  let current: { readonly first: PartRecord; passes: boolean } | undefined;
+  for await (const { record } of scanRecords(kv, partCodec, allParts, call)) {
+    if (current?.first.uploadId !== record.uploadId) {
+      if (current?.passes === true) yield current.first;
+      current = { first: record, passes: true };
+    }
+    current.passes &&= test(record);
+  }
+  if (current?.passes === true) yield current.first;
 }
 
 /** Deletes the uploads of deleted buckets. Such uploads remain only if the deletion of the bucket was interrupted. */

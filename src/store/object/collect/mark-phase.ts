@@ -34,7 +34,6 @@ import {
   logHeadCodec,
 } from '../../catalog/records/bucket-log.ts';
 import { allKept, isKeptKey } from '../../catalog/records/kept.ts';
-import { allStagedBlocks, stagedBlockCodec } from '../../catalog/records/link.ts';
 import { allParts, partCodec } from '../../catalog/records/part.ts';
 import {
   allVersions,
@@ -144,7 +143,6 @@ export class Marking {
 
   async #scan(): Promise<ReadonlyMap<BucketId, BucketUsage>> {
     const [{ kv }, call] = [this.#parts, this.#call];
-    for await (const { record } of scanRecords(kv, stagedBlockCodec, allStagedBlocks, call)) this.#liveSet.add(record);
     const releasedTo = new Map<BucketId, number | undefined>();
     for await (const { key, record } of scanRecords(kv, logHeadCodec, allLogHeads, call))
       releasedTo.set(bucketOfVersion(key), record.releasedTo);
@@ -301,7 +299,7 @@ export async function markContent(
     liveSet.add({ name: ref.name, classId });
 }
 
-/** Returns the block references of all versions, parts and staged blocks that a commit wrote. */
+/** Returns the block references of all versions and parts that a commit wrote. */
 export function contentsOf(change: Change): Content[] {
   return change.puts.flatMap(referencesOf).map(({ record }) => record);
 }
@@ -309,10 +307,6 @@ export function contentsOf(change: Change): Content[] {
 function referencesOf({ key, value }: Put): Reference[] {
   const kind = String.fromCharCode(key[0] ?? 0);
   if (kind === keyPrefixes.part) return [{ key, value, record: partCodec.decode(value) }];
-  if (kind === keyPrefixes.staged) {
-    const { name, classId } = stagedBlockCodec.decode(value);
-    return [{ key, value, record: { classId, blocks: [{ name, bytes: 0 }] } }];
-  }
   if (kind !== keyPrefixes.object && !isKeptKey(key)) return [];
   const record = contentDecoder.decode(value);
   return record.blocks.length === 0 && record.manifest === undefined ? [] : [{ key, value, record }];

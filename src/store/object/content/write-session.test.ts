@@ -45,6 +45,19 @@ const theBlock = async () => {
 };
 
 describe('a session', () => {
+  test('keeps a verified block if a write quorum has it, and queues the missing copy', async () => {
+    const { ref, copyset } = await new WriteSession(storage.context, { classId, quorum: 3 }).write([bytes]);
+    const lose = (at: number) =>
+      deleteBlock(volumeOf(storage, copyset[at] as VolumeId), { ...ref, classId, fragment: 0 });
+    await lose(0);
+    const session = begin();
+    expect([await session.tryShare(ref, {}), await session.tryKeepVerified(ref, {})]).toEqual([false, true]);
+    await session.commit(async () => 'done');
+    expect(await repairQueue()).toMatchObject([{ name: ref.name, volumes: [copyset[0]] }]);
+    await lose(1);
+    expect(await begin().tryKeepVerified(ref, {})).toBe(false);
+  });
+
   test('takes a block out of the trash, whether its volumes still have it or not', async () => {
     const { ref } = await begin().write([bytes]);
     const block = { name: ref.name, classId };

@@ -113,9 +113,18 @@ export class WriteSession {
   }
 
   /** Works like `share`, but resolves with false instead of reading the block. */
-  async tryShare(ref: BlockRef, options: CallOptions): Promise<boolean> {
+  tryShare(ref: BlockRef, options: CallOptions): Promise<boolean> {
+    return this.#tryKeep(ref, undefined, options);
+  }
+
+  /** Works like `tryShare` for a block that was just verified. A write quorum is enough, and the rest is repaired. */
+  tryKeepVerified(ref: BlockRef, options: CallOptions): Promise<boolean> {
+    return this.#tryKeep(ref, this.#placing.quorum, options);
+  }
+
+  async #tryKeep(ref: BlockRef, quorum: number | undefined, options: CallOptions): Promise<boolean> {
     await this.#protect(ref.name, options);
-    const kept = await this.#context.blocks.keep(ref, { ...options, classId: this.classId });
+    const kept = await this.#context.blocks.keep(ref, { ...options, classId: this.classId, quorum });
     if (kept === undefined) return false;
     this.#written.set(ref.name, kept);
     if (this.#isFull()) await this.#settle(options);

@@ -51,7 +51,7 @@ import {
   settingsKey,
 } from '../../../../src/store/catalog/records/lease.ts';
 import { lifecyclePassKey } from '../../../../src/store/catalog/records/lifecycle.ts';
-import { linkKey, linkReportKey, stagedBlockKey } from '../../../../src/store/catalog/records/link.ts';
+import { linkKey, linkReportKey } from '../../../../src/store/catalog/records/link.ts';
 import { moveKey } from '../../../../src/store/catalog/records/move.ts';
 import { partKey } from '../../../../src/store/catalog/records/part.ts';
 import { quotaNoteKey } from '../../../../src/store/catalog/records/quota-count.ts';
@@ -120,7 +120,6 @@ const keys: Readonly<Record<RecordKind, readonly Uint8Array[]>> = {
   volumePosition: [volumePositionKey(volume)],
   jobPosition: [jobPositionKey('move', bucket), quotaNoteKey(bucket, 1, 2)],
   dataKey: [dataKeyKey],
-  staged: [stagedBlockKey(bucket, { ...version, ...block, source: 'a' })],
   bucketCount: [bucketCountKey(15)],
   damage: [damageKey],
   catalogCopy: [catalogCopyKey(volume)],

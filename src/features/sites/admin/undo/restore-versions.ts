@@ -4,9 +4,9 @@
  * downloaded from the caller. No block is decrypted, so the ETag, the checksums and the encryption stay the same.
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import { eachBounded, mapBounded } from '../../../../base/async/promises.ts';
+import { mapBounded } from '../../../../base/async/promises.ts';
 import { Semaphore } from '../../../../base/async/semaphore.ts';
-import { giveAtEnd } from '../../../../base/block-memory.ts';
+import { give } from '../../../../base/block-memory.ts';
 import { settlesWithin } from '../../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { MiB } from '../../../../base/units.ts';
@@ -27,10 +27,10 @@ import { isReplicated, isWriter, requireHome } from '../../../../store/catalog/r
 import { insertedOrigin, stampsPerMs } from '../../../../store/catalog/stamps.ts';
 import { absent, type Stored, unchanged } from '../../../../store/catalog/stored.ts';
 import { type NewVersion, type PutVersion, putVersion, reloadBucket } from '../../../../store/catalog/versions.ts';
-import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../../store/object/content/write-session.ts';
-import { type Downloader, maxManifestBytes } from '../../blocks/download.ts';
-import { adoptBlock, type Block } from '../../link/fetch-content.ts';
+import type { BlockLocation } from '../../../../store/replica/block-store.ts';
+import { type ArrivedBlock, type Downloader, maxManifestBytes } from '../../blocks/download.ts';
+import { type Block, storeContent } from '../../blocks/store-block.ts';
 import { withNewObjects } from '../../link/losses.ts';
 import { decodeMessage, type PeerMethod } from '../../peers.ts';
 import { idOf } from '../../protocol/core/merge.ts';
@@ -89,7 +89,6 @@ export type Batch = {
 
 const keepAliveMs = 5_000;
 const versionsAtOnce = 32;
-const blockBounds = { atOnce: 16, maxBytes: 16, bytesOf: () => 1 };
 
 export class Restorer {
   readonly #parts: GuardParts;
@@ -126,7 +125,7 @@ export class Restorer {
     const parts = this.#parts;
     const { kv } = parts.context;
     const { bucket, from: site } = batch;
-    const downloader = site === undefined ? undefined : parts.downloaderFor(site);
+    const downloader = site === undefined ? undefined : parts.intakes.downloaderFor(site);
     const work = async () => {
       if (isReplicated(bucket) && isWriter(bucket.sites)) await seeEarlierWrites(parts, bucket, options);
       const stored = await findBucket(kv, bucket.name, options);
@@ -220,29 +219,24 @@ export class Restorer {
     return { ...placedAt(stamp, {}), event: { name: 'ObjectCreated:Copy', origin: undefined } };
   }
 
-  async #storeContent(session: WriteSession, { version, downloader }: Task, options: CallOptions): Promise<void> {
-    const { blocks } = this.#parts.context;
-    const store = async (block: Block) => {
-      using _ = await this.#memory.acquire(Math.min(this.#memory.capacity, block.bytes ?? maxManifestBytes), options);
-      if (await adoptBlock(session, block, options)) return;
-      const wanted = { ...block, classId: version.classId };
-      using arrived = await downloader?.download(wanted, options);
-      if (arrived !== undefined) return void (await session.writeSealed(arrived.seal(session.classId), options));
-      const pieces = [await blocks.read(wanted, { ...options, skipsTiers: true })];
-      using _pieces = giveAtEnd(pieces);
-      const { ref } = await session.write(pieces, options);
-      if (ref.name !== block.name) throw new CopysetError('block.damaged', 'a block arrived with wrong bytes');
+  #storeContent(session: WriteSession, { version, downloader }: Task, options: CallOptions): Promise<void> {
+    const { context } = this.#parts;
+    const readHere = async (block: BlockLocation): Promise<ArrivedBlock> => {
+      using held = new DisposableStack();
+      held.use(await this.#memory.acquire(Math.min(this.#memory.capacity, block.bytes ?? maxManifestBytes), options));
+      const content = held.adopt(await context.blocks.read(block, { ...options, skipsTiers: true }), give);
+      const kept = held.move();
+      return {
+        content,
+        seal: (classId) => context.blocks.seal([content], classId),
+        [Symbol.dispose]: () => kept.dispose(),
+      };
     };
-    const readNode = async ({ name }: Block) => {
-      await store({ name });
-      return decodeNode(await blocks.read({ name, classId: session.classId }, options));
+    const fetch = ({ name, bytes }: Block) => {
+      const block = { name, bytes, classId: version.classId };
+      return downloader?.download(block, options) ?? readHere(block);
     };
-    await eachBounded(
-      walkContent(this.#parts.context, version, { ...options, readNode, skipsRepeats: true }),
-      blockBounds,
-      ({ ref }) => store(ref),
-      options,
-    );
+    return storeContent(context, session, version, { ...options, fetch, memory: this.#memory });
   }
 }
 

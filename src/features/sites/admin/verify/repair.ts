@@ -27,7 +27,7 @@ import type { Kv } from '../../../../store/kv/kv.ts';
 import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../../store/object/content/write-session.ts';
 import type { BlockLocation } from '../../../../store/replica/block-store.ts';
-import { ContentFetcher } from '../../link/fetch-content.ts';
+import { type Block, storeBlock } from '../../blocks/store-block.ts';
 import type { LinkRun } from '../../link/link-run.ts';
 import { setAside } from '../../link/rejoin.ts';
 import { isNewer } from '../../protocol/core/merge.ts';
@@ -144,12 +144,13 @@ export async function restoreBlocks(run: LinkRun, own: VersionRecord, other: Ver
   const { context } = parts;
   const { classId } = own;
   const local = new LocalCopy(parts, bucket.id, call);
-  const fetcher = new ContentFetcher(run, call);
-  const restore = async ({ name, bytes }: Pick<BlockLocation, 'name' | 'bytes'>) => {
+  const downloader = parts.intakes.downloaderFor(parts.source);
+  const fetch = (block: Block) => downloader.download({ ...block, classId: other.classId }, call);
+  const restore = async ({ name, bytes }: Block) => {
     if (await local.canRead({ name, bytes, classId })) return;
     const session = new WriteSession(context, { classId, quorum: bucket.writeQuorum });
     try {
-      await fetcher.store(session, other, { name, bytes });
+      await storeBlock(session, { name, bytes }, { ...call, fetch, isBackground: true });
       await session.commit(async (guard) => {
         const expect = [{ kind: 'value', key: epochKey(classId), value: guard.epoch } as const];
         return (await context.kv.commit({ expect }, call)).committed || 'layout-moved';

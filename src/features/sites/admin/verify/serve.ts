@@ -3,9 +3,9 @@ import { equalBytes } from '../../../../base/bytes.ts';
 import { MiB } from '../../../../base/units.ts';
 import { versionCodec } from '../../../../store/catalog/records/version.ts';
 import { type ReplicatedBucket, requireHome } from '../../../../store/catalog/replicated.ts';
+import type { BlockParts } from '../../blocks/intakes.ts';
 import type { PeerMethod, Question } from '../../peers.ts';
 import type { BucketRequest } from '../../protocol/messages.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
 import { findAgreed } from '../../roles/agree.ts';
 import { answeringLong, type ProgressOptions } from '../../roles/long-calls.ts';
 import { findUnchanged } from '../../roles/store-roles.ts';
@@ -31,7 +31,7 @@ type Call = ProgressOptions & { readonly bucket: ReplicatedBucket; readonly site
 const versionsPerList = 1_000;
 const bytesPerAnswer = MiB;
 
-export function serveVerification(parts: SiteParts): PeerMethod[] {
+export function serveVerification(parts: BlockParts): PeerMethod[] {
   const { kv, clock } = parts.context;
   const serving = <Q extends BucketRequest, A>(
     question: Question<Q, A>,

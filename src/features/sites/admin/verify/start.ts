@@ -3,8 +3,8 @@
 import { present } from '../../../../base/assert.ts';
 import { once } from '../../../../base/memoize.ts';
 import { isReplicated } from '../../../../store/catalog/replicated.ts';
+import type { BlockParts } from '../../blocks/intakes.ts';
 import type { PeerMethod } from '../../peers.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
 import type { ProgressOptions } from '../../roles/long-calls.ts';
 import { keepSchedule } from './results.ts';
 
@@ -18,7 +18,7 @@ export const loadVerification = once(async () => ({
   ...(await import('./serve.ts')),
 }));
 
-export function verificationMethods(parts: SiteParts): PeerMethod[] {
+export function verificationMethods(parts: BlockParts): PeerMethod[] {
   return methodNames.map((name) => ({
     name,
     async *answer(peer, request, options) {
@@ -29,7 +29,7 @@ export function verificationMethods(parts: SiteParts): PeerMethod[] {
 }
 
 /** Verifies each replica in this site whose period has ended. A scheduled verification never repairs. */
-export async function verifyWhatIsDue(parts: SiteParts, options: ProgressOptions): Promise<void> {
+export async function verifyWhatIsDue(parts: BlockParts, options: ProgressOptions): Promise<void> {
   for (const bucket of await parts.context.buckets.where(isReplicated, options)) {
     if (!parts.isCoordinator() || !(await keepSchedule(parts, bucket, options))) continue;
     await (await loadVerification()).verifyOwnCopy(parts, bucket, { ...options, repair: false, isScheduled: true });

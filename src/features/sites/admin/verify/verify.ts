@@ -15,9 +15,9 @@ import type { VersionName, VersionRecord } from '../../../../store/catalog/recor
 import { isReplicated, type ReplicatedBucket, sitesOf } from '../../../../store/catalog/replicated.ts';
 import { versionIdOf } from '../../../../store/catalog/stamps.ts';
 import { Candidates } from '../../blocks/bases/candidates.ts';
-import { Inbound, LinkRun } from '../../link/link-run.ts';
+import type { BlockParts } from '../../blocks/intakes.ts';
+import { LinkRun, newSmallMemory } from '../../link/link-run.ts';
 import { idOf } from '../../protocol/core/merge.ts';
-import type { SiteParts } from '../../protocol/parts.ts';
 import type { VerifyRequest } from '../../replication.ts';
 import type { Partner } from '../../roles/agree.ts';
 import { askLong, type ProgressOptions } from '../../roles/long-calls.ts';
@@ -38,7 +38,7 @@ const progressMs = 1_000;
 const nothing = { versions: 0, found: 0, repaired: 0, differences: [] };
 
 /** See `Replication.verify`. */
-export async function* verifySites(parts: SiteParts, request: VerifyRequest, options: CallOptions) {
+export async function* verifySites(parts: BlockParts, request: VerifyRequest, options: CallOptions) {
   const { clock } = parts.context;
   const { repair = false } = request;
   for (const { bucket, replica } of await chooseReplicas(parts, request, options)) {
@@ -68,7 +68,7 @@ function stateOf({ found, repaired, error }: Outcome): Verification['state'] {
 }
 
 /** Returns the replicas to verify. This site equals another site if each of them is the home or equals the home. */
-async function chooseReplicas({ context, readGroup }: SiteParts, { site, bucket }: VerifyRequest, call: CallOptions) {
+async function chooseReplicas({ context, readGroup }: BlockParts, { site, bucket }: VerifyRequest, call: CallOptions) {
   const { kv } = context;
   const { self, sites = [] } = (await readGroup(call)) ?? {};
   if (site !== undefined && site === self?.name)
@@ -96,15 +96,17 @@ function explain(error: unknown, { signal }: CallOptions): string {
   return `${message.charAt(0).toUpperCase()}${message.slice(1)}.${advice}`;
 }
 
+type Other = Partner & { readonly parts: BlockParts };
+
 /** Starts a run that fetches blocks from the partner and changes the bucket while the link keeps running. */
-export function runBeside({ parts, bucket, site: source }: Partner, options: CallOptions): Promise<LinkRun> {
+export function runBeside({ parts, bucket, site: source }: Other, options: CallOptions): Promise<LinkRun> {
   const candidates = new Candidates(parts.context, bucket.id);
-  const own = { inbound: new Inbound(), storing: new Map(), candidates, onProgress: () => undefined };
+  const own = { smallMemory: newSmallMemory(), candidates, onProgress: () => undefined };
   return LinkRun.beside({ ...parts, ...own, bucket, source }, options);
 }
 
 /** Compares this replica with its home, and stores the result in both sites. A failure is part of the result. */
-export async function verifyOwnCopy(parts: SiteParts, bucket: ReplicatedBucket, options: VerifyOptions) {
+export async function verifyOwnCopy(parts: BlockParts, bucket: ReplicatedBucket, options: VerifyOptions) {
   const call = { signal: options.signal };
   const { self: replica, home: site } = bucket.sites;
   const home = { parts, bucket, site };
@@ -119,7 +121,7 @@ export async function verifyOwnCopy(parts: SiteParts, bucket: ReplicatedBucket, 
   return outcome;
 }
 
-async function compare(home: Partner, tally: Tally, options: VerifyOptions): Promise<undefined> {
+async function compare(home: Other, tally: Tally, options: VerifyOptions): Promise<undefined> {
   const { parts, bucket } = home;
   const { repair, isScheduled = false, signal, onProgress } = options;
   // The first call fails at once if the home is unreachable or too old.

@@ -77,7 +77,7 @@ export class BaseFinder {
    * Returns the base for a block of the version, or undefined if there is none. The blocks of a version share one
    * search. Rejects only if the sender is unreachable, or if the signal has aborted.
    */
-  async find(version: VersionRecord, block: PlacedRef): Promise<Base | undefined> {
+  async find(version: VersionRecord, block: PlacedRef): Promise<(Base & { readonly classId: number }) | undefined> {
     if (!mayHaveBase(version) || block.ref.bytes < minBlockBytes) return undefined;
     const { receiver, signal } = this.#options;
     try {
@@ -88,7 +88,7 @@ export class BaseFinder {
       // With a base that is not here, the block would cross the link twice.
       const areHere = await Promise.all(ranges.map(async (range) => (await receiver.has?.(range, this.#call)) ?? true));
       if (ranges.length === 0 || areHere.includes(false)) return undefined;
-      return { ranges, read: (range, call) => receiver.read(base, range, call) };
+      return { classId: base.classId, ranges, read: (range, call) => receiver.read(base, range, call) };
     } catch (error) {
       throwIfAborted(signal);
       throwIfBug(error);

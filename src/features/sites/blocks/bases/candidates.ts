@@ -24,7 +24,7 @@ export const candidateDecoder = versionCodec.only('key', 'stamp', 'site', 'bytes
 
 export type Candidate = VersionName & Pick<VersionRecord, 'bytes' | 'encryption'>;
 
-const minVersionBytes = 8 * MiB;
+export const minVersionBytes = 8 * MiB;
 const maxSizeDifferenceBytes = MiB;
 const maxRemembered = 20_000;
 const maxScannedRecords = 100_000;

@@ -4,6 +4,7 @@ import { moveOut } from '../../../../base/block-memory.ts';
 import { decodeNode, walkContent } from '../../../../store/object/content/manifest.ts';
 import type { ObjectContext } from '../../../../store/object/context.ts';
 import type { BlockLocation } from '../../../../store/replica/block-store.ts';
+import type { BaseRange } from '../../protocol/messages.ts';
 import type { Downloader } from '../download.ts';
 import type { Receiver } from './receiver.ts';
 
@@ -14,11 +15,8 @@ const quietly = { skipsTiers: true, mayBeGone: true };
  * `classId` is the placement class into which the link writes. Manifests are read there, because the record of an
  * arriving version still names the source's class.
  */
-export function siteReceiver(
-  { blocks, nodes, clock }: ObjectContext,
-  downloader: Downloader,
-  classId: number,
-): Receiver {
+export function siteReceiver(context: ObjectContext, downloader: Downloader, classId: number): Receiver {
+  const { blocks, nodes, clock } = context;
   const readNode = ({ name }: BlockLocation, { signal }: CallOptions) => {
     const read = () => blocks.read({ name, classId }, { ...quietly, signal });
     return nodes?.read(name, read) ?? read().then(decodeNode);
@@ -26,11 +24,19 @@ export function siteReceiver(
   return {
     blocksIn: (version, window, call) =>
       Array.fromAsync(walkContent({ clock }, version, { ...window, ...call, readNode })),
-    read: (version, { name, bytes, from, to }, { signal }) =>
-      blocks
-        .read({ name, bytes, classId: version.classId }, { ...quietly, range: { from, to, of: bytes }, signal })
-        .then(moveOut),
+    read: (version, range, call) => readBaseRange(context, version.classId, range, call),
     downloadEnd: (version, { ref }, bytes, call) =>
       downloader.downloadEnd({ ...ref, classId: version.classId }, bytes, call),
   };
+}
+
+/** Reads a part of a base from this site's blocks. */
+export async function readBaseRange(
+  { blocks }: ObjectContext,
+  classId: number,
+  range: BaseRange,
+  { signal }: CallOptions,
+) {
+  const { name, bytes, from, to } = range;
+  return moveOut(await blocks.read({ name, bytes, classId }, { ...quietly, range: { from, to, of: bytes }, signal }));
 }

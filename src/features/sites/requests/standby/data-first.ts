@@ -1,27 +1,24 @@
-/** Wraps the object store, so that its writes send their data to the standby first. data-sender.ts explains why. */
+/** Wraps the object store, so that the data of a write crosses the link first. data-sender.ts explains why. */
 
 import type { Wrapper } from '../../../../base/wrapper.ts';
 import type { ObjectPath, ObjectStore, PartInfo, UploadPath, WriteOptions } from '../../../../store/object/store.ts';
 import type { GuardParts } from '../guard.ts';
-import type { PartSender } from './part-sender.ts';
+import type { Announcer } from './announcer.ts';
 import { WriteTransfer } from './write-transfer.ts';
 
 export function sendDataFirst(
-  parts: GuardParts & { readonly partSender: PartSender },
+  parts: GuardParts & { readonly announcer: Announcer },
   store: ObjectStore,
 ): Wrapper<ObjectStore> {
-  const { sender, partSender, exchange } = parts;
+  const { sender, announcer, exchange } = parts;
   const write = async <O extends WriteOptions, T>(path: ObjectPath, options: O, work: (options: O) => Promise<T>) => {
     if (exchange.isAlone) return await work(options);
     using toStandby = new WriteTransfer(parts, sender, path);
     return await work({ ...options, toStandby });
   };
-  const sendPart = (upload: UploadPath, part: PartInfo) => {
-    if (!exchange.isAlone) partSender.add(upload, part);
+  const announce = (upload: UploadPath, part: PartInfo) => {
+    if (!exchange.isAlone) announcer.add(upload, part);
     return part;
-  };
-  const forgetParts = ({ bucket, id }: UploadPath) => {
-    if (!exchange.isAlone) sender.forget(bucket, id);
   };
   return {
     put: (bucket, key, object, options = {}) =>
@@ -29,18 +26,11 @@ export function sendDataFirst(
     copy: (from, to, options = {}) => write(to, options, (all) => store.copy(from, to, all)),
     putPart: async (upload, number, body, options) => {
       const part = await store.putPart(upload, number, body, options);
-      return options?.isScratch === true ? part : sendPart(upload, part);
+      return options?.isScratch === true ? part : announce(upload, part);
     },
-    copyPart: async (from, to, options) => sendPart(to, await store.copyPart(from, to, options)),
-    completeUpload: async (upload, completion, options = {}) => {
-      const info = await write(upload, options, (all) => store.completeUpload(upload, completion, all));
-      forgetParts(upload);
-      return info;
-    },
-    abortUpload: async (upload, options) => {
-      await store.abortUpload(upload, options);
-      forgetParts(upload);
-    },
+    copyPart: async (from, to, options) => announce(to, await store.copyPart(from, to, options)),
+    completeUpload: (upload, completion, options = {}) =>
+      write(upload, options, (all) => store.completeUpload(upload, completion, all)),
     // These writes store no blocks.
     createBucket: store.createBucket,
     changeBucket: store.changeBucket,
@@ -48,6 +38,7 @@ export function sendDataFirst(
     delete: store.delete,
     changeObject: store.changeObject,
     createUpload: store.createUpload,
+    abortUpload: store.abortUpload,
     acquireLock: store.acquireLock,
     renewLock: store.renewLock,
     releaseLock: store.releaseLock,

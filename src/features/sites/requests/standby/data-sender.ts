@@ -3,8 +3,8 @@
  * them. A version whose data still had to cross the link would therefore stop its bucket. So the data goes first:
  *
  * 1. While the data arrives, the home has the standby fetch it, and keep it as early parts (catalog/early-parts.ts).
- *    Parts of multipart uploads are sent in the background (part-sender.ts). The body of a PUT is read only as fast as
- *    the link carries it (write-transfer.ts).
+ *    Parts of multipart uploads are announced, as to every replica (announcer.ts).
+ *    The body of a PUT is read only as fast as the link carries it (write-transfer.ts).
  * 2. Before the commit, the home names the whole content. The standby fetches what it still lacks, and records one
  *    early part for all of it.
  * 3. The home commits the version. The link replaces that early part with the version, whatever its size.
@@ -13,23 +13,20 @@
  * Only step 4 is needed for safety. If an early part is missing, the link fetches the blocks as for any other replica.
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
-import { InFlight } from '../../../../base/async/promises.ts';
 import { TeamSemaphore } from '../../../../base/async/team-semaphore.ts';
-import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../../base/errors.ts';
-import type { UploadId } from '../../../../base/ids.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../../../base/errors.ts';
 import { getOrCreate } from '../../../../base/memoize.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import { isHome } from '../../../../store/catalog/replicated.ts';
+import { maxSmallBytes } from '../../blocks/carrier.ts';
 import { patiently } from '../../blocks/download.ts';
-import type { BucketRequest } from '../../protocol/messages.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { haveRolesChanged } from '../../protocol/problems.ts';
-import { askAbout, type Partner, withCurrentRoles } from '../../roles/agree.ts';
-import { reachMs } from '../../roles/catch-up.ts';
+import { type Partner, withCurrentRoles } from '../../roles/agree.ts';
 import { askLong } from '../../roles/long-calls.ts';
-import { type DataRequest, forgetData, laneOf, storeData } from './messages.ts';
+import { type Data, storeData } from './messages.ts';
 
-type Data = Omit<DataRequest, keyof BucketRequest>;
+type Request = Data & { readonly wholeNumber?: number | undefined };
 
 /** Each call needs a connection, and these limits leave enough connections for confirmations. */
 const maxCalls = { small: 128, large: 64 };
@@ -41,7 +38,6 @@ const sharePerTeam = 7 / 8;
 export class DataSender {
   readonly #parts: SiteParts;
   readonly #calls = new Map<string, TeamSemaphore>();
-  readonly #background = new InFlight();
 
   constructor(parts: SiteParts) {
     this.#parts = parts;
@@ -57,19 +53,19 @@ export class DataSender {
   }
 
   /**
-   * Resolves when the standby has the data, or if the bucket has no standby. Rejects with `site.unreachable`. Once data
-   * of the write has crossed the link, the call is repeated after an interruption. `hasProgress` says that an earlier
-   * call has already sent data of this write.
+   * Resolves when the standby has the data, or if the bucket has no standby. Rejects with `site.unreachable`. Once the
+   * standby has begun to work on the write, the call is repeated after an interruption. `hasProgress` says that an
+   * earlier call has already sent data of this write.
    */
-  async send(bucket: string, data: Data, options: CallOptions & { readonly hasProgress?: boolean }): Promise<void> {
+  async send(bucket: string, data: Request, options: CallOptions & { readonly hasProgress?: boolean }): Promise<void> {
     const { signal } = options;
     let { hasProgress = false } = options;
     const attempt = (onProgress?: () => void) => {
-      const progress = () => {
+      const onInterrupted = () => {
         hasProgress = true;
         onProgress?.();
       };
-      return this.#withStandby(bucket, (standby) => this.#ask(standby, data, progress, { signal }), { signal });
+      return this.#withStandby(bucket, (standby) => this.#ask(standby, data, onInterrupted, { signal }), { signal });
     };
     try {
       await attempt();
@@ -77,25 +73,6 @@ export class DataSender {
       if (!hasProgress || !isCopysetError(error, 'site.unreachable')) throw error;
       await patiently({ clock: this.#parts.context.clock, signal }, attempt);
     }
-  }
-
-  /** Tells the standby in the background that a write has ended. If that fails, its early parts expire. */
-  forget(bucket: string, transfer: UploadId): void {
-    this.inBackground((call) =>
-      this.#withStandby(bucket, (standby) => askAbout(standby, forgetData, { transfer }, { ...call, reachMs }), call),
-    );
-  }
-
-  /** Starts work whose failure costs only time or space. The signal aborts when the process stops. */
-  inBackground(work: (options: CallOptions) => Promise<void>): void {
-    const { stopping, log } = this.#parts;
-    const ended = work({ signal: stopping }).catch(throwIfBug);
-    this.#background.track(ended).catch((error: unknown) => log.error('Cannot send data to a standby.', { error }));
-  }
-
-  /** Resolves when the work that is running in the background has ended. */
-  settled(): Promise<void> {
-    return this.#background.settled();
   }
 
   #withStandby(name: string, work: (standby: Partner) => Promise<unknown>, options: CallOptions): Promise<void> {
@@ -111,8 +88,8 @@ export class DataSender {
     return withCurrentRoles(this.#parts, name, ifStandby, options);
   }
 
-  async #ask(standby: Partner, data: Data, onProgress: () => void, options: CallOptions): Promise<void> {
-    const lane = laneOf(data);
+  async #ask(standby: Partner, data: Request, onInterrupted: () => void, options: CallOptions): Promise<void> {
+    const lane = data.wholeNumber !== undefined && data.bytes <= maxSmallBytes ? 'small' : 'large';
     const acquire = (scope: string, calls: number) => {
       const limits = { capacity: calls, capacityOfTeam: sharePerTeam * calls, maxWaitersOfTeam: Infinity };
       const newLimit = () => new TeamSemaphore('calls that send data to a standby', limits);
@@ -120,12 +97,16 @@ export class DataSender {
     };
     using _ofBucket = await acquire(`bucket ${standby.bucket.name}`, sharePerBucket * maxCalls[lane]);
     using _ofSite = await acquire(`site ${standby.site}`, maxCalls[lane]);
-    let downloaded = 0;
-    const onCount = (count: number) => {
-      if (count > downloaded) onProgress();
-      downloaded = count;
+    let isWorking = false;
+    const onProgress = () => {
+      isWorking = true;
     };
-    await askLong(standby, storeData, data, { ...options, onProgress: onCount });
+    try {
+      await askLong(standby, storeData, data, { ...options, onProgress });
+    } catch (error) {
+      if (isWorking && isCopysetError(error, 'site.unreachable', 'closed')) onInterrupted();
+      throw error;
+    }
   }
 }
 

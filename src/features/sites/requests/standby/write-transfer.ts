@@ -3,17 +3,19 @@
  * can be sent to it meanwhile. So its body is read only as fast as the link carries it, and little is left at the end.
  */
 import { type CallOptions, LinkedAbort, raceAbort } from '../../../../base/async/abort.ts';
-import { newId, type UploadId } from '../../../../base/ids.ts';
+import { MiB } from '../../../../base/units.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
 import type { PendingBlock, SizedContent, StandbyTransfer } from '../../../../store/object/standby-transfer.ts';
 import type { ObjectPath } from '../../../../store/object/store.ts';
+import { partNumbers } from '../../blocks/intake.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import type { DataSender } from './data-sender.ts';
-import { windowBytes } from './messages.ts';
+import { dataOf } from './messages.ts';
 
 /** The body is read ahead of the standby by at most the bytes that the link carries in this time, on average. */
 const maxLeadMs = 2_000;
-const partNumbers = 2 ** 16;
+/** The lead begins with one block, and grows with the rate. This limit keeps one write from taking all calls. */
+const maxLeadBytes = 256 * MiB;
 
 type Sending = { readonly bytes: number; readonly stored: Promise<void> };
 
@@ -22,23 +24,19 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
   readonly #parts: SiteParts;
   readonly #sender: DataSender;
   readonly #path: ObjectPath;
-  #id: UploadId | undefined;
   /** The field is set when the first early part is sent. `abort` cancels the unfinished parts when the write ends. */
   #running: { readonly abort: LinkedAbort; readonly sinceMs: number } | undefined;
   /** Short blocks wait here until they fill an early part together. */
   #gathered: PendingBlock[] = [];
   readonly #sending: Sending[] = [];
-  #sentParts = 0;
   #storedBytes = 0;
   #waitedMs = 0;
   #waitsSinceMs: number | undefined;
 
-  /** For the completion of a multipart upload, `path` has the upload's id. */
-  constructor(parts: SiteParts, sender: DataSender, path: ObjectPath & { readonly id?: UploadId }) {
+  constructor(parts: SiteParts, sender: DataSender, path: ObjectPath) {
     this.#parts = parts;
     this.#sender = sender;
     this.#path = path;
-    this.#id = path.id;
   }
 
   async pace(block: PendingBlock, options: CallOptions): Promise<void> {
@@ -54,7 +52,7 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
     stored.catch(() => undefined);
     this.#sending.push({ bytes: totalBytes(blocks), stored });
     const bytesPerMs = this.#storedBytes / Math.max(1, clock.monotonicMs() - this.#running.sinceMs);
-    await this.#waiting(() => this.#drainTo(Math.min(windowBytes, bytesPerMs * maxLeadMs), options));
+    await this.#waiting(() => this.#drainTo(Math.min(maxLeadBytes, bytesPerMs * maxLeadMs), options));
   }
 
   async finish(content: SizedContent, options: CallOptions): Promise<void> {
@@ -62,8 +60,7 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
     await this.#waiting(async () => {
       await this.#drainTo(0, options);
       // Writes of the same content need different numbers, because the link uses up one early part for each version.
-      const number = this.#parts.context.random.integer(partNumbers);
-      await this.#send(content, { number, isWhole: true }, options);
+      await this.#send(content, this.#parts.context.random.integer(partNumbers), options);
     });
   }
 
@@ -76,22 +73,18 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
     if (this.#running === undefined) return;
     using abort = this.#running.abort;
     abort.abort(undefined);
-    if (this.#id !== undefined) this.#sender.forget(this.#path.bucket, this.#id);
   }
 
   async #sendBlocks(pending: readonly PendingBlock[], { signal }: CallOptions): Promise<void> {
-    const number = ++this.#sentParts % partNumbers;
     const blocks = await Promise.all(pending.map(({ written }) => written));
     const content = { classId: (pending[0] as PendingBlock).classId, blocks, bytes: totalBytes(pending) };
-    await this.#send(content, { number, isWhole: false }, { signal });
+    await this.#send(content, undefined, { signal });
     this.#storedBytes += content.bytes;
   }
 
-  #send(content: SizedContent, part: { readonly number: number; readonly isWhole: boolean }, options: CallOptions) {
+  #send(content: SizedContent, wholeNumber: number | undefined, options: CallOptions) {
     const { bucket, key } = this.#path;
-    this.#id ??= newId<UploadId>(this.#parts.context.random);
-    const { classId, blocks, manifest, manifestDepth, bytes } = content;
-    const data = { ...part, transfer: this.#id, key, classId, blocks, manifest, manifestDepth, bytes };
+    const data = { ...dataOf({ ...content, key }), wholeNumber };
     return this.#sender.send(bucket, data, { signal: options.signal, hasProgress: this.#storedBytes > 0 });
   }
 

@@ -1,0 +1,153 @@
+/** The carriers as one intake sees them: which node gets a block, and which one takes over if that node fails. */
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { allDone } from '../../../base/async/promises.ts';
+import { type Clock, deadline } from '../../../base/clock.ts';
+import { isCodedClass } from '../../../base/erasure-code.ts';
+import { throwIfBug } from '../../../base/errors.ts';
+import { getOrCreate } from '../../../base/memoize.ts';
+import type { SiteNodes } from '../replication.ts';
+import type { Task, TaskReport, Whole } from './carrier.ts';
+import type { Downloader } from './download.ts';
+import { isUnavailableInSource } from './store-block.ts';
+
+/** Calls the carrier of a node, which may be this one. */
+export type CarrierCalls = {
+  readonly carry: (node: string, task: Task, options: CallOptions) => Promise<TaskReport>;
+  readonly protect: (node: string, whole: Whole, options: CallOptions) => Promise<void>;
+};
+
+type PoolOptions = CarrierCalls & {
+  readonly clock: Clock;
+  readonly cluster: SiteNodes | undefined;
+  /** This node's downloader. It stands for the carriers that have not reported yet. */
+  readonly downloader: Pick<Downloader, 'windowBytes' | 'wantsDifferences'>;
+};
+
+type NodeLoad = {
+  readonly name: string;
+  /** The size of the tasks that the node has not finished. */
+  bytes: number;
+  /** Of two nodes with the same load, the one with the lower number has waited longer for work. */
+  chosenAs: number;
+  avoidUntilMs: number;
+  windowBytes?: number;
+};
+
+const maxTries = 3;
+/** A node that has failed gets no work for this long, unless all others have failed too. */
+const avoidMs = 10_000;
+/** A task is overdue after this time plus a multiple of what the last one took. */
+const overdue = { afterMs: 10_000, factor: 4 };
+
+export class CarrierPool {
+  readonly #options: PoolOptions;
+  readonly #loads = new Map<string, NodeLoad>();
+  #choices = 0;
+  #lastTaskMs = 0;
+  #wantsDifferences: boolean | undefined;
+
+  constructor(options: PoolOptions) {
+    this.#options = options;
+  }
+
+  /** The sum of the windows of the carriers that get work. */
+  get windowBytes(): number {
+    const usual = this.#options.downloader.windowBytes;
+    return this.#usable().reduce((sum, { windowBytes = usual }) => sum + windowBytes, 0);
+  }
+
+  /** Whether the link is so slow that a search for bases is worthwhile, according to the last report. */
+  get wantsDifferences(): boolean {
+    return this.#wantsDifferences ?? this.#options.downloader.wantsDifferences;
+  }
+
+  /** Divides the blocks into one task for each node that gets some, and calls `onDone` for each that succeeds. */
+  async deal(all: Task, onDone: (task: Task, report: TaskReport) => void, options: CallOptions): Promise<void> {
+    const { cluster } = this.#options;
+    const usable = this.#usable();
+    const shares = Map.groupBy(all.blocks, ({ name, bytes }) => {
+      // A node that will hold a copy saves one transfer within the site. Fragments go to most nodes anyway.
+      const holders = isCodedClass(all.classId) ? [] : (cluster?.holdersOf({ name, classId: all.classId }) ?? []);
+      const near = usable.filter((node) => holders.includes(node.name));
+      const node = this.#leastBusy(near.length > 0 ? near : usable);
+      node.bytes += bytes;
+      return node;
+    });
+    const run = async ([first, blocks]: [NodeLoad, Task['blocks']]) => {
+      const task = { ...all, blocks };
+      first.bytes -= bytesOf(blocks);
+      onDone(
+        task,
+        await this.#tryNodes(first, (node, isLast) => this.#carry(node, task, { isLast, ...options }), options),
+      );
+    };
+    await allDone([...shares].map(run));
+  }
+
+  /** Lets the least busy node commit the early part with the whole content. That takes as long as the object is large. */
+  protect(whole: Whole, options: CallOptions): Promise<void> {
+    const first = this.#leastBusy(this.#usable());
+    return this.#tryNodes(first, ({ name }) => this.#options.protect(name, whole, options), options);
+  }
+
+  async #tryNodes<T>(first: NodeLoad, work: (node: NodeLoad, isLast: boolean) => Promise<T>, { signal }: CallOptions) {
+    const tried = new Set<NodeLoad>();
+    const untried = () => this.#live().filter((each) => !tried.has(each));
+    for (let node = first; ; node = this.#leastBusy(this.#usable(untried()))) {
+      const isLast = tried.add(node).size === maxTries || untried().length === 0;
+      try {
+        return await work(node, isLast);
+      } catch (error) {
+        throwIfAborted(signal);
+        throwIfBug(error);
+        if (isUnavailableInSource(error)) throw error;
+        node.avoidUntilMs = this.#options.clock.monotonicMs() + avoidMs;
+        if (isLast || untried().length === 0) throw error;
+      }
+    }
+  }
+
+  /** The last node has no time limit, because it may be the link that is slow. */
+  async #carry(node: NodeLoad, task: Task, { isLast, signal }: CallOptions & { readonly isLast: boolean }) {
+    const { clock, carry } = this.#options;
+    const beganMs = clock.monotonicMs();
+    const limitMs = overdue.afterMs + overdue.factor * this.#lastTaskMs;
+    using limit = isLast ? undefined : deadline(clock, limitMs, `a transfer through node ${node.name}`, { signal });
+    node.bytes += bytesOf(task.blocks);
+    try {
+      const report = await carry(node.name, task, { signal: limit?.signal ?? signal });
+      node.windowBytes = report.windowBytes;
+      this.#wantsDifferences = report.wantsDifferences;
+      if (report.plainBytes + report.rebuiltBytes > 0) this.#lastTaskMs = clock.monotonicMs() - beganMs;
+      return report;
+    } finally {
+      node.bytes -= bytesOf(task.blocks);
+    }
+  }
+
+  #leastBusy(nodes: readonly NodeLoad[]): NodeLoad {
+    const node = nodes.reduce((best, each) =>
+      (each.bytes - best.bytes || each.chosenAs - best.chosenAs) < 0 ? each : best,
+    );
+    node.chosenAs = ++this.#choices;
+    return node;
+  }
+
+  #usable(nodes = this.#live()): NodeLoad[] {
+    const nowMs = this.#options.clock.monotonicMs();
+    const working = nodes.filter(({ avoidUntilMs }) => avoidUntilMs <= nowMs);
+    return working.length > 0 ? working : nodes;
+  }
+
+  /** The list always has this node. A store on one machine has no name for it. */
+  #live(): NodeLoad[] {
+    const { name: self = '', nodes = [] } = this.#options.cluster ?? {};
+    const names = new Set([self, ...nodes.filter(({ isLive }) => isLive).map(({ name }) => name)]);
+    const idle = { bytes: 0, chosenAs: 0, avoidUntilMs: Number.NEGATIVE_INFINITY };
+    return Array.from(names, (name) => getOrCreate(this.#loads, name, () => ({ name, ...idle })));
+  }
+}
+
+export function bytesOf(blocks: readonly { readonly bytes: number }[]): number {
+  return blocks.reduce((sum, { bytes }) => sum + bytes, 0);
+}

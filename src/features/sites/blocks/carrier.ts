@@ -1,0 +1,155 @@
+/**
+ * Every node is a *carrier*: it fetches the blocks that an intake (intake.ts) deals to it, and stores them. All of its
+ * work is idempotent, and ends with an early part. A carrier remembers nothing, so its death costs only what it had not
+ * finished.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { runForTeam } from '../../../base/async/current-team.ts';
+import { allDone } from '../../../base/async/promises.ts';
+import { Semaphore } from '../../../base/async/semaphore.ts';
+import type { BlockName } from '../../../base/block-name.ts';
+import type { BucketId } from '../../../base/ids.ts';
+import { MiB } from '../../../base/units.ts';
+import type { BlockRef } from '../../../store/catalog/codec/fields.ts';
+import { putOfTask, putOfWhole } from '../../../store/catalog/early-parts.ts';
+import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
+import type { Content } from '../../../store/catalog/records/version.ts';
+import type { Put } from '../../../store/kv/kv.ts';
+import type { ManifestNode } from '../../../store/object/content/manifest.ts';
+import { WriteSession } from '../../../store/object/content/write-session.ts';
+import type { ObjectContext } from '../../../store/object/context.ts';
+import type { SizedContent } from '../../../store/object/standby-transfer.ts';
+import type { BaseRange } from '../protocol/messages.ts';
+import { readBaseRange } from './bases/site-receiver.ts';
+import type { Downloader } from './download.ts';
+import { type Block, storeBlock, storeContent, storeManifest } from './store-block.ts';
+
+/** Says where the blocks of one object come from, and how this site stores them. */
+export type Delivery = {
+  readonly source: string;
+  readonly classInSource: number;
+  readonly bucketId: BucketId;
+  readonly key: string;
+  readonly classId: number;
+  readonly quorum: number;
+  /** No client waits for the blocks, so they must not take the space that is kept for clients. */
+  readonly isBackground: boolean;
+};
+
+/** The base of a difference, as ranges of this site's blocks in one placement class. */
+export type StoredBase = { readonly classId: number; readonly ranges: readonly BaseRange[] };
+
+export type Task = Delivery & { readonly blocks: readonly (BlockRef & { readonly base?: StoredBase | undefined })[] };
+
+export type TaskReport = {
+  /** The size of the blocks that came as they are, and of those that came as differences. */
+  readonly plainBytes: number;
+  readonly rebuiltBytes: number;
+  /** The bytes that the differences have kept off the link. */
+  readonly savedBytes: number;
+  /** These two are the state of the carrier's `Downloader`. */
+  readonly windowBytes: number;
+  readonly wantsDifferences: boolean;
+};
+
+export type Whole = Delivery & {
+  readonly content: SizedContent;
+  /** The number of the early part. Two versions with the same content need a part each. */
+  readonly number: number;
+  /** Whether carriers have just verified all blocks of the content. */
+  readonly isVerified: boolean;
+};
+
+/** Small objects have their own limits in both sites, so that they never queue behind large ones. */
+export const maxSmallBytes = MiB;
+
+export class Carrier {
+  readonly #context: ObjectContext;
+  readonly #downloaderFor: (source: string) => Downloader;
+  readonly #readMemory = new Semaphore('blocks that a carrier already has', 64 * MiB, Number.POSITIVE_INFINITY);
+
+  constructor(context: ObjectContext, downloaderFor: (source: string) => Downloader) {
+    this.#context = context;
+    this.#downloaderFor = downloaderFor;
+  }
+
+  /** Stores and verifies the blocks of the task, and commits an early part for them. */
+  carry(task: Task, { signal }: CallOptions): Promise<TaskReport> {
+    return runForTeam(`site:${task.source}`, () => this.#carry(task, { signal }));
+  }
+
+  /**
+   * Commits the early part with the whole content of a version. It asks the volumes for every block, and fetches those
+   * that are missing, so it does not depend on the early parts of the tasks.
+   */
+  async protect(whole: Whole, { signal }: CallOptions): Promise<void> {
+    const { content, number, isVerified } = whole;
+    const isSmall = content.bytes <= maxSmallBytes;
+    const options = { ...this.#storeOptions(whole, { isSmall, signal }), isVerified };
+    await this.#inSession(whole, async (session) => {
+      await storeContent(this.#context, session, content, options);
+      const part = { ...content, ...this.#partFields(whole) };
+      await this.#commit(session, putOfWhole(part, number), { signal, contents: [part] });
+    });
+  }
+
+  /** Returns a node of a manifest. Its block is stored for the search for bases, but nothing protects it yet. */
+  readManifest(delivery: Delivery, name: BlockName, { signal }: CallOptions): Promise<ManifestNode> {
+    const options = this.#storeOptions(delivery, { isSmall: true, signal });
+    return this.#inSession(delivery, (session) => storeManifest(this.#context, session, name, options));
+  }
+
+  async #carry(task: Task, { signal }: CallOptions): Promise<TaskReport> {
+    const downloader = this.#downloaderFor(task.source);
+    const totals = { plainBytes: 0, rebuiltBytes: 0, savedBytes: 0 };
+    const fetch = async ({ name, bytes, base: stored }: Task['blocks'][number]) => {
+      let savedBytes = 0;
+      const onSaved = (saved: number) => {
+        savedBytes += saved;
+      };
+      const base = stored && {
+        ranges: stored.ranges,
+        read: (range: BaseRange, call: CallOptions) => readBaseRange(this.#context, stored.classId, range, call),
+      };
+      const arrived = await downloader.download(
+        { name, bytes, classId: task.classInSource },
+        { base, onSaved, signal },
+      );
+      totals[savedBytes > 0 ? 'rebuiltBytes' : 'plainBytes'] += bytes;
+      totals.savedBytes += savedBytes;
+      return arrived;
+    };
+    const options = { signal, memory: this.#readMemory, isBackground: task.isBackground };
+    await this.#inSession(task, async (session) => {
+      await allDone(task.blocks.map((block) => storeBlock(session, block, { ...options, fetch: () => fetch(block) })));
+      const blocks = task.blocks.map(({ name, bytes }) => ({ name, bytes }));
+      const part = { ...this.#partFields(task), blocks, bytes: blocks.reduce((sum, { bytes }) => sum + bytes, 0) };
+      await this.#commit(session, putOfTask(part), { signal, contents: [part] });
+    });
+    return { ...totals, windowBytes: downloader.windowBytes, wantsDifferences: downloader.wantsDifferences };
+  }
+
+  #storeOptions({ source, classInSource, isBackground }: Delivery, options: CallOptions & { isSmall: boolean }) {
+    const fetch = ({ name, bytes }: Block) =>
+      this.#downloaderFor(source).download({ name, bytes, classId: classInSource }, options);
+    return { fetch, isBackground, signal: options.signal, memory: options.isSmall ? undefined : this.#readMemory };
+  }
+
+  #partFields({ bucketId, key, classId }: Delivery) {
+    return { bucketId, key, classId, modifiedAtMs: this.#context.stamps.next().modifiedAtMs };
+  }
+
+  async #inSession<T>({ classId, quorum }: Delivery, work: (session: WriteSession) => Promise<T>): Promise<T> {
+    const session = new WriteSession(this.#context, { classId, quorum });
+    using _ = { [Symbol.dispose]: session.end };
+    return await work(session);
+  }
+
+  async #commit(session: WriteSession, put: Put, options: CallOptions & { contents: Content[] }): Promise<void> {
+    await session.commit(async (guard) => {
+      const expect = [{ kind: 'value', key: epochKey(guard.classId), value: guard.epoch } as const];
+      const { committed } = await this.#context.kv.commit({ expect, put: [put] }, { signal: options.signal });
+      return committed || 'layout-moved';
+    }, options);
+  }
+}

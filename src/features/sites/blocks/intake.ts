@@ -1,0 +1,209 @@
+/**
+ * The *intake* brings the large objects of one source into this site. It runs on the coordinator, and gets contents
+ * from links, from the writes of a home whose standby this site is, and from announced parts. It moves no bytes itself:
+ *
+ * 1. It cuts a content into batches, which take turns (turns.ts).
+ * 2. It deals each batch to the nodes (carrier-pool.ts). Each of them stores its blocks, and commits an early part.
+ * 3. For the whole content of a version, one node then asks the volumes for every block, and commits one early part
+ *    with all of them (carrier.ts). The link replaces that part with the version.
+ *
+ * Only step 3 is needed for safety. The rest saves work, and so does all that the intake remembers.
+ */
+import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import { allDone, InFlight } from '../../../base/async/promises.ts';
+import { Semaphore } from '../../../base/async/semaphore.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
+import type { BucketId, UploadId } from '../../../base/ids.ts';
+import { getOrCreate } from '../../../base/memoize.ts';
+import { earlyPartsMs, idOfTasks } from '../../../store/catalog/early-parts.ts';
+import { type BucketRecord, classOf } from '../../../store/catalog/records/bucket.ts';
+import { removeParts } from '../../../store/catalog/uploads.ts';
+import { type PlacedRef, walkContent } from '../../../store/object/content/manifest.ts';
+import type { ObjectContext } from '../../../store/object/context.ts';
+import type { SizedContent } from '../../../store/object/standby-transfer.ts';
+import { minVersionBytes } from './bases/candidates.ts';
+import type { Carrier, Delivery, StoredBase, Task, TaskReport } from './carrier.ts';
+import { bytesOf, type CarrierPool } from './carrier-pool.ts';
+import type { Block } from './store-block.ts';
+import { Turns } from './turns.ts';
+
+export type Order = Delivery & {
+  /** The content names the placement class that it has in the source. */
+  readonly content: SizedContent;
+  /** If this is the whole content of a version, the number of the early part that will protect it. */
+  readonly wholeNumber?: number | undefined;
+};
+
+export type ReceiveOptions = CallOptions & {
+  readonly findBase?: ((block: PlacedRef) => Promise<StoredBase | undefined>) | undefined;
+  /** Called when the last batch has got its turn, so that the next content can follow without a pause. */
+  readonly onDealt?: () => void;
+  readonly onTask?: (report: TaskReport) => void;
+};
+
+type Job = Order & ReceiveOptions & { readonly isAnnounced?: boolean };
+
+/** Stands for the early parts of the tasks for one key. It is open for as long as they should exist. */
+type Arrival = { isOpen: boolean; lastTaskMs: number };
+
+export const partNumbers = 2 ** 16;
+
+/** Returns the order for some or all of the content of a key in this site's bucket. */
+export function orderFor(bucket: BucketRecord, source: string, data: SizedContent & { readonly key: string }) {
+  const { key, bytes, classId, blocks, manifest, manifestDepth } = data;
+  const content = { bytes, classId, blocks, manifest, manifestDepth };
+  const placing = { bucketId: bucket.id, classId: classOf(bucket), quorum: bucket.writeQuorum };
+  return { ...placing, source, classInSource: classId, key, content };
+}
+
+const maxBlocksPerBatch = 64;
+/** With blocks of 8 MiB, the intake remembers 1 TiB. */
+const maxVerifiedBlocks = 131_072;
+const maxArrivals = 16_384;
+const maxAnnouncements = 16_384;
+
+export class Intake {
+  readonly pool: CarrierPool;
+  readonly #context: ObjectContext;
+  readonly #carrier: Carrier;
+  /** A turn ends only with its slowest block. With twice its window, a carrier does not run dry meanwhile. */
+  readonly #turns = new Turns(() => 2 * this.pool.windowBytes);
+  readonly #announcements = new Semaphore('announced parts', 1, maxAnnouncements);
+  /** The blocks that are on their way. A second order for such a block waits for it. */
+  readonly #running = new Map<string, Promise<unknown>>();
+  /** The blocks that carriers have verified. */
+  readonly #verified = new BoundedMap<string, Arrival>(maxVerifiedBlocks);
+  /** The buckets whose last large version came mostly as differences. */
+  readonly #similar = new BoundedMap<BucketId, true>(maxArrivals);
+  readonly #arrivals = new BoundedMap<UploadId, Arrival>(maxArrivals);
+
+  constructor(context: ObjectContext, carrier: Carrier, pool: CarrierPool) {
+    this.#context = context;
+    this.#carrier = carrier;
+    this.pool = pool;
+  }
+
+  /**
+   * Resolves when carriers have stored and verified all blocks. With `wholeNumber`, an early part then protects the
+   * whole content. `isUnavailableInSource` recognizes the error if the source cannot read a block.
+   */
+  async receive(order: Order, options: ReceiveOptions): Promise<void> {
+    const totals = { plainBytes: 0, rebuiltBytes: 0 };
+    const onTask = (report: TaskReport) => {
+      totals.plainBytes += report.plainBytes;
+      totals.rebuiltBytes += report.rebuiltBytes;
+      options.onTask?.(report);
+    };
+    await this.#carryAll({ ...order, ...options, onTask });
+    if (totals.rebuiltBytes > totals.plainBytes) this.#similar.set(order.bucketId, true);
+    else if (totals.plainBytes >= minVersionBytes) this.#similar.delete(order.bucketId);
+    const { wholeNumber: number } = order;
+    if (number !== undefined)
+      await this.pool.protect({ ...order, number, isVerified: true }, { signal: options.signal });
+  }
+
+  /** Whether the bucket's next version will probably come as differences. Their bases are known only with the version. */
+  expectsDifferences(bucket: BucketId): boolean {
+    return this.#similar.has(bucket);
+  }
+
+  /** Works like `receive` for a part of an open upload, while the link is idle. Rejects with `busy` if too many wait. */
+  async receiveAnnounced(order: Order, { signal }: CallOptions): Promise<void> {
+    using first = await this.#announcements.acquire(1, { signal });
+    await this.#carryAll({ ...order, signal, isAnnounced: true, onDealt: first.release });
+  }
+
+  /** Deletes the early parts of the tasks for a key. Call this when a version of that key has been committed. */
+  async forget(object: Pick<Delivery, 'bucketId' | 'key'>, options: CallOptions): Promise<void> {
+    const id = idOfTasks(object);
+    const arrival = this.#arrivals.get(id);
+    if (arrival !== undefined) arrival.isOpen = false;
+    this.#arrivals.delete(id);
+    await removeParts(this.#context.kv, id, options);
+  }
+
+  async #carryAll(job: Job): Promise<void> {
+    const batches = new InFlight();
+    let failure: { readonly error: unknown } | undefined;
+    const noteFailure = (error: unknown) => {
+      failure ??= { error };
+    };
+    try {
+      for await (const batch of this.#batchesOf(job)) {
+        const bytes = bytesOf(batch.map(({ ref }) => ref));
+        const endTurn = await this.#turns.take(job.isAnnounced ? undefined : job.bucketId, bytes, job);
+        if (failure !== undefined) endTurn();
+        if (failure !== undefined) break;
+        void batches.track(this.#carryBatch(job, batch).catch(noteFailure).finally(endTurn));
+      }
+      if (failure === undefined) job.onDealt?.();
+    } finally {
+      await batches.settled();
+    }
+    if (failure !== undefined) throw failure.error;
+  }
+
+  async *#batchesOf(job: Job): AsyncGenerator<PlacedRef[]> {
+    const call = { signal: job.signal };
+    const readNode = ({ name }: Block) => this.#carrier.readManifest(job, name, call);
+    let [batch, room]: [PlacedRef[], number] = [[], 0];
+    for await (const block of walkContent(this.#context, job.content, { ...call, readNode, skipsRepeats: true })) {
+      if (this.#isHere(job, block)) continue;
+      if (batch.length === 0) room = this.pool.windowBytes / 2;
+      room -= block.ref.bytes;
+      if (batch.push(block) === maxBlocksPerBatch || room <= 0) yield batch.splice(0);
+    }
+    if (batch.length > 0) yield batch;
+  }
+
+  /** Blocks that another order is bringing are awaited. If that order fails, they are dealt in the next round. */
+  async #carryBatch(job: Job, batch: readonly PlacedRef[]): Promise<void> {
+    for (let left = batch; left.length > 0; ) {
+      const wanted = left.filter((block) => !this.#isHere(job, block));
+      const own = wanted.filter((block) => !this.#running.has(idIn(job, block.ref)));
+      left = wanted.filter((block) => !own.includes(block));
+      const others = Promise.all(left.map((block) => this.#running.get(idIn(job, block.ref))));
+      await allDone([this.#deal(job, own), raceAbort(others, job.signal)]);
+    }
+  }
+
+  #deal(job: Job, blocks: readonly PlacedRef[]): Promise<void> {
+    const { source, classInSource, bucketId, key, classId, quorum, isBackground, findBase, signal } = job;
+    const delivery = { source, classInSource, bucketId, key, classId, quorum, isBackground };
+    const withBase = async (block: PlacedRef) => ({ ...block.ref, base: await findBase?.(block) });
+    const onDone = (task: Task, report: TaskReport) => {
+      this.#noteVerified(task);
+      job.onTask?.(report);
+    };
+    const ids = blocks.map(({ ref }) => idIn(job, ref));
+    const dealing = Promise.all(blocks.map(withBase))
+      .then((all) => this.pool.deal({ ...delivery, blocks: all }, onDone, { signal }))
+      .finally(() => {
+        for (const id of ids) this.#running.delete(id);
+      });
+    const ended = dealing.catch(() => undefined);
+    for (const id of ids) this.#running.set(id, ended);
+    return dealing;
+  }
+
+  #noteVerified(task: Task): void {
+    const arrival = getOrCreate(this.#arrivals, idOfTasks(task), () => ({ isOpen: true, lastTaskMs: 0 }));
+    arrival.lastTaskMs = this.#context.clock.monotonicMs();
+    for (const block of task.blocks) this.#verified.set(idIn(task, block), arrival);
+  }
+
+  /**
+   * A block of a version that was committed is read again for the next version that needs it, because it may have been
+   * damaged or deleted since. An announcement of such a block is merely late.
+   */
+  #isHere(job: Job, { ref }: PlacedRef): boolean {
+    const arrival = this.#verified.get(idIn(job, ref));
+    if (arrival === undefined || this.#context.clock.monotonicMs() - arrival.lastTaskMs > earlyPartsMs.usual)
+      return false;
+    return arrival.isOpen || job.isAnnounced === true;
+  }
+}
+
+function idIn({ classId }: Delivery, { name }: Block): string {
+  return `${classId} ${name}`;
+}

@@ -1,0 +1,42 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import type { BucketId } from '../../../base/ids.ts';
+import { Turns } from './turns.ts';
+
+/** Returns turns whose capacity is taken, and the function that frees it. */
+async function fullTurns() {
+  const turns = new Turns(() => 1);
+  await turns.take('other' as BucketId, 1, {});
+  return { turns, free: await turns.take('other' as BucketId, 1, {}) };
+}
+
+test('buckets share the link by bytes, and work without a bucket comes last', async () => {
+  const { turns, free } = await fullTurns();
+  const order: string[] = [];
+  const take = async (bucket: string | undefined, bytes: number) => {
+    const end = await turns.take(bucket as BucketId | undefined, bytes, {});
+    order.push(bucket?.charAt(0) ?? '-');
+    await nextTurn();
+    end();
+  };
+  const many = (count: number, bucket: string, bytes: number) =>
+    Array.from({ length: count }, () => take(bucket, bytes));
+  const all = [take(undefined, 1), ...many(3, 'large', 30), ...many(6, 'small', 10)];
+  free();
+  await Promise.all(all);
+  expect(order.join('')).toBe('lssslsssl-');
+});
+
+test('an aborted wait gives its turn to the next, even if it has just been granted', async () => {
+  const { turns, free } = await fullTurns();
+  const abort = new AbortController();
+  const aborted = turns.take('first' as BucketId, 1, abort);
+  const next = turns.take('second' as BucketId, 1, {});
+  free();
+  abort.abort();
+  await aborted.then(
+    (end) => end(),
+    () => undefined,
+  );
+  await expect(next).resolves.toBeTypeOf('function');
+});

@@ -1,0 +1,62 @@
+/**
+ * Decides whose blocks cross a link next. Buckets share the link by bytes, through start-time fair queueing (Goyal, Vin
+ * and Cheng, SIGCOMM 1996). Work without a bucket gets only the time that no bucket wants.
+ */
+import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
+import type { BucketId } from '../../../base/ids.ts';
+
+type Waiter = { readonly start: number; readonly bytes: number; readonly grant: () => void };
+
+/** A second turn runs beside one of any size, so that the link is busy while the first one is being stored. */
+const minTurns = 2;
+const maxBuckets = 4_096;
+
+export class Turns {
+  readonly #capacityBytes: () => number;
+  /** The callers limit this queue: each link, each write of the home and the announcements wait here at most once. */
+  readonly #waiters = new Set<Waiter>();
+  /** Where each bucket's last turn ends, on a scale of bytes that all buckets share. */
+  readonly #ends = new BoundedMap<BucketId, number>(maxBuckets);
+  #position = 0;
+  #running = 0;
+  #runningBytes = 0;
+
+  constructor(capacityBytes: () => number) {
+    this.#capacityBytes = capacityBytes;
+  }
+
+  /** Waits for a turn, and returns the function that ends it. Call that function exactly once. */
+  async take(bucket: BucketId | undefined, bytes: number, { signal }: CallOptions): Promise<() => void> {
+    throwIfAborted(signal);
+    const start = bucket === undefined ? Infinity : Math.max(this.#position, this.#ends.get(bucket) ?? 0);
+    if (bucket !== undefined) this.#ends.set(bucket, start + bytes);
+    const granted = Promise.withResolvers<void>();
+    const waiter = { start, bytes, grant: granted.resolve };
+    const end = () => {
+      this.#running -= 1;
+      this.#runningBytes -= bytes;
+      this.#grant();
+    };
+    this.#waiters.add(waiter);
+    this.#grant();
+    try {
+      await raceAbort(granted.promise, signal);
+      return end;
+    } catch (error) {
+      if (!this.#waiters.delete(waiter)) end();
+      throw error;
+    }
+  }
+
+  #grant(): void {
+    while (this.#waiters.size > 0 && (this.#running < minTurns || this.#runningBytes < this.#capacityBytes())) {
+      const next = this.#waiters.values().reduce((first, each) => (each.start < first.start ? each : first));
+      this.#waiters.delete(next);
+      if (next.start !== Infinity) this.#position = next.start;
+      this.#running += 1;
+      this.#runningBytes += next.bytes;
+      next.grant();
+    }
+  }
+}
