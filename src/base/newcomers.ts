@@ -15,8 +15,8 @@ type Connection = { onClose: (reason: CopysetError) => void; close(reason: Copys
 export type Newcomer = {
   /** Aborts when the connection is closed before it has been admitted. */
   readonly signal: AbortSignal;
-  /** Reports that a connection has taken over the socket, after the peer has proved that it has the secret. */
-  becomes(connection: Connection): void;
+  /** Reports that a connection has taken over the socket. By default, the peer has proved that it has the secret. */
+  becomes(connection: Connection, options?: { readonly hasSecret: boolean }): void;
   /** Ends the limits for this connection. */
   admit(): void;
 };
@@ -52,11 +52,11 @@ export class Newcomers {
     const stopTimer = this.#clock.timer(this.#handshakeMs, close);
     this.#entries.add(entry);
     socket.once('close', close);
-    const becomes = (successor: Connection) => {
+    const becomes = (successor: Connection, { hasSecret } = { hasSecret: true }) => {
       socket.off('close', close);
       connection = successor;
       connection.onClose = close;
-      entry.hasSecret = true;
+      entry.hasSecret = hasSecret;
       if (abort.signal.aborted) close();
     };
     return { signal: abort.signal, becomes, admit };

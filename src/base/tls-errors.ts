@@ -7,6 +7,10 @@ import type { TLSSocket } from 'node:tls';
  * has a listener for `clientError`.
  */
 export function closeOnError(socket: TLSSocket): void {
-  // A socket from `new TLSSocket` reports these errors only with the undocumented event `_tlsError`.
-  for (const event of ['error', '_tlsError']) socket.on(event, () => socket.destroy());
+  onTlsError(socket, () => socket.destroy());
+}
+
+/** A socket from `new TLSSocket` reports some errors only with the undocumented event `_tlsError`. */
+export function onTlsError(socket: TLSSocket, listener: (error: NodeJS.ErrnoException) => void): void {
+  for (const event of ['error', '_tlsError']) socket.on(event, listener);
 }

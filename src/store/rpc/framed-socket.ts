@@ -16,6 +16,7 @@ import {
   type Frame,
   FrameReader,
   type FrameReceiver,
+  fixedBytes,
   frameKinds,
   violation,
 } from './frames.ts';
@@ -36,6 +37,8 @@ export function handshakeTimeoutMs({ silenceMs }: SocketTiming): number {
 
 const maxHeartbeatMs = 500;
 const minHeartbeatsPerSilence = 8;
+/** The most bytes of heartbeats that a stranger can make a thread decrypt in one interval. */
+const maxHeartbeatBytes = 4 * KiB;
 /** The socket gets this much at a time, which limits the ciphertext that waits for a slow peer. */
 const maxBatchBytes = 256 * KiB;
 /** All connections of a thread read into this buffer. Each read is processed before the next one. */
@@ -58,7 +61,10 @@ export class FramedSocket {
   readonly #socket: Socket;
   readonly #reader = new FrameReader((head) => {
     if (this.#isClosed) throw violation('a frame follows the end of the connection');
-    return head.kind === frameKinds.heartbeat && this.#stopHeartbeats !== undefined ? undefined : this.onFrame(head);
+    if (head.kind !== frameKinds.heartbeat || this.#stopHeartbeats === undefined) return this.onFrame(head);
+    this.#allowedHeartbeatBytes -= fixedBytes + head.fields.byteLength + head.bodyBytes;
+    if (this.#allowedHeartbeatBytes < 0) throw violation('too many heartbeats');
+    return undefined;
   });
   /** The frames that have not been written completely, oldest first. */
   readonly #unsent: Outgoing[] = [];
@@ -67,6 +73,7 @@ export class FramedSocket {
   #isClosed = false;
   #hasSent = false;
   #silentMs = 0;
+  #allowedHeartbeatBytes = Number.POSITIVE_INFINITY;
   #stopHeartbeats: (() => void) | undefined;
 
   get remoteAddress(): string | undefined {
@@ -129,17 +136,21 @@ export class FramedSocket {
     }
   }
 
-  /** Silence is counted in timer intervals, so a pause of this process does not count as silence of the peer. */
-  startHeartbeats(timing: SocketTiming): void {
+  /**
+   * Silence is counted in timer intervals, so a pause of this process does not count as silence of the peer. Between
+   * sites, both ends have the same `silenceMs`, so fewer heartbeats are enough.
+   */
+  startHeartbeats(timing: SocketTiming, { isBetweenSites = false } = {}): void {
     if (this.#isClosed) return;
     const { clock, silenceMs } = timing;
-    const intervalMs = Math.min(maxHeartbeatMs, silenceMs / minHeartbeatsPerSilence);
+    const intervalMs = Math.min(isBetweenSites ? silenceMs : maxHeartbeatMs, silenceMs / minHeartbeatsPerSilence);
+    if (isBetweenSites) this.#allowedHeartbeatBytes = maxHeartbeatBytes;
     this.#stopHeartbeats = clock.timer(intervalMs, () => {
       if (!this.#reader.isWaiting) this.#silentMs += intervalMs;
       if (this.#silentMs > silenceMs) this.close(new CopysetError('timeout', `nothing arrived for ${silenceMs} ms`));
       else if (!this.#hasSent && !this.#isWriting) this.send({ kind: frameKinds.heartbeat });
       this.#hasSent = false;
-      this.startHeartbeats(timing);
+      this.startHeartbeats(timing, { isBetweenSites });
     });
   }
 

@@ -88,7 +88,7 @@ export function tlsClient(
  */
 export function tlsServer<Service extends { readonly secret: Uint8Array | (() => Uint8Array) }>(
   find: (identity: string) => Service | undefined,
-): (socket: Socket, onSecure: (secure: TLSSocket, service: Service) => void) => void {
+): (socket: Socket, onSecure: (secure: TLSSocket, service: Service) => void) => TLSSocket {
   // A session ticket would let a client name one identity, and resume the session of another one.
   const secureContext = createSecureContext({ ...tlsSettings, secureOptions: constants.SSL_OP_NO_TICKET });
   return (socket, onSecure) => {
@@ -104,5 +104,6 @@ export function tlsServer<Service extends { readonly secret: Uint8Array | (() =>
     const secure = new TLSSocket(socket, { isServer: true, secureContext, pskCallback } as TLSSocketOptions);
     closeOnError(secure);
     secure.once('secure', () => (secure.isSessionReused() && service ? onSecure(secure, service) : secure.destroy()));
+    return secure;
   };
 }

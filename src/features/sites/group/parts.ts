@@ -51,7 +51,7 @@ export type GroupParts = {
   readonly blockThreads?: BlockThreads | undefined;
   /** The pool for the blocks that arrive. */
   readonly blockMemory?: BlockMemory | undefined;
-  /** The memory that the answers of block methods share; see wire/block-share.ts. */
+  /** The memory that the answers of block methods can borrow; see wire/block-share.ts. */
   readonly blockAnswerBytes?: number | undefined;
   /** This site's data key, or undefined if the root key cannot decrypt it. */
   readonly dataKey: Uint8Array | undefined;

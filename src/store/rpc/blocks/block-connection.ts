@@ -1,5 +1,5 @@
 /**
- * One end of a block connection, as its session sees it. The socket is in block-sockets.ts, usually in another thread.
+ * The main thread's end of a block connection. The socket is in block-sockets.ts, usually in another thread.
  * Memory that this thread was given stays held until it reports that it is done, however early the connection closes.
  * The calls do not wait for that report, because those of a hung thread would keep their repetitions out of the budget.
  *
@@ -14,7 +14,7 @@ import { handshakeTimeoutMs, type SocketTiming } from '../framed-socket.ts';
 import { type BodySink, type Frame, maxInlineBytes, violation } from '../frames.ts';
 import { type Arrival, noteArrivalChecksums } from './arrival-checksums.ts';
 import type { BlockThreads } from './block-threads.ts';
-import type { Command, Opening, Report } from './messages.ts';
+import type { Command, Opening, Report, SmallFrame } from './messages.ts';
 
 /** The thread gets no further frame while it has this much. The other frames wait here, and can be withdrawn. */
 const maxHandedBytes = 4 * MiB;
@@ -26,6 +26,14 @@ type BlockConnectionOptions = SocketTiming & {
   /** Returns shared memory for the body, or undefined to skip it. An error closes the connection. */
   readonly onFrame: (head: BlockHead) => BodySink | undefined;
   readonly onClose: (reason: CopysetError) => void;
+  /** Only for a connection between sites; see `Opening`. */
+  readonly betweenSites?: {
+    readonly maxUnansweredFrames: number;
+    /** The other end has proven that it has the secret. */
+    readonly onOpen: () => void;
+    /** An error closes the connection. */
+    readonly onSmallFrame: (frame: SmallFrame) => void;
+  };
 };
 
 type Outgoing = { readonly bytes: number; readonly release: () => void; readonly onDone: (() => void) | undefined };
@@ -54,12 +62,13 @@ export class BlockConnection {
   /** The time limit begins only now, because a ticket can wait behind many blocks on a slow control connection. */
   open(origin: Opening['origin'], secret: Uint8Array | undefined): void {
     if (this.#command !== undefined) throw violation('a block connection was opened twice');
-    const { threads, silenceMs, clock } = this.#options;
+    const { threads, silenceMs, clock, betweenSites } = this.#options;
     const timeoutMs = handshakeTimeoutMs(this.#options);
     this.#stopTimer = clock.timer(timeoutMs, () =>
       this.close(new CopysetError('timeout', `no block connection within ${timeoutMs} ms`)),
     );
-    this.#command = threads.open({ origin, secret, silenceMs }, (report) => this.#onReport(report));
+    const opening = { origin, secret, silenceMs, maxUnansweredFrames: betweenSites?.maxUnansweredFrames };
+    this.#command = threads.open(opening, (report) => this.#onReport(report));
   }
 
   /** Queues a frame, even before the connection is open. `onDone` is called when it is sent or given up. */
@@ -107,6 +116,10 @@ export class BlockConnection {
         this.#hasOpened = true;
         this.#stopTimer?.();
         this.#handOver();
+        this.#options.betweenSites?.onOpen();
+        break;
+      case 'small':
+        this.#onSmallFrame(report.frame);
         break;
       case 'sent':
         this.#onSent();
@@ -122,6 +135,14 @@ export class BlockConnection {
         for (const { release } of this.#handed) release();
         this.#releaseSink?.();
         break;
+    }
+  }
+
+  #onSmallFrame(frame: SmallFrame): void {
+    try {
+      this.#options.betweenSites?.onSmallFrame(frame);
+    } catch (error) {
+      this.close(toCopysetError(error));
     }
   }
 

@@ -8,8 +8,9 @@ import { nameOfDigest } from '../../../base/block-name.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { CopysetError, toWire } from '../../../base/errors.ts';
 import { blake3, crc32 } from '../../../base/hash.ts';
+import { onTlsError } from '../../../base/tls-errors.ts';
 import { FramedSocket, type SocketTiming } from '../framed-socket.ts';
-import { type BodySink, encodeFrame, frameKinds, violation } from '../frames.ts';
+import { type BodySink, encodeFrame, type FrameHead, frameKinds, maxInlineBytes, violation } from '../frames.ts';
 import { tlsClient, tlsServer } from '../handshake.ts';
 import { blockChunkBytes } from '../rpc.ts';
 import type { Command, Destination, Numbered, Opening, Report } from './messages.ts';
@@ -53,11 +54,12 @@ function closedBy(cause?: Error): CopysetError {
 
 class BlockSocket {
   readonly #socket: Socket;
-  readonly #timing: SocketTiming;
+  readonly #options: Opening & SocketTiming;
   readonly #report: (report: Report) => void;
   /** Undefined during the TLS handshake. */
   #framed: FramedSocket | undefined;
   #reason: CopysetError | undefined;
+  #unansweredFrames = 0;
 
   /**
    * The callee is the client of TLS. So the caller is silent after its ticket, and the callee's main thread cannot read
@@ -66,7 +68,7 @@ class BlockSocket {
   constructor(socket: Socket, options: Opening & SocketTiming, report: (report: Report) => void) {
     const { origin, secret } = options;
     this.#socket = socket;
-    this.#timing = options;
+    this.#options = options;
     this.#report = report;
     socket.on('error', (cause) => this.#close(closedBy(cause)));
     socket.once('close', () => {
@@ -83,16 +85,25 @@ class BlockSocket {
   }
 
   obey(command: Exclude<Command, { kind: 'open' }>): void {
-    if (command.kind === 'send') this.#framed?.send(command.frame, () => this.#report({ kind: 'sent' }));
+    if (command.kind === 'send') this.#framed?.send(command.frame, () => this.#onSent());
     else if (command.kind === 'close') this.#close(closedBy());
     else this.#framed?.continueWith(command.destination && this.#sinkFor(command.destination));
+  }
+
+  #onSent(): void {
+    this.#unansweredFrames -= 1;
+    this.#report({ kind: 'sent' });
   }
 
   #attach(ticket: Uint8Array, secret: Uint8Array | undefined): void {
     if (secret === undefined) this.#awaitWelcome(this.#frame(this.#socket));
     this.#socket.write(Buffer.concat(encodeFrame({ kind: frameKinds.attach, fields: ticket })), (error) => {
       if (error || secret === undefined || this.#socket.destroyed) return;
-      tlsServer(() => ({ secret }))(this.#socket, (secure) => this.#awaitWelcome(this.#frame(secure)));
+      const secure = tlsServer(() => ({ secret }))(this.#socket, () => this.#awaitWelcome(this.#frame(secure)));
+      onTlsError(secure, ({ code }) => {
+        if (this.#framed === undefined && code?.startsWith('ERR_SSL_'))
+          this.#close(new CopysetError('access.denied', 'the other end does not have the secret'));
+      });
     });
   }
 
@@ -116,12 +127,23 @@ class BlockSocket {
   }
 
   #begin(framed: FramedSocket): void {
-    framed.onFrame = ({ kind, id, bodyBytes }) => {
-      this.#report({ kind: 'head', head: { kind, id, bodyBytes } });
-      return 'later';
-    };
-    framed.startHeartbeats(this.#timing);
+    framed.onFrame = (head) => this.#onFrame(head);
+    framed.startHeartbeats(this.#options, { isBetweenSites: this.#options.maxUnansweredFrames !== undefined });
     this.#report({ kind: 'opened' });
+  }
+
+  /** A small frame does not wait for the main thread, so only the count keeps a stranger from flooding that thread. */
+  #onFrame({ kind, id, fields, bodyBytes }: FrameHead): BodySink | 'later' {
+    const { maxUnansweredFrames } = this.#options;
+    this.#unansweredFrames += 1;
+    if (maxUnansweredFrames !== undefined && this.#unansweredFrames > maxUnansweredFrames)
+      throw violation('a block connection has too many calls');
+    if (maxUnansweredFrames !== undefined && bodyBytes <= maxInlineBytes) {
+      const frame = { kind, id, fields: new Uint8Array(fields), body: new Uint8Array(bodyBytes) };
+      return { into: frame.body, done: () => this.#report({ kind: 'small', frame }) };
+    }
+    this.#report({ kind: 'head', head: { kind, id, bodyBytes } });
+    return 'later';
   }
 
   /** Each chunk's checksum is computed as soon as the chunk is complete, while it is still in the CPU's cache. */

@@ -8,7 +8,10 @@ import type { BodySink, Frame, FrameHead } from '../frames.ts';
 import type { RpcAddress } from '../rpc.ts';
 import type { Arrival } from './arrival-checksums.ts';
 
-/** A caller connects and shows its ticket. A callee has accepted a socket, which other threads get as a descriptor. */
+/**
+ * A caller connects and shows its ticket, which says which secret it has. A callee has accepted a socket, which other
+ * threads get as a descriptor.
+ */
 type Origin =
   | { readonly address: RpcAddress; readonly ticket: Uint8Array }
   | { readonly socket: Socket }
@@ -19,7 +22,15 @@ export type Opening = {
   /** The secret for TLS, which belongs to this connection alone. Without it, the connection is plain. */
   readonly secret: Uint8Array | undefined;
   readonly silenceMs: number;
+  /**
+   * Makes this a connection between sites, which has no session and carries its calls itself. It closes when the frames
+   * that it has received outnumber those that it has sent by more than this.
+   */
+  readonly maxUnansweredFrames?: number | undefined;
 };
+
+/** A frame of at most `maxInlineBytes`, which only a connection between sites carries. */
+export type SmallFrame = Omit<FrameHead, 'bodyBytes'> & { readonly body: Uint8Array };
 
 export type Destination = Pick<BodySink, 'into' | 'chunksFrom' | 'computesName'>;
 
@@ -34,6 +45,7 @@ export type Report =
   | { readonly kind: 'opened' }
   /** The oldest frame is no longer read. */
   | { readonly kind: 'sent' }
+  | { readonly kind: 'small'; readonly frame: SmallFrame }
   | { readonly kind: 'head'; readonly head: Omit<FrameHead, 'fields'> }
   | ({ readonly kind: 'received' } & Arrival)
   /** The last report of a connection. The thread has closed the socket, and touches none of its memory any more. */

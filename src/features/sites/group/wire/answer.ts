@@ -1,16 +1,15 @@
 /** Answers one call of a peer: checks it, reads its message, and sends what the method yields. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Bandwidth } from '../../../../base/async/bandwidth.ts';
 import { currentTeam, runForTeam, serverTeam } from '../../../../base/async/current-team.ts';
-import { Semaphore } from '../../../../base/async/semaphore.ts';
+import type { Semaphore } from '../../../../base/async/semaphore.ts';
 import { Steps } from '../../../../base/async/steps.ts';
 import type { Clock } from '../../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../../base/errors.ts';
 import { type AuditEntry, type AuditLog, failureOf, runAudited } from '../../../../base/observe/audit.ts';
 import type { Log } from '../../../../base/observe/log.ts';
-import { KiB, MiB } from '../../../../base/units.ts';
+import { KiB } from '../../../../base/units.ts';
 import { maxMessageBytes, type Peer, type PeerMethod, type Upload } from '../../peers.ts';
-import { complete, encodeError, fields, limitMethod, protocolVersion, stallMs } from './protocol.ts';
+import { complete, encodeError, fields, maxUnreadMs, protocolVersion, stallMs } from './protocol.ts';
 import { type Patience, piecesOf, unlessStalled } from './stall.ts';
 
 export type Caller = {
@@ -31,26 +30,11 @@ export function isGuest({ onlyMethods, isEdge }: Caller): boolean {
   return onlyMethods !== undefined && isEdge !== true;
 }
 
-/** The most bulk answers to one peer. This is far below its limit of connections, so other calls always find room. */
-const maxBulkAnswers = 512;
 /** Messages up to this size are limited only by the number of connections. */
 const smallMessageBytes = 16 * KiB;
 const maxPieceBytes = 256 * KiB;
-/** A caller may pause reading for this many stall timeouts. On a slow link, the socket's buffer alone takes minutes. */
-const unreadStalls = 20;
 /** An upload may pause for this many stall timeouts. That is longer than the S3 API waits for its clients. */
 const uploadStalls = 4;
-
-/** The resources that the calls of one peer share. */
-export class PeerShare {
-  readonly bandwidth: Bandwidth;
-  readonly bulkAnswers = new Semaphore('bulk answers to one site', maxBulkAnswers, 0);
-  readonly messageBytes = new Semaphore('memory for the messages of one site', 64 * MiB, 256);
-
-  constructor(bandwidth: Bandwidth) {
-    this.bandwidth = bandwidth;
-  }
-}
 
 export type Auditing = {
   readonly log: AuditLog;
@@ -63,7 +47,8 @@ export type Answering = {
   readonly log: Log;
   readonly auditing?: Auditing | undefined;
   readonly methods: ReadonlyMap<string, PeerMethod>;
-  readonly share: PeerShare;
+  /** The memory that the messages of this caller share. */
+  readonly messageMemory: Semaphore;
   /** Throws `site.refused` if the caller's key is no longer valid. */
   readonly checkCaller: () => Caller;
   readonly onTeam: (team: string) => void;
@@ -84,13 +69,7 @@ export async function answerCall(request: IncomingMessage, response: ServerRespo
     await run({ request, response, patience, caller, source }, answering);
   } catch (thrown) {
     const error = toCopysetError(thrown);
-    // Members refuse each other in the course of replication, for example when they disagree about roles.
-    const isOutsider = caller === undefined || caller.onlyMethods !== undefined;
-    if (isOutsider && isCopysetError(error, 'site.refused', 'access.denied', 'request.invalid')) {
-      const who = caller && nameOf(caller);
-      const entry = { who: who ?? 'anonymous', action: `site:${request.url?.slice(1)}`, ...failureOf(error), source };
-      answering.auditing?.log.note({ ...entry, result: 'refused' }, who);
-    }
+    auditRefusal(answering.auditing, error, { caller, method: request.url?.slice(1), source });
     if (gone.signal.aborted) return;
     if (error.kind === 'bug') answering.log.error('Cannot answer another site', { method: request.url, error });
     outcome = encodeError(error);
@@ -125,35 +104,48 @@ type Call = {
 
 async function run(call: Call, answering: Answering): Promise<void> {
   const { request, caller } = call;
-  const { share } = answering;
   checkVersion(request, caller.peer);
-  const problem = answering.whyUnfit?.();
-  // This code makes the caller turn to another node.
+  refuseIfUnfit(answering.whyUnfit?.());
+  const name = request.method === 'POST' ? (request.url ?? '').slice(1, 100) : '';
+  const method = findMethod(name, caller, answering.methods);
+  await runForTeam(caller.team ?? serverTeam, () => runMethod(call, method, answering));
+}
+
+/** The code of the error makes the caller turn to another node. */
+export function refuseIfUnfit(problem: string | undefined): void {
   if (problem !== undefined) throw new CopysetError('not_serving', `The node that was called is not ready: ${problem}`);
-  const limit = Number(request.headers[fields.limit]);
-  if (caller.onlyMethods === undefined) share.bandwidth.requested = limit > 0 ? limit : undefined;
-  if (request.url === `/${limitMethod}`) return;
-  const method = findMethod(request, caller, answering.methods);
-  // Writes and failovers wait for the other calls of a site, so those must not queue behind its blocks.
-  const { team = method.isBulk === true ? `site:${caller.peer.name}` : serverTeam } = caller;
-  await runForTeam(team, () => runMethod(call, method, answering));
 }
 
 async function runMethod(call: Call, method: PeerMethod, answering: Answering): Promise<void> {
   const { request, patience, caller, source } = call;
-  const { share, auditing } = answering;
+  const { messageMemory, auditing } = answering;
   const { signal } = patience;
   const bytes = messageBytes(request, method);
   using held = new DisposableStack();
-  // The methods for edges have their own limits, at which calls wait.
-  if (method.isBulk === true && caller.isEdge !== true) held.use(await share.bulkAnswers.acquire(1, { signal }));
-  if (bytes > smallMessageBytes) held.use(await share.messageBytes.acquire(bytes, { signal }));
+  if (bytes > smallMessageBytes) held.use(await messageMemory.acquire(bytes, { signal }));
   const { message, upload } = await readMessage(call, bytes);
   const answer = () => sendAnswer(call, answering, { method, message, upload });
   const input = auditing?.describeChange(method.name, caller.peer.name, message);
   if (auditing === undefined || input === undefined) return await answer();
   const entry = { who: nameOf(caller), action: `site:${method.name}`, input, source };
   await runAudited(auditing.log, { entry, signal }, answer);
+}
+
+/** Members refuse each other in the course of replication, for example about roles, so only others are audited. */
+export function auditRefusal(
+  auditing: Auditing | undefined,
+  error: CopysetError,
+  { caller, method, source }: { caller: Caller | undefined; method: string | undefined; source: string },
+): void {
+  const isOutsider = caller === undefined || caller.onlyMethods !== undefined;
+  if (!isOutsider || !isCopysetError(error, 'site.refused', 'access.denied', 'request.invalid')) return;
+  const who = caller && nameOf(caller);
+  const entry = { who: who ?? 'anonymous', action: `site:${method}`, ...failureOf(error), source };
+  auditing?.log.note({ ...entry, result: 'refused' }, who);
+}
+
+export function keyNoLongerAccepted(): CopysetError {
+  return new CopysetError('site.refused', 'The site that was called no longer accepts the key of this site');
 }
 
 function nameOf(caller: Caller): string {
@@ -166,7 +158,7 @@ type Asked = Upload & { readonly method: PeerMethod; readonly message: Uint8Arra
 async function sendAnswer(call: Call, answering: Answering, { method, message, upload }: Asked): Promise<void> {
   const { request, caller } = call;
   const { signal } = call.patience;
-  const { share, clock } = answering;
+  const { clock } = answering;
   // An edge can make thousands of calls at once, so even their first steps take turns.
   const steps = currentTeam() === serverTeam ? undefined : new Steps(clock);
   if (steps?.isPauseDue()) await steps.pause({ signal });
@@ -175,15 +167,10 @@ async function sendAnswer(call: Call, answering: Answering, { method, message, u
     upload,
     onTeam: answering.onTeam,
     address: request.socket.remoteAddress,
-    limitBytesPerSecond: share.bandwidth.limit,
   })) {
-    for (let rest = piece; rest.byteLength > 0; ) {
-      const wanted = Math.min(rest.byteLength, maxPieceBytes);
-      const allowed = method.isBulk === true ? await share.bandwidth.take(wanted, { signal }) : wanted;
-      if (method.isBulk === true && steps?.isPauseDue()) await steps.pause({ signal });
+    for (let at = 0; at < piece.byteLength; at += maxPieceBytes) {
       answering.checkCaller();
-      await send(call, rest.subarray(0, allowed));
-      rest = rest.subarray(allowed);
+      await send(call, piece.subarray(at, at + maxPieceBytes));
     }
   }
 }
@@ -195,14 +182,14 @@ function checkVersion({ headers }: IncomingMessage, { name }: Peer): void {
   throw new CopysetError('site.refused', `${versions}. Upgrade the site that has the older release`);
 }
 
-function findMethod({ method: verb, url = '' }: IncomingMessage, caller: Caller, methods: Answering['methods']) {
-  const name = url.slice(1, 100);
+/** Throws `site.refused` if there is no such method, or the caller may not call it. */
+export function findMethod<Method>(name: string, caller: Caller, methods: ReadonlyMap<string, Method>): Method {
   if (caller.onlyMethods?.includes(name) === false)
     throw new CopysetError(
       'site.refused',
       'The calling site is not a member of the group; `copyset site ls` there says why',
     );
-  const method = verb === 'POST' ? methods.get(name) : undefined;
+  const method = methods.get(name);
   if (method !== undefined) return method;
   throw new CopysetError('site.refused', `The site that was called does not know the call "${name}". Upgrade it`);
 }
@@ -243,7 +230,7 @@ function cutOff(cause: unknown): never {
 async function send({ response, patience }: Call, bytes: Uint8Array): Promise<void> {
   const written = new Promise<void>((resolve) => response.write(bytes, () => resolve()));
   try {
-    await unlessStalled(written, { ...patience, ms: unreadStalls * patience.ms });
+    await unlessStalled(written, { ...patience, ms: maxUnreadMs });
   } catch (error) {
     response.destroy();
     throw error;

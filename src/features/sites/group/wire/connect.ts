@@ -1,25 +1,27 @@
 /**
- * The caller's end of the calls between sites. Each call has a connection to itself, so no call waits for another, and
- * several bulk answers together fill a link with a long delay. Connections are kept for later calls.
+ * The caller's end of the calls between sites. Each call has a connection to itself, so no call waits for another.
+ * Connections are kept for later calls. The calls of block methods go to block-pool.ts.
  */
 import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { SecureContext } from 'node:tls';
 import { abortedError, LinkedAbort, throwIfAborted } from '../../../../base/async/abort.ts';
-import type { BlockMemory } from '../../../../base/block-memory.ts';
+import { BlockMemory } from '../../../../base/block-memory.ts';
 import { equalBytes } from '../../../../base/bytes.ts';
 import type { Clock } from '../../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../../base/errors.ts';
+import { getOrCreate } from '../../../../base/memoize.ts';
 import { http } from '../../../../base/node-http.ts';
 import type { Log } from '../../../../base/observe/log.ts';
-import type { BlockThreads } from '../../../../store/rpc/blocks/block-threads.ts';
-import { maxMessageBytes, type PeerCallOptions, type Peers } from '../../peers.ts';
+import { BlockThreads } from '../../../../store/rpc/blocks/block-threads.ts';
+import { maxEdgeRequestBytes, maxMessageBytes, type PeerCallOptions, type Peers } from '../../peers.ts';
+import { BlockPool } from './block-pool.ts';
 import { dial, type Route } from './dial.ts';
 import {
   complete,
   decodeError,
   fields,
-  limitMethod,
+  handshakeMs,
   newSecureContext,
   plainBytes,
   protocolVersion,
@@ -34,7 +36,7 @@ export type PeerClientOptions = {
   readonly blockThreads?: BlockThreads | undefined;
   /** The pool for the answers of block methods. Without one, each gets new memory. */
   readonly blockMemory?: BlockMemory | undefined;
-  /** This site's limit for the bulk answers of a peer, in bytes per second. */
+  /** This site's limit for the blocks of a peer, in bytes per second. */
   readonly limitOf: (site: string) => number | undefined;
   /** Returns the route to a site, or undefined if the site is not in the group. It is called again for every call. */
   readonly findRoute: (site: string) => Route | undefined;
@@ -58,26 +60,45 @@ const retryFavoriteMs = 5 * 60_000;
 export function connectToPeers(options: PeerClientOptions): PeerClient {
   const settings = { ...options, secureContext: newSecureContext() };
   const pools = new Map<string, Pool>();
+  const { clock, blockThreads = new BlockThreads(clock), blockMemory = new BlockMemory({ budgetBytes: 0 }) } = options;
+  const blockPools = new Map<string, BlockPool>();
   let isClosed = false;
+  const routeTo = (site: string) => {
+    if (isClosed) throw stopping();
+    const route = options.findRoute(site);
+    if (route !== undefined) return route;
+    throw new CopysetError('site.unreachable', `Site ${site} is not in the group`, { details: { site } });
+  };
   return {
+    limitOf: options.limitOf,
     async *call(site, method, message, callOptions = {}) {
       throwIfAborted(callOptions.signal);
-      if (isClosed) throw stopping();
-      if (message.byteLength > maxMessageBytes)
-        throw new CopysetError('request.too_large', `A "${method}" message has more than ${maxMessageBytes} bytes`);
-      const route = options.findRoute(site);
-      if (route === undefined)
-        throw new CopysetError('site.unreachable', `Site ${site} is not in the group`, { details: { site } });
-      const pool = pools.get(site) ?? new Pool(site, route, settings);
-      pools.set(site, pool);
+      checkLength(method, message, maxMessageBytes);
+      const route = routeTo(site);
+      const pool = getOrCreate(pools, site, () => new Pool(site, route, settings));
       pool.follow(route);
       yield* pool.call(method, message, callOptions);
+    },
+    async callForBlocks(site, method, request, callOptions) {
+      throwIfAborted(callOptions.signal);
+      checkLength(method, request, maxEdgeRequestBytes);
+      const route = routeTo(site);
+      const parts = { site, clock, threads: blockThreads, memory: blockMemory };
+      const pool = getOrCreate(blockPools, site, () => new BlockPool(route, parts));
+      pool.follow(route);
+      return await pool.call({ ...callOptions, method, request });
     },
     async close() {
       isClosed = true;
       for (const pool of pools.values()) pool.close();
+      for (const pool of blockPools.values()) pool.close(stopping());
     },
   };
+}
+
+function checkLength(method: string, message: Uint8Array, maxBytes: number): void {
+  if (message.byteLength > maxBytes)
+    throw new CopysetError('request.too_large', `A "${method}" message has more than ${maxBytes} bytes`);
 }
 
 function stopping(): CopysetError {
@@ -86,10 +107,7 @@ function stopping(): CopysetError {
 
 type Settings = PeerClientOptions & { readonly secureContext: SecureContext };
 
-/**
- * The connections to one site. They all lead to one of its nodes if possible, because each node applies the bandwidth
- * limit separately.
- */
+/** The connections to one site. New ones go to the node that has answered last, so a dead node delays few calls. */
 class Pool {
   readonly #site: string;
   readonly #settings: Settings;
@@ -103,7 +121,6 @@ class Pool {
   #agent: Agent;
   /** The agents that were replaced and may still have running calls. */
   #retired: Agent[] = [];
-  #sentLimit: number | undefined;
 
   constructor(site: string, route: Route, settings: Settings) {
     this.#site = site;
@@ -145,7 +162,6 @@ class Pool {
     try {
       const response = await unlessStalled(responseTo(request), { ...patience, ms: reachMs });
       for await (const piece of piecesOf(response, patience)) {
-        if (this.#settings.limitOf(this.#site) !== this.#sentLimit) void this.#sendLimit();
         if (response.statusCode === 200) yield plainBytes(piece);
       }
       outcome = response.trailers[fields.outcome] ?? '';
@@ -169,23 +185,11 @@ class Pool {
   }
 
   #begin(method: string, messageBytes: number | undefined): ClientRequest {
-    const limit = this.#settings.limitOf(this.#site);
-    this.#sentLimit = limit;
     const headers = {
       [fields.version]: protocolVersion,
-      ...(limit === undefined ? {} : { [fields.limit]: limit }),
       ...(messageBytes === undefined ? {} : { [fields.messageBytes]: messageBytes }),
     };
     return http.request({ agent: this.#agent, method: 'POST', path: `/${method}`, headers });
-  }
-
-  /** Tells the site about a new limit, so that it applies to the answers that are running. */
-  async #sendLimit(): Promise<void> {
-    try {
-      await Array.fromAsync(this.call(limitMethod, new Uint8Array(0), {}));
-    } catch (error) {
-      this.#settings.log.debug('The new bandwidth limit will be sent with the next call', { site: this.#site, error });
-    }
   }
 
   #explain(cause: Error): CopysetError {
@@ -240,7 +244,7 @@ class Pool {
 
   async #dial(agent: Agent): Promise<Duplex> {
     const route = { ...this.#route, addresses: this.#addresses() };
-    const dialing = { ...this.#settings, timeoutMs: stallMs / 3, signal: this.#closing.signal };
+    const dialing = { ...this.#settings, timeoutMs: handshakeMs, signal: this.#closing.signal };
     const { address, socket } = await dial(this.#site, route, dialing);
     if (agent !== this.#agent) {
       if (!this.#retired.includes(agent)) this.#retired.push(agent);

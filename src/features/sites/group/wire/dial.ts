@@ -29,7 +29,7 @@ type Dialing = CallOptions & {
 type Dialed = { readonly address: string; readonly socket: Socket };
 
 /** The next address is tried as well if the previous one has not answered within this time. */
-const headStartMs = 1000;
+export const headStartMs = 1000;
 
 /**
  * Tries the addresses in their order. Rejects with `site.refused` if an address refuses the key and none accepts it.
@@ -52,11 +52,12 @@ export async function dial(site: string, route: Route, dialing: Dialing): Promis
     await settlesWithin(attempt, headStartMs, { clock });
   }
   return await Promise.any(attempts).catch(({ errors }: AggregateError) => {
-    throw failure(site, route, errors as Error[]);
+    throw dialError(site, route, errors as Error[]);
   });
 }
 
-function failure(site: string, { addresses, fallbacks = [] }: Route, all: readonly Error[]): CopysetError {
+/** Combines the errors of the addresses, which have the same order, into `site.refused` or `site.unreachable`. */
+export function dialError(site: string, { addresses, fallbacks = [] }: Route, all: readonly Error[]): CopysetError {
   const notYet = new CopysetError('site.unreachable', 'this other site has not taken over');
   const errors = all.map((error, at) =>
     fallbacks.includes(addresses[at] ?? '') && isCopysetError(error, 'site.refused') ? notYet : error,
@@ -68,10 +69,14 @@ function failure(site: string, { addresses, fallbacks = [] }: Route, all: readon
     : new CopysetError('site.unreachable', `Cannot reach site ${site} (${reasons})`, { details });
 }
 
+export function splitAddress(address: string): { readonly host: string; readonly port: number } {
+  const [, host = '', port] = /^\[?(.*?)\]?:(\d+)$/.exec(address) ?? [];
+  return { host, port: Number(port) };
+}
+
 async function open(address: string, { identity, key }: Route, dialing: Dialing): Promise<Dialed> {
   const { clock, secureContext, timeoutMs, signal } = dialing;
-  const [, host = '', port] = /^\[?(.*?)\]?:(\d+)$/.exec(address) ?? [];
-  const tcp = connectTcp({ host, port: Number(port), noDelay: true });
+  const tcp = connectTcp({ ...splitAddress(address), noDelay: true });
   const pskCallback = () => ({ psk: key, identity });
   const socket = connectTls({ socket: tcp, secureContext, rejectUnauthorized: false, pskCallback });
   const secure = new Promise<void>((resolve, reject) => {
@@ -91,7 +96,10 @@ async function open(address: string, { identity, key }: Route, dialing: Dialing)
 function explain({ code = '', message }: NodeJS.ErrnoException): Error {
   if (code === 'ECONNREFUSED') return new CopysetError('site.unreachable', 'nothing listens there');
   if (!code.startsWith('ERR_SSL_')) return new CopysetError('site.unreachable', message || code);
-  if (!code.includes('ALERT')) return notASite();
+  return code.includes('ALERT') ? keyRefused() : notASite();
+}
+
+export function keyRefused(): CopysetError {
   const causes =
     'the root key has been replaced at only one of the two sites, this site was removed from the group, ' +
     'or the invitation is wrong, used or expired';

@@ -18,7 +18,8 @@ test.each([
     return clock.sleep(readMs);
   };
   const nothing = () => undefined;
-  const gate = new Gate({ clock, log, handshakeMs: 10_000, refreshKeys, findKey: nothing, onSecure: nothing });
+  const handlers = { findKey: nothing, onSecure: nothing, onAttach: nothing };
+  const gate = new Gate({ clock, log, handshakeMs: 10_000, refreshKeys, ...handlers });
   const burst = () => Promise.all(Array.from({ length: 16 }, () => gate.admit(new Socket().destroy())));
   await time.run(burst().then(burst).then(burst), 1000, 'the bursts');
   gate.close();

@@ -6,6 +6,8 @@ import { Handshakes } from '../../../../base/handshakes.ts';
 import { type Newcomer, Newcomers } from '../../../../base/newcomers.ts';
 import type { Log } from '../../../../base/observe/log.ts';
 import { closeOnError } from '../../../../base/tls-errors.ts';
+import { fixedBytes, frameKinds } from '../../../../store/rpc/frames.ts';
+import { identityInTicket } from './block-protocol.ts';
 import { newSecureContext } from './protocol.ts';
 
 /**
@@ -24,6 +26,8 @@ type GateOptions = {
   readonly findKey: (identity: string) => Uint8Array | undefined;
   readonly refreshKeys: () => Promise<void>;
   readonly onSecure: (socket: TLSSocket, proof: Proof) => void;
+  /** Takes a block connection, whose caller has not proven its identity yet. It is undefined for another version. */
+  readonly onAttach: (socket: Socket, identity: string | undefined, newcomer: Newcomer) => void;
 };
 
 export class Gate {
@@ -49,11 +53,28 @@ export class Gate {
     socket.on('error', () => undefined);
     // The keys that are already known must keep working while the catalog does not answer.
     await settlesWithin(this.#refresh(), handshakeMs / 10, { clock });
-    if (!socket.destroyed) this.#startTls(socket, newcomer);
+    if (socket.destroyed) return;
+    this.#handshakes.begin(socket);
+    socket.once('data', (first: Buffer) => {
+      if (first[0] === frameKinds.attach) return this.#readAttach(socket, newcomer, first);
+      socket.pause().unshift(first);
+      this.#startTls(socket, newcomer);
+    });
+    socket.resume();
   }
 
   close(): void {
     this.#newcomers.closeAll();
+  }
+
+  /** The caller sends nothing after its first frame, so the socket has no unread bytes when it changes threads. */
+  #readAttach(socket: Socket, newcomer: Newcomer, bytes: Buffer): void {
+    if (bytes.byteLength < fixedBytes + (bytes[1] ?? 0)) {
+      socket.once('data', (more: Buffer) => this.#readAttach(socket, newcomer, Buffer.concat([bytes, more])));
+      return;
+    }
+    this.#handshakes.end(socket);
+    this.#options.onAttach(socket, identityInTicket(bytes.subarray(fixedBytes)), newcomer);
   }
 
   /** The listener has no certificate, so the handshake succeeds only with a known key. */
@@ -67,7 +88,7 @@ export class Gate {
     const options = { isServer: true, secureContext: this.#secureContext, pskCallback };
     const secure = new TLSSocket(socket, options as TLSSocketOptions);
     closeOnError(secure);
-    this.#handshakes.begin(socket);
+    this.#handshakes.noteWork(socket);
     secure.on('keylog', () => this.#handshakes.noteWork(socket));
     secure.once('secure', () => {
       this.#handshakes.end(socket);

@@ -3,45 +3,27 @@ import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { assert } from '../../../../base/assert.ts';
-import { Bandwidth } from '../../../../base/async/bandwidth.ts';
+import { Semaphore } from '../../../../base/async/semaphore.ts';
 import { equalBytes } from '../../../../base/bytes.ts';
-import { type Clock, settlesWithin } from '../../../../base/clock.ts';
+import { settlesWithin } from '../../../../base/clock.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { listenBacklog } from '../../../../base/handshakes.ts';
 import { http } from '../../../../base/node-http.ts';
-import type { Log } from '../../../../base/observe/log.ts';
-import type { BlockThreads } from '../../../../store/rpc/blocks/block-threads.ts';
-import type { BlockMethod, PeerMethod } from '../../peers.ts';
-import type { Auditing } from './answer.ts';
-import { answerCall, type Caller, isGuest, PeerShare } from './answer.ts';
+import { MiB } from '../../../../base/units.ts';
+import type { PeerMethod } from '../../peers.ts';
+import { answerCall, type Caller, isGuest, keyNoLongerAccepted } from './answer.ts';
+import { BlockCallers, type BlockCallersOptions } from './answer-blocks.ts';
 import { Gate, type Proof } from './gate.ts';
-import { stallMs } from './protocol.ts';
+import { handshakeMs, stallMs } from './protocol.ts';
 
 type Address = { readonly host: string; readonly port: number };
 
-export type PeerListenerOptions = {
+export type PeerListenerOptions = BlockCallersOptions & {
   /** Port 0 selects a free port. */
   readonly listen: Address;
   readonly methods: readonly PeerMethod[];
-  readonly blockMethods?: readonly BlockMethod[] | undefined;
-  /** The threads for block connections. Without them, these are in the main thread. */
-  readonly blockThreads?: BlockThreads | undefined;
-  /** The memory that the answers of block methods share; see block-share.ts. */
-  readonly blockAnswerBytes?: number | undefined;
-  readonly log: Log;
-  readonly auditing?: Auditing | undefined;
-  readonly clock: Clock;
-  /**
-   * Finds the key and the caller that belong to a TLS identity. It is asked again for every request and during every
-   * answer, so that a removed site loses its open connections. An answer to a guest is completed.
-   */
-  readonly findCaller: (identity: string) => Caller | undefined;
   /** Called before the handshake of a new connection, so that a key that another node has just stored is known. */
   readonly refreshCallers: () => Promise<void>;
-  /** Why peers must call another node of this site; undefined if they may call this one. */
-  readonly whyUnfit?: (() => string | undefined) | undefined;
-  /** This site's limit for bulk answers to a peer, in bytes per second. The peer's own limit applies if it is lower. */
-  readonly limitOf: (site: string) => number | undefined;
 };
 
 export type PeerListener = {
@@ -62,13 +44,15 @@ const closeWaitMs = 5000;
 export async function listenForPeers(options: PeerListenerOptions): Promise<PeerListener> {
   const { listen, clock, log, findCaller, refreshCallers } = options;
   const connections = new Connections(options);
+  const blockCallers = new BlockCallers(options);
   const gate = new Gate({
     clock,
     log,
-    handshakeMs: stallMs / 3,
+    handshakeMs,
     findKey: (identity) => findCaller(identity)?.key,
     refreshKeys: refreshCallers,
     onSecure: (socket, proof) => connections.add(socket, proof),
+    onAttach: (socket, identity, newcomer) => blockCallers.attach(socket, identity, newcomer),
   });
   const tcp = { noDelay: true, pauseOnConnect: true, keepAlive: true, keepAliveInitialDelay: stallMs };
   // A caller whose new connection is closed tries the next node, so its call does not fail.
@@ -86,13 +70,13 @@ export async function listenForPeers(options: PeerListenerOptions): Promise<Peer
   const close = async () => {
     server.close();
     gate.close();
-    await connections.close();
+    await Promise.all([connections.close(), settlesWithin(blockCallers.close(), closeWaitMs, { clock })]);
   };
   return { address: { host, port }, close };
 }
 
 /** The connections of one identity. They are sorted by the time of their last request, oldest first. */
-type Account = { readonly sockets: Set<Socket>; readonly share: PeerShare };
+type Account = { readonly sockets: Set<Socket>; readonly messageMemory: Semaphore };
 
 type Connection = {
   readonly proof: Proof;
@@ -123,7 +107,7 @@ class Connections {
   add(socket: Socket, proof: Proof): void {
     const caller = this.#options.findCaller(proof.identity);
     if (caller === undefined) return void socket.destroy();
-    const account = this.#accounts.get(proof.identity) ?? this.#openAccount(proof.identity, caller);
+    const account = this.#accounts.get(proof.identity) ?? this.#openAccount(proof.identity);
     const { sockets } = account;
     const connection = { proof, account, isBusy: false, stopIdleTimer: this.#closeWhenIdle(socket) };
     this.#connections.set(socket, connection);
@@ -155,12 +139,9 @@ class Connections {
     return largest.find((each) => idle.includes(each)) ?? largest[0];
   }
 
-  #openAccount(identity: string, { peer }: Caller): Account {
-    const { clock, limitOf } = this.#options;
-    const account = {
-      sockets: new Set<Socket>(),
-      share: new PeerShare(new Bandwidth(clock, () => limitOf(peer.name))),
-    };
+  #openAccount(identity: string): Account {
+    const messageMemory = new Semaphore('memory for the messages of one site', 64 * MiB, 256);
+    const account = { sockets: new Set<Socket>(), messageMemory };
     this.#accounts.set(identity, account);
     return account;
   }
@@ -174,7 +155,7 @@ class Connections {
     const connection = this.#connections.get(socket);
     // Sites never pipeline. Allowing it would let one connection run any number of calls.
     if (connection === undefined || connection.isBusy) return void socket.destroy();
-    const { sockets, share } = connection.account;
+    const { sockets, messageMemory } = connection.account;
     connection.isBusy = true;
     connection.stopIdleTimer();
     if (sockets.delete(socket)) sockets.add(socket);
@@ -182,7 +163,7 @@ class Connections {
     const onTeam = (team: string) => {
       connection.team = team;
     };
-    const answering = { ...this.#options, methods: this.#methods, share, checkCaller, onTeam };
+    const answering = { ...this.#options, methods: this.#methods, messageMemory, checkCaller, onTeam };
     const running = answerCall(request, response, answering);
     this.#running.add(running);
     void running.then(() => {
@@ -201,7 +182,7 @@ class Connections {
       const wasEdge = caller?.isEdge === true;
       caller = this.#options.findCaller(identity);
       if (caller !== undefined && equalBytes(caller.key, key) && (caller.isEdge === true || !wasEdge)) return caller;
-      throw new CopysetError('site.refused', 'The site that was called no longer accepts the key of this site');
+      throw keyNoLongerAccepted();
     };
   }
 }

@@ -2,9 +2,11 @@
  * What the two ends of a call between sites agree on. They speak HTTP/1.1 over TLS 1.3 with a pre-shared key (RFC 8446,
  * section 2.2), so no certificates are needed.
  *
- * 1. The caller sends `POST /METHOD` with the message as the body. Headers carry its protocol version and its limit.
+ * 1. The caller sends `POST /METHOD` with the message as the body. A header carries its protocol version.
  * 2. The other site answers with status 200 at once, and then sends the answer in chunks.
  * 3. A trailer says whether the answer is complete or which error ended it. An answer without a trailer was cut off.
+ *
+ * Block methods have connections of their own to the same port; block-protocol.ts describes those.
  */
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { CopysetError, fromWire, toWire, type WireError } from '../../../../base/errors.ts';
@@ -16,8 +18,6 @@ export const protocolVersion = firstFormatLevel;
 export const fields = {
   /** The caller's protocol version. */
   version: 'copyset-protocol',
-  /** The caller's limit for bulk answers, in bytes per second. Without this header it has none. */
-  limit: 'copyset-limit',
   /** The length of the message, if an upload follows it in the body. */
   messageBytes: 'copyset-message-bytes',
   /** The trailer. Its value is `complete` or an encoded error. */
@@ -26,11 +26,12 @@ export const fields = {
 
 export const complete = 'complete';
 
-/** Every listener has this method. It does nothing, so a call only delivers the caller's current limit. */
-export const limitMethod = 'set-limit';
-
 /** A call fails if nothing arrives for this long. The other time limits are multiples of it. */
 export const stallMs = 30_000;
+/** A connection must be authenticated within this time. */
+export const handshakeMs = stallMs / 3;
+/** A caller may pause reading for this long. On a slow link, the socket's buffer alone takes minutes. */
+export const maxUnreadMs = 20 * stallMs;
 
 /** OpenSSL uses SHA-256 for pre-shared keys that come from Node.js, so the cipher suite must use it too. */
 export function newSecureContext(): SecureContext {

@@ -7,7 +7,7 @@ import { concatBytes, utf8 } from '../../../../base/bytes.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { maxNewcomers } from '../../../../base/newcomers.ts';
 import { silentLog as log } from '../../../../base/observe/log.ts';
-import { KiB, MiB } from '../../../../base/units.ts';
+import { MiB } from '../../../../base/units.ts';
 import { maxMessageBytes, type PeerMethod } from '../../peers.ts';
 import type { Caller } from './answer.ts';
 import { connectToPeers } from './connect.ts';
@@ -44,7 +44,6 @@ function testMethods() {
     },
     {
       name: 'endless',
-      isBulk: true,
       async *answer() {
         seen.running += 1;
         try {
@@ -75,7 +74,6 @@ function testMethods() {
 
 async function start() {
   const callers = new Map<string, Caller>([['b', { key, peer: { name: 'b', number: 2 } }]]);
-  const state = { ownLimit: undefined, callerLimit: undefined } as Record<string, number | undefined>;
   const { seen, methods } = testMethods();
   const refreshCallers = async () => {
     seen.refreshes += 1;
@@ -83,20 +81,20 @@ async function start() {
   };
   const listen = { host: '127.0.0.1', port: 0 };
   const shared = { clock, log, methods, refreshCallers, findCaller: (name: string) => callers.get(name) };
-  const listener = await listenForPeers({ ...shared, listen, limitOf: () => state.ownLimit });
+  const listener = await listenForPeers({ ...shared, listen, limitOf: () => undefined });
   const { port } = listener.address;
   const route = { addresses: [`127.0.0.1:${port}`], identity: 'b', key };
   const peers = connectToPeers({
     clock,
     log,
-    limitOf: () => state.callerLimit,
+    limitOf: () => undefined,
     findRoute: () => ({ ...route }),
   });
   onTestFinished(async () => void (await Promise.all([peers.close(), listener.close()])));
   const call = async (method: string, request: Uint8Array = empty) =>
     concatBytes(...(await Array.fromAsync(peers.call('a', method, request))));
   const open = (method: string) => peers.call('a', method, empty)[Symbol.asyncIterator]();
-  return { listener, port, peers, route, callers, state, seen, call, open };
+  return { listener, port, peers, route, callers, seen, call, open };
 }
 
 async function serve(onSocket: (socket: Socket) => void): Promise<string> {
@@ -242,26 +240,6 @@ describe('keys', () => {
   });
 });
 
-describe('the bandwidth limit', () => {
-  test.each(['ownLimit', 'callerLimit'])('%s is shared, spares other calls, and changes at run time', async (side) => {
-    const { call, open, state } = await start();
-    Object.assign(state, { ownLimit: 1000 * MiB, callerLimit: 1000 * MiB, [side]: 100 * KiB });
-    const startedAtMs = clock.monotonicMs();
-    const answers = Array.from({ length: 3 }, () => open('endless'));
-    const read = async (answer: AsyncIterator<Uint8Array>, wanted: number) => {
-      let bytes = 0;
-      while (bytes < wanted) bytes += ((await answer.next()).value as Uint8Array).byteLength;
-      return bytes;
-    };
-    const received = await Promise.all(answers.map((answer) => read(answer, 8 * KiB)));
-    const allowed = (100 * KiB * (clock.monotonicMs() - startedAtMs + 100)) / 1000;
-    expect(received.reduce((sum, bytes) => sum + bytes)).toBeLessThanOrEqual(allowed);
-    await call('echo', new Uint8Array(maxMessageBytes));
-    state[side] = undefined;
-    await Promise.all(answers.map((answer) => read(answer, 4 * MiB)));
-  });
-});
-
 describe('hostile callers', () => {
   test('get a clear error for another version and for a message that is too large', async () => {
     const { port } = await start();
@@ -323,7 +301,15 @@ describe('hostile listeners', () => {
     const { call, route } = await start();
     const onSecure = (socket: Socket) => socket.once('data', () => socket.end(answer));
     const refreshKeys = async () => undefined;
-    const gate = new Gate({ clock, log, handshakeMs: 10_000, findKey: () => key, refreshKeys, onSecure });
+    const gate = new Gate({
+      clock,
+      log,
+      handshakeMs: 10_000,
+      findKey: () => key,
+      refreshKeys,
+      onSecure,
+      onAttach: onSecure,
+    });
     route.addresses = [await serve((socket) => void gate.admit(socket))];
     await expect(call('echo')).rejects.toMatchObject({ code });
   });

@@ -1,0 +1,46 @@
+/**
+ * What the two ends of a block connection between sites agree on. It is a block connection of store/rpc, but it belongs
+ * to no session: it proves the caller's key itself, and carries its own calls. So it may lead to any node of the other
+ * site, as it does behind a load balancer.
+ *
+ * 1. The caller sends an `attach` frame, whose ticket is its protocol version and its identity.
+ * 2. The other site passes the socket to a data thread, which begins TLS as the client and then sends `welcome`.
+ * 3. The caller sends `call` frames. Each gets exactly one `response` or `error` frame, in any order.
+ */
+import { asBuffer, concatBytes, utf8 } from '../../../../base/bytes.ts';
+import { hmacSha256 } from '../../../../base/hash.ts';
+import { protocolVersion } from './protocol.ts';
+
+/** The most calls that a caller has sent on one connection and that have not been answered. */
+export const callsPerConnection = 8;
+/** An answer can arrive before its sender has counted it, so the limit that is enforced is higher. */
+export const maxUnansweredFrames = 2 * callsPerConnection;
+
+const ticketPrefix = `${protocolVersion} `;
+
+export function ticketOf(identity: string): Uint8Array {
+  return utf8(ticketPrefix + identity);
+}
+
+/** Returns undefined if the caller uses another protocol version. */
+export function identityInTicket(ticket: Uint8Array): string | undefined {
+  const text = asBuffer(ticket).toString();
+  return text.startsWith(ticketPrefix) ? text.slice(ticketPrefix.length) : undefined;
+}
+
+/** Two sites have one key for both directions. Without the identity, an attacker could connect a site to itself. */
+export function blockSecretOf({ identity, key }: { readonly identity: string; readonly key: Uint8Array }): Uint8Array {
+  return hmacSha256(key, utf8(`copyset block connection v1 ${identity}`));
+}
+
+/** The fields of a `call` frame. Its body is the request. */
+type BlockCallFields = { readonly method: string; readonly isSmall?: boolean | undefined };
+
+export function encodeBlockCall({ method, isSmall }: BlockCallFields): Uint8Array {
+  return concatBytes(Uint8Array.of(Number(isSmall === true)), utf8(method));
+}
+
+/** Ignores unknown flags, which a later release may add. */
+export function decodeBlockCall(fields: Uint8Array): BlockCallFields {
+  return { isSmall: ((fields[0] ?? 0) & 1) === 1, method: asBuffer(fields).toString('utf8', 1, 100) };
+}
