@@ -1,6 +1,6 @@
 /**
- * The bandwidth limit for one peer, as a token bucket that all bulk answers share. They take turns, and each slice is
- * what the limit allows in 20 ms. So no answer stalls behind a large one, and a new limit applies to the next slice.
+ * The bandwidth limit for one peer, as a token bucket that all its transfers share. They take turns, and each slice is
+ * what the limit allows in 20 ms. So no transfer stalls behind a large one, and a new limit applies to the next slice.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
@@ -12,11 +12,9 @@ const burstMs = 100;
 const none = Number.POSITIVE_INFINITY;
 
 export class Bandwidth {
-  /** The limit that the peer's latest request carried, in bytes per second. */
-  requested: number | undefined;
   readonly #clock: Clock;
   readonly #ownLimit: () => number | undefined;
-  /** The queue needs no limit of its own, because each running answer waits at most once. */
+  /** The queue needs no limit of its own, because each running transfer waits at most once. */
   readonly #lock = new Semaphore('bandwidth', 1, Number.POSITIVE_INFINITY);
   #paidUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -25,9 +23,9 @@ export class Bandwidth {
     this.#ownLimit = ownLimit;
   }
 
-  /** The lower of the two limits, in bytes per second. It is infinite if neither is set. */
+  /** The limit in bytes per second. It is infinite if none is set. */
   get limit(): number {
-    return Math.min(this.requested ?? none, this.#ownLimit() ?? none);
+    return this.#ownLimit() ?? none;
   }
 
   /** Waits until some of the wanted bytes may be sent, and returns how many. The result is at least 1. */

@@ -9,7 +9,7 @@
  * - A call rejects with `site.unreachable` if no address of the site can be reached, or if no byte has arrived for
  *   30 seconds. There is no limit on the total duration. A call may run at the other site although it rejects.
  * - A call rejects with `site.refused` if the other site does not accept this site's key or protocol version.
- * - A handler's answer is read only as fast as the caller and the bandwidth limit allow.
+ * - A handler's answer is read only as fast as the caller takes it.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { concatBytes } from '../../base/bytes.ts';
@@ -46,7 +46,7 @@ export type BlockCallOptions = CallOptions & {
   readonly chunksFrom?: number | undefined;
   /** The bytes from `chunksFrom` on are a whole block, whose name is computed on arrival too. */
   readonly computesName?: boolean | undefined;
-  /** Small calls have connections of their own, so that they never wait behind large ones. */
+  /** Small calls have connections and memory of their own, so that they never wait behind large ones. */
   readonly isSmall?: boolean | undefined;
   /** Calls with the same value go to the same node of the other site, for as long as that node answers. */
   readonly affinity?: string | undefined;
@@ -67,24 +67,19 @@ export type Peers = {
 /** The IP address at the other end of the connection. */
 export type CallerAddress = { readonly address?: string | undefined };
 
-/** The bandwidth limit that applied to the caller when the call began. */
-type CallerLimit = { readonly limitBytesPerSecond?: number | undefined };
-
 /** A method that works for a client reports the client's team, to which the connection is then charged. */
 type CallerTeam = { readonly onTeam?: ((team: string) => void) | undefined };
 
 export type PeerMethod = {
   /** The name of the method is unique among all methods, and is valid as one segment of a URL path. */
   readonly name: string;
-  /** Whether the answer counts against the bandwidth limit. Other answers never wait behind bulk answers. */
-  readonly isBulk?: boolean;
   /** The limit for requests, if it is lower than `maxMessageBytes`. */
   readonly maxRequestBytes?: number;
   /** The signal aborts when the caller has gone. An upload that is cut off rejects. */
   answer(
     peer: Peer,
     request: Uint8Array,
-    options: CallOptions & Upload & CallerAddress & CallerLimit & CallerTeam,
+    options: CallOptions & Upload & CallerAddress & CallerTeam,
   ): AsyncIterable<Uint8Array>;
 };
 
