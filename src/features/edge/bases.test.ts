@@ -18,7 +18,7 @@ const unimportant = { homeEpoch: 0, isNull: true, isDeleteMarker: false, modifie
 const version = { ...name, ...unimportant, classId: 0, blocks: [block, block], bytes: 2 * block.bytes };
 
 test('the blocks of a version that the view lacks wait for it once, and then get their base', async () => {
-  const base = { ranges: [], read: async () => undefined };
+  const base = { classId: 0, ranges: [], read: async () => undefined };
   const search = vi.spyOn(BaseFinder.prototype, 'find').mockResolvedValue(base);
   onTestFinished(() => search.mockRestore());
   const kv = new MemoryKv({ random: seededRandom(1) });
@@ -28,7 +28,12 @@ test('the blocks of a version that the view lacks wait for it once, and then get
   });
   const view = { catchUp, nameOf: () => 'models' };
   // Only the real search would use the other parts of the edge.
-  const bases = new EdgeBases({ kv, view, clock, upstream: {} } as unknown as EdgeBasesOptions);
+  const bases = new EdgeBases({
+    kv,
+    view,
+    clock,
+    downloader: { wantsDifferences: true },
+  } as unknown as EdgeBasesOptions);
   bases.noteAnswer({ forbidsBases: false } as SyncAnswer);
 
   const found = await Promise.all([0, block.bytes].map((at) => bases.find({ ...block, of: { bucket, ...name, at } })));

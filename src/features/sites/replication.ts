@@ -22,11 +22,12 @@ import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../../clie
 import type { KeptVersions, UndoService } from '../../clients/admin/undo-service.ts';
 import type { Verification } from '../../clients/admin/verification.ts';
 import type { SiteRoles } from '../../store/catalog/records/bucket-sites.ts';
+import type { Cluster } from '../../store/cluster/cluster.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import type { BlockLocation } from '../../store/replica/block-store.ts';
-import type { GroupView, PeerMethod, Peers } from './peers.ts';
+import type { BlockMethod, GroupView, PeerMethod, Peers } from './peers.ts';
 
 export type ReplicationLimits = {
   /** The most changes that a bucket's log keeps for a replica. A replica that falls further behind must scan. */
@@ -45,11 +46,16 @@ export type ReplicationLimits = {
   readonly maxBytesAfterCommit: number;
 };
 
+/** The nodes of this site, as `Cluster` provides them. The nodes share the work of fetching blocks. */
+export type SiteNodes = Pick<Cluster, 'name' | 'coordinator' | 'holdersOf' | 'answer' | 'call'> & {
+  readonly nodes: readonly { readonly name: string; readonly isLive: boolean }[];
+};
+
 export type ReplicationOptions = {
+  /** Undefined for a store on one machine. */
+  readonly cluster?: SiteNodes | undefined;
   readonly context: ObjectContext;
   readonly peers: Peers;
-  /** With `isOff`, a link asks for no block as a difference from a similar one. */
-  readonly differences: { readonly isOff: boolean };
   /**
    * Resolves with undefined if this site belongs to no group, or was removed from it. It is called about once a second.
    */
@@ -132,6 +138,7 @@ export type GroupSurvey = {
 export type Replication = {
   /** The methods that the listener for peers must serve. */
   readonly methods: readonly PeerMethod[];
+  readonly blockMethods: readonly BlockMethod[];
   /**
    * Changes the roles of a bucket whose home this site is or becomes. The call resolves when they are stored; replicas
    * become writers and the standby gets ready afterwards. New replicas must be reachable. A replica that is left out

@@ -19,6 +19,7 @@ import { isReplicated, isWriter } from '../../store/catalog/replicated.ts';
 import { isWildcard, ownHost } from '../../store/cluster/node-address.ts';
 import { findDoubtful } from '../../store/maintenance/check-contents.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
+import type { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
 import { Arbiter } from '../../store/startup/catalog/arbiter.ts';
 import { describeChange } from './admin/audited-calls.ts';
 import { ConflictCounter, conflictService } from './admin/conflicts.ts';
@@ -33,7 +34,9 @@ import { Restorer } from './admin/undo/restore-versions.ts';
 import { undoService } from './admin/undo/undo-deletes.ts';
 import { unreplicatedService } from './admin/unreplicated.ts';
 import { loadVerification, verificationMethods, verifyWhatIsDue } from './admin/verify/start.ts';
-import { type DifferenceMode, DifferenceSender } from './blocks/differences/sender.ts';
+import type { DifferenceMode } from './blocks/answer.ts';
+import { DifferenceSender } from './blocks/differences/sender.ts';
+import { Intakes } from './blocks/intakes.ts';
 import { serveBlocks } from './blocks/serve-blocks.ts';
 import { Attachments } from './group/attachments/attachments.ts';
 import { Group } from './group/group.ts';
@@ -54,10 +57,10 @@ import type { SiteParts } from './protocol/parts.ts';
 import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
 import { answerForwarded, forwardToHomes, refuseWhileStarting } from './requests/forward.ts';
 import { type GuardParts, guardStore } from './requests/guard.ts';
+import { Announcer } from './requests/standby/announcer.ts';
 import { sendDataFirst } from './requests/standby/data-first.ts';
-import { serveData } from './requests/standby/data-receiver.ts';
 import { DataSender } from './requests/standby/data-sender.ts';
-import { PartSender } from './requests/standby/part-sender.ts';
+import { serveData } from './requests/standby/serve-data.ts';
 import { withCurrentRoles } from './roles/agree.ts';
 import { serveEnlisting } from './roles/become-writer.ts';
 import { acceptOffer, setRoles } from './roles/bucket-sites.ts';
@@ -86,7 +89,9 @@ export type SiteSettings = {
   readonly keepTombstonesMs?: number | undefined;
   readonly undoWindowMs?: number | undefined;
   readonly massDeletePercent?: number | undefined;
-  /** Whether this process sends blocks to sites and edges as differences. The default is `auto`. */
+  /** A quarter of this is for the blocks that arrive from other sites. */
+  readonly memoryBytes: number;
+  /** Whether blocks cross this process's links as differences. The default is `auto`. */
   readonly differences?: DifferenceMode | undefined;
   /** How often each replica is compared with its home. With 0, that happens only on request. */
   readonly siteVerifyPeriodMs?: number | undefined;
@@ -98,6 +103,9 @@ type SitesHost = Host<SiteSettings> & {
   readonly isCatalogReadOnly: () => boolean;
   /** Whether this node reaches enough volumes for a write. */
   readonly canWrite: () => boolean;
+  readonly blockThreads: BlockThreads;
+  /** The memory for the blocks that this node sends to sites and edges. */
+  readonly blockAnswerBytes: number;
 };
 
 /** The S3 API, the access keys and the targets use `sites` directly. */
@@ -159,13 +167,18 @@ function optionsOf(host: SitesHost, arbiter: Arbiter | undefined): SitesOptions 
     auditing: { log: host.audit, describeChange },
     runner: host.runner,
     jobs: host.jobs,
+    blockThreads: host.blockThreads,
+    blockMemory: storage.context.blockMemory,
+    blockAnswerBytes: host.blockAnswerBytes,
     dataKey,
     account,
     limits,
     arbiter,
     differences: new DifferenceSender(options.differences ?? 'auto', systemClock),
+    memoryBytes: options.memoryBytes,
     verifyPeriodMs: options.siteVerifyPeriodMs,
     findDoubtful: (blocks, each) => findDoubtful(storage, blocks, each),
+    cluster,
     node: cluster?.name,
     nodes: () => cluster?.nodes ?? [],
     isCoordinator: () => duties.isCoordinator(),
@@ -232,8 +245,8 @@ export async function startSites<Others extends OtherCallers>(
   let s3 = refuseWhileStarting;
   const forwarded = answerForwarded((...request) => s3(...request), clock);
   const failoverParts = { kv: context.kv, clock, peers, group, replication, attachments };
-  const methods = [...replication.methods, ...attachments.methods];
-  await group.start([...methods, serveSteps(failoverParts), forwarded], call);
+  const methods = [...replication.methods, ...attachments.methods, serveSteps(failoverParts), forwarded];
+  await group.start({ methods, blockMethods: replication.blockMethods }, call);
   attachments.start();
   // A site that has crashed just after its removal must not serve its buckets before a job notices that.
   await replication.followGroup(call).catch(throwIfBug);
@@ -265,8 +278,8 @@ const verifyPauseMs = { min: 1_000, max: 60_000 };
 /** The job that drops tombstones reads all of them, so it pauses much longer than it works. */
 const tombstonePauseMs = { min: 1_000, usual: 5 * 60_000, max: hourMs, perMsOfWork: 10 };
 
-type ReplicationParts = ReplicationOptions & { readonly differences: DifferenceSender };
-type Parts = GuardParts & { readonly links: Links; readonly partSender: PartSender };
+type ReplicationParts = ReplicationOptions & { readonly differences: DifferenceSender; readonly memoryBytes: number };
+type Parts = GuardParts & { readonly links: Links; readonly announcer: Announcer };
 
 /** Implements the contract in replication.ts. */
 export function startReplication(options: ReplicationParts): Replication {
@@ -284,13 +297,14 @@ export function startReplication(options: ReplicationParts): Replication {
     signals: new LinkSignals(),
     onNewRoles,
   };
-  const parts = withComponents(site);
+  const parts = withComponents(site, options);
   const jobs = options.runner.group();
   const linking = startJobs(parts, jobs);
   const restorer = new Restorer(parts);
   const unseenWrites = new UnseenWrites(parts);
   return {
-    methods: [...methodsOf(parts, options.differences), ...restorer.methods],
+    methods: [...methodsOf(parts), ...restorer.methods],
+    blockMethods: [serveBlocks(context.blocks, options.differences)],
     undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService(parts.context) },
     kept: (call = {}) => readKept(parts, call),
     replicate: async (name, change, call = {}) =>
@@ -314,20 +328,26 @@ export function startReplication(options: ReplicationParts): Replication {
       await writer.catchUp(call).catch(throwIfBug);
       return readStatus(parts, parts.links.problems(), call);
     },
-    receivedBytes: () => parts.links.receivedBytes(),
+    receivedBytes: () => parts.intakes.receivedBytes,
     stop: async () => {
       stopping.abort(new CopysetError('closed', 'replication is stopping'));
       await jobs.stop();
       await Promise.all([parts.links.run(undefined, []), parts.exchange.run(undefined), writer.settled()]);
-      await parts.sender.settled();
+      await Promise.all([parts.announcer.settled(), parts.intakes.settled()]);
     },
   };
 }
 
-function withComponents(site: SiteParts): Parts {
-  const sender = new DataSender(site);
-  const senders = { sender, partSender: new PartSender(site, sender) };
-  return { ...site, ...senders, catchUp: new CatchUp(site), exchange: new RoleExchange(site), links: new Links(site) };
+function withComponents(site: SiteParts, { memoryBytes, differences }: ReplicationParts): Parts {
+  const parts = { ...site, intakes: new Intakes(site, { memoryBytes, differences: differences.mode }) };
+  const senders = { sender: new DataSender(site), announcer: new Announcer(site) };
+  return {
+    ...parts,
+    ...senders,
+    catchUp: new CatchUp(site),
+    exchange: new RoleExchange(site),
+    links: new Links(parts),
+  };
 }
 
 function flush(parts: Parts, name: string, { site, ...call }: PartnerOptions): Promise<void> {
@@ -339,7 +359,7 @@ function flush(parts: Parts, name: string, { site, ...call }: PartnerOptions): P
   return withCurrentRoles(parts, name, confirm, call);
 }
 
-function methodsOf(parts: Parts, differences: DifferenceSender): PeerMethod[] {
+function methodsOf(parts: Parts): PeerMethod[] {
   const accept = answering(offerBucket, async (offer, peer, call) => {
     await acceptOffer(parts, { ...offer, self: (await requireGroup(parts, call)).self, from: peer.name }, call);
     return {};
@@ -348,10 +368,7 @@ function methodsOf(parts: Parts, differences: DifferenceSender): PeerMethod[] {
   return [
     ...serveLinks(parts),
     serveLogWatch(parts),
-    serveBlocks(parts.context.blocks, differences),
-    ...serveData(parts, (site, bytes) => {
-      parts.links.inboundFrom(site).receivedBytes += bytes;
-    }),
+    ...serveData(parts),
     accept,
     ...roles.map((serve) => serve(parts)),
     ...verificationMethods(parts),
