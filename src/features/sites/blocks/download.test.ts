@@ -4,7 +4,7 @@ import { downloaderOver } from '../../../../test/support/block-answers.ts';
 import { SimTime } from '../../../../test/support/sim-clock.ts';
 import { nameBlock } from '../../../base/block-name.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
-import { GiB, KiB, MiB } from '../../../base/units.ts';
+import { KiB, MiB } from '../../../base/units.ts';
 import { noteArrivalChecksums } from '../../../store/rpc/blocks/arrival-checksums.ts';
 import type { Peers } from '../peers.ts';
 import { readBlocks, type WantedBlock } from '../protocol/messages.ts';
@@ -65,7 +65,7 @@ test.each([1, 80, 800])('with a round trip of %i ms, the window soon fills its m
   const { fetch, fetchOne, time, clock, downloader, sizes } = connect({ roundTripMs });
   await time.run(fetchOne(small, { isSmall: true }), 10_000, 'a manifest');
   await fetch(100);
-  expect(sizes().filter((bytes) => bytes < large.bytes).length).toBeLessThan(20);
+  expect(sizes().filter((bytes) => bytes < large.bytes).length).toBeLessThan(30);
   await time.run(clock.sleep(60_000), 60_000, 'an idle minute');
   expect(downloader.windowBytes).toBe(256 * MiB);
 });
@@ -123,9 +123,12 @@ test('auto wants differences until the link has proven fast, and again when it i
 });
 
 test('a link that has carried only differences is measured again', async () => {
-  const { link, fetch, downloader } = connect({ roundTripMs: 1, bytesPerSecond: 50e3 });
+  const { fetch, time, clock, downloader } = connect({ roundTripMs: 1 });
   await fetch(1, { base });
-  link.bytesPerSecond = GiB;
+  expect(downloader.wantsDifferences).toBe(true);
+  // The link counts as busy while this block holds its place.
+  using _ = await time.run(downloader.download(large, { base }), 10_000, 'a block');
+  await time.run(clock.sleep(121_000), 200_000, 'two minutes');
   await fetch(40, { base });
   expect(downloader.wantsDifferences).toBe(false);
 });

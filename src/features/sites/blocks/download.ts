@@ -80,7 +80,7 @@ export class Downloader {
     const { clock, memory, pay = new LinkBucket(clock).pay } = options;
     this.#options = options;
     this.#meter = new LinkMeter(clock);
-    this.#window = new Window(memory, this.#meter);
+    this.#window = new Window(memory, this.#meter, () => this.#lanes.large.requestBytes);
     const onTerms = (terms: Terms) => {
       this.#terms = terms;
     };
@@ -177,7 +177,7 @@ export class Downloader {
     return patiently({ clock, signal }, async (onProgress) => {
       for (;;) {
         const mayUseBase = base !== undefined && this.wantsDifferences && !this.#isProbing;
-        const request = transfer.nextRequest({ requestBytes: lane.requestBytes, mayUseBase });
+        const request = transfer.nextRequest({ maxBytes: lane.requestBytes, mayUseBase });
         const piece = await lane.request(request, { signal });
         onProgress();
         this.#options.onBytes(piece.body.byteLength);

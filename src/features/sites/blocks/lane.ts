@@ -3,6 +3,8 @@ import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async
 import { give, giveAtEnd } from '../../../base/block-memory.ts';
 import { copyOf } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
+import { isCopysetError } from '../../../base/errors.ts';
+import { KiB } from '../../../base/units.ts';
 import { type Arrival, takeArrival } from '../../../store/rpc/blocks/arrival-checksums.ts';
 import { maxEdgeRequestBytes, type Peers } from '../peers.ts';
 import { readBlocks, type WantedBlock } from '../protocol/messages.ts';
@@ -37,6 +39,12 @@ type Entry = CallOptions & { readonly wanted: WantedBlock; readonly result: Prom
 
 /** Beyond these numbers of running calls, the pieces that wait form larger bundles. */
 const maxCalls = { small: 16, large: 64 };
+/** A request should take about this long, apart from the link's delay, so that a broken connection loses little. */
+const requestMs = 1_000;
+const firstRequestBytes = 64 * KiB;
+const minRequestBytes = 16 * KiB;
+/** A request is at most this many times as large as one that has succeeded. */
+const maxGrowth = 16;
 /** Under a limit, a request has the bytes of this time. */
 const limitedRequestSeconds = 0.5;
 
@@ -48,6 +56,8 @@ export class Lane {
   #isScheduled = false;
   /** The bytes that were paid for but have not crossed the link. A negative number is a debt. */
   #creditBytes = 0;
+  /** The size of a request that takes about `requestMs`. */
+  #fittingBytes = firstRequestBytes;
 
   constructor(options: LaneOptions) {
     this.#options = options;
@@ -55,11 +65,7 @@ export class Lane {
 
   /** The most bytes that a request should ask for now. */
   get requestBytes(): number {
-    return Math.min(this.#options.meter.requestBytes, this.#limitedBytes);
-  }
-
-  get #limitedBytes(): number {
-    return Math.ceil(this.#options.limit() * limitedRequestSeconds);
+    return Math.ceil(Math.min(this.#fittingBytes, this.#options.limit() * limitedRequestSeconds));
   }
 
   /** Asks once for one piece. The caller gives its body back. */
@@ -67,7 +73,7 @@ export class Lane {
     throwIfAborted(signal);
     const result = Promise.withResolvers<ReceivedPiece>();
     this.#waiting.push({ wanted, signal, result });
-    if (2 * maxContentBytes(wanted) > maxBundle.bytes) this.#startCalls();
+    if (2 * maxContentBytes(wanted) > Math.min(maxBundle.bytes, this.requestBytes)) this.#startCalls();
     else if (!this.#isScheduled) {
       this.#isScheduled = true;
       // The short pause lets the blocks of neighboring versions join the same request.
@@ -88,7 +94,7 @@ export class Lane {
   #startCalls(): void {
     this.#waiting = this.#waiting.filter(({ signal }) => signal?.aborted !== true);
     while (this.#calls < maxCalls[this.#options.isSmall ? 'small' : 'large'] && this.#waiting.length > 0) {
-      const maxBytes = Math.min(maxBundle.bytes, this.#limitedBytes);
+      const maxBytes = Math.min(maxBundle.bytes, this.requestBytes);
       const entries = this.#waiting.splice(0, countForRequest(this.#waiting, maxBytes));
       this.#calls += 1;
       void this.#call(entries)
@@ -108,7 +114,12 @@ export class Lane {
     const signal = whenAllAbort(entries, abandoned);
     const blocks = entries.map(({ wanted }) => wanted);
     const paidBytes = await this.#payFor(blocks, { signal });
-    const answer = await this.#send(blocks, { signal });
+    const answer = await this.#send(blocks, { signal }).catch((error: unknown) => {
+      // A link that keeps breaking may still deliver shorter answers.
+      const halfBytes = Math.max(minRequestBytes, expectedBytesOf(blocks) / 2);
+      if (isCopysetError(error, 'site.unreachable')) this.#fittingBytes = Math.min(this.#fittingBytes, halfBytes);
+      throw error;
+    });
     const toGive = [answer];
     using _ = giveAtEnd(toGive);
     if (paidBytes !== undefined) this.#creditBytes += paidBytes - answer.byteLength;
@@ -125,8 +136,7 @@ export class Lane {
     const { pay, limit, isSmall } = this.#options;
     const bytesPerSecond = limit();
     if (bytesPerSecond === Infinity) return undefined;
-    const expected = ({ bytes = 0, from, maxBytes = Infinity }: WantedBlock) => Math.min(bytes - from, maxBytes);
-    const expectedBytes = blocks.reduce((sum, wanted) => sum + expected(wanted), 0);
+    const expectedBytes = expectedBytesOf(blocks);
     const bytes = expectedBytes - this.#creditBytes;
     this.#creditBytes = Math.max(0, -bytes);
     if (bytes > 0) await pay({ bytes, bytesPerSecond, isSmall }, options);
@@ -138,9 +148,8 @@ export class Lane {
     const [first] = blocks as [WantedBlock];
     const isWhole = blocks.length === 1 && first.base === undefined && maxContentBytes(first) === first.bytes;
     const isPlain = blocks.every(({ base }) => base === undefined);
-    const meters = isSmall ? [] : isPlain ? [meter.crossed, meter.plain] : [meter.crossed];
-    using busy = new DisposableStack();
-    for (const each of meters) busy.use(each.begin());
+    const measured = isPlain && !isSmall ? meter.plain : undefined;
+    using _ = measured?.begin();
     const beganMs = clock.monotonicMs();
     const answer = await peers.callForBlocks(site, readBlocks.name, readBlocks.request.encode({ blocks }), {
       signal,
@@ -148,10 +157,24 @@ export class Lane {
       maxResponseBytes: maxAnswerBytes(blocks),
       ...(isWhole && { chunksFrom: firstBodyAt, computesName: true }),
     });
-    for (const each of meters) each.add(answer.byteLength);
-    meter.noteDuration(clock.monotonicMs() - beganMs);
+    measured?.add(answer.byteLength);
+    this.#noteAnswer(answer.byteLength, clock.monotonicMs() - beganMs);
     return answer;
   }
+
+  /** The size shrinks only after a request that took twice as long as it should, so that whole blocks stay whole. */
+  #noteAnswer(bytes: number, tookMs: number): void {
+    const { meter } = this.#options;
+    meter.noteDuration(tookMs);
+    const growth = Math.min(maxGrowth, (requestMs + 2 * meter.delayMsOf(bytes)) / tookMs);
+    const fittingBytes = Math.max(minRequestBytes, growth * bytes);
+    this.#fittingBytes = (growth < 0.5 ? Math.min : Math.max)(this.#fittingBytes, fittingBytes);
+  }
+}
+
+/** Returns the bytes of a plain answer. A manifest block counts as empty, because most are very small. */
+function expectedBytesOf(blocks: readonly WantedBlock[]): number {
+  return blocks.reduce((sum, { bytes = 0, from, maxBytes = Infinity }) => sum + Math.min(bytes - from, maxBytes), 0);
 }
 
 function countForRequest(waiting: readonly Entry[], maxBytes: number): number {

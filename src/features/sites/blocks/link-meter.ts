@@ -7,7 +7,6 @@ const basePeriodMs = 500;
 const maxRoundTripMs = 1_000;
 /** With Linux's default buffers, a connection carries about this much in a round trip. */
 const bytesPerRoundTrip = 1.5 * MiB;
-const minRequestBytes = MiB;
 const usualBlockBytes = 8 * MiB;
 /** A process encodes differences about this fast. */
 export const fastBytesPerSecond = 200e6;
@@ -61,17 +60,14 @@ class BusyMeter {
 export class LinkMeter {
   /** The bytes of the blocks that have left the window, however they came. */
   readonly delivered: BusyMeter;
-  /** The bytes that have crossed the link. */
-  readonly crossed: BusyMeter;
-  /** The part of those for which no base was named. */
+  /** The bytes of the answers to requests without a base. */
   readonly plain: BusyMeter;
   #roundTripMs = maxRoundTripMs;
-  /** The times of `crossed` and `plain` at which the link's speed was last known. */
-  #measuredAt = { crossedMs: 0, plainMs: 0 };
+  /** The times of `delivered` and `plain` at which the link's speed was last known. */
+  #measuredAt = { deliveredMs: 0, plainMs: 0 };
 
   constructor(clock: Clock) {
     this.delivered = new BusyMeter(clock);
-    this.crossed = new BusyMeter(clock);
     this.plain = new BusyMeter(clock);
   }
 
@@ -80,18 +76,17 @@ export class LinkMeter {
     this.#roundTripMs = Math.min(this.#roundTripMs, ms);
     const plainMs = this.plain.busyMs;
     if (plainMs - this.#measuredAt.plainMs > 2 * this.#ratePeriodMs)
-      this.#measuredAt = { crossedMs: this.crossed.busyMs, plainMs };
+      this.#measuredAt = { deliveredMs: this.delivered.busyMs, plainMs };
   }
 
   /** Whether requests should leave their bases out for a few seconds, because the rate is too old. */
   get needsProbe(): boolean {
-    return this.crossed.busyMs - this.#measuredAt.crossedMs > probeAfterMs;
+    return this.delivered.busyMs - this.#measuredAt.deliveredMs > probeAfterMs;
   }
 
-  /** The most bytes for one request: what has crossed in half a second and two round trips, in whole MiB. */
-  get requestBytes(): number {
-    const bytes = this.crossed.bytesWithin(basePeriodMs + 2 * this.#roundTripMs);
-    return Math.max(minRequestBytes, bytes - (bytes % minRequestBytes));
+  /** Returns how long a request for these bytes takes because of the link's delay alone. */
+  delayMsOf(bytes: number): number {
+    return this.#roundTripMs * (1 + bytes / bytesPerRoundTrip);
   }
 
   /**
@@ -107,8 +102,7 @@ export class LinkMeter {
   }
 
   get #windowPeriodMs(): number {
-    const roundTrips = 1 + Math.min(this.requestBytes, usualBlockBytes) / bytesPerRoundTrip;
-    return basePeriodMs + 2 * roundTrips * this.#roundTripMs;
+    return basePeriodMs + 2 * this.delayMsOf(usualBlockBytes);
   }
 
   get #ratePeriodMs(): number {

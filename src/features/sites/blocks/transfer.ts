@@ -22,8 +22,6 @@ export type Received = {
 
 type TransferOptions = CallOptions & { readonly site: string; readonly clock: Clock };
 
-/** Each request that fails halves the next one, down to this size, so that a link that keeps breaking still delivers. */
-const minRequestBytes = 4096;
 /** A difference has at least one whole unit, so a request is plain after this many failures in a row. */
 const maxTriesPerUnit = 3;
 
@@ -36,9 +34,6 @@ export class Transfer {
   #savedBytes: number | undefined;
   /** The number of requests since the last piece. */
   #tries = 0;
-  #lastRequestBytes = 0;
-  /** Each failure lowers this limit for requests, and each piece doubles it. */
-  #maxRequestBytes = Infinity;
 
   /** Only the transfer of a whole block may have a base. */
   constructor(wanted: WantedBlock, base: Base | undefined, options: TransferOptions) {
@@ -48,12 +43,8 @@ export class Transfer {
   }
 
   /** Returns the request for the next bytes. */
-  nextRequest({ requestBytes, mayUseBase }: { requestBytes: number; mayUseBase: boolean }): WantedBlock {
-    const { bytes = 0 } = this.#wanted;
+  nextRequest({ maxBytes, mayUseBase }: { readonly maxBytes: number; readonly mayUseBase: boolean }): WantedBlock {
     const from = this.#wanted.from + this.#received;
-    if (this.#tries > 0) this.#maxRequestBytes = Math.max(minRequestBytes, Math.ceil(this.#lastRequestBytes / 2));
-    const maxBytes = Math.min(requestBytes, this.#maxRequestBytes);
-    this.#lastRequestBytes = Math.min(maxBytes, bytes - from);
     this.#tries += 1;
     const base = mayUseBase ? this.#base?.ranges : undefined;
     if (base === undefined) return { ...this.#wanted, from, maxBytes };
@@ -71,7 +62,6 @@ export class Transfer {
     if (size === unavailableSize) throw new CopysetError('block.unavailable', `site ${site} cannot read block ${name}`);
     if (body.byteLength === 0) throw malformed(site, `no bytes of block ${name}`);
     this.#tries = 0;
-    this.#maxRequestBytes *= 2;
     this.#content ??= Buffer.allocUnsafeSlow(bytes - from);
     const content = this.#content;
     if (size === differenceSize && request.base !== undefined) await this.#addUnits(content, body);

@@ -1,11 +1,11 @@
 /** Limits the blocks that are on their way from one site, or have arrived and are still being written. */
 import { abortedError, type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { MiB } from '../../../base/units.ts';
+import { maxBundle } from './answer.ts';
 import type { LinkMeter } from './link-meter.ts';
 
-/** A window has room for this many blocks, if the memory allows it. */
+/** A window has room for this many blocks, or bundles of smaller ones, if the memory allows it. */
 const minBlocks = 4;
-const minWindowBytes = minBlocks * MiB;
 
 /** The memory that all windows of a process share. It is separate from that for clients and for other nodes. */
 export class WindowMemory {
@@ -28,12 +28,14 @@ type Waiter = { readonly bytes: number; readonly grant: () => void };
 export class Window {
   readonly #memory: WindowMemory;
   readonly #meter: LinkMeter;
+  readonly #requestBytes: () => number;
   /** The callers bound this queue. */
   readonly #waiters = new Set<Waiter>();
   #held = { blocks: 0, bytes: 0 };
   #lastBlockBytes = 8 * MiB;
 
-  constructor(memory: WindowMemory, meter: LinkMeter) {
+  constructor(memory: WindowMemory, meter: LinkMeter, requestBytes: () => number) {
+    this.#requestBytes = requestBytes;
     this.#memory = memory;
     this.#meter = meter;
   }
@@ -43,7 +45,7 @@ export class Window {
   }
 
   get #measuredBytes(): number {
-    return Math.max(minWindowBytes, this.#meter.windowBytes);
+    return Math.max(minBlocks * Math.min(maxBundle.bytes, this.#requestBytes()), this.#meter.windowBytes);
   }
 
   get #shareBytes(): number {

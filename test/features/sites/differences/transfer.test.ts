@@ -123,8 +123,8 @@ test('a difference that exceeds a request continues at the next unit', async () 
 });
 
 test('after plain bytes, a difference continues at the next unit', async () => {
-  const { offsets, share } = await connect({ limitBytesPerSecond: 800 * KiB, isPlain: (call) => call === 0 }).fetch();
-  expect(offsets).toEqual([0, 800 * KiB, MiB]);
+  const { offsets, share } = await connect({ isPlain: (call) => call === 0 }).fetch();
+  expect([offsets[0], offsets.at(-1)]).toEqual([0, MiB]);
   expect(share).toBeCloseTo(0.5, 1);
 });
 
@@ -139,7 +139,7 @@ test('a block that has wrong bytes is requested once more, and then counts as da
   const flip = (body: Buffer) => body.fill(~(body[0] ?? 0) & 255, 0, 1);
   expect((await connect({ change: flip }).fetch({ ranges: [] }, small)).offsets).toEqual([0, 0]);
   const wrong = encodeAnswer({ limitBytesPerSecond: Infinity, differences: 'auto' }, [
-    { size: 100, body: before.subarray(0, 100) },
+    { size: 100, body: new Uint8Array(100) },
   ]);
   const downloader = downloaderOver({ callForBlocks: async () => Buffer.concat(wrong) });
   await expect(downloader.download(small)).rejects.toMatchObject({ code: 'block.damaged' });
