@@ -147,7 +147,7 @@ test('no request waits for many medium objects that arrive faster than the link 
     const put = (at: number) =>
       sites.write('a', `shard-${at}`, Buffer.from(contentOf(`${at}`, 2 * KiB)).toString('hex'));
     await sites.client('a').changeBucket(bucket, { options: { blockBytes: 8 * KiB } });
-    await expectNoWaits(sites, () => Promise.all(Array.from({ length: 30 }, (_, at) => put(at))));
+    await expectNoWaits(sites, () => Promise.all(Array.from({ length: 60 }, (_, at) => put(at))));
     await untilNoParts(sites);
   }));
 

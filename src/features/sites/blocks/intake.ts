@@ -15,6 +15,7 @@ import { Semaphore } from '../../../base/async/semaphore.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
 import type { BucketId, UploadId } from '../../../base/ids.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
+import { MiB } from '../../../base/units.ts';
 import { earlyPartsMs, idOfTasks } from '../../../store/catalog/early-parts.ts';
 import { type BucketRecord, classOf } from '../../../store/catalog/records/bucket.ts';
 import { removeParts } from '../../../store/catalog/uploads.ts';
@@ -22,7 +23,7 @@ import { type PlacedRef, walkContent } from '../../../store/object/content/manif
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { SizedContent } from '../../../store/object/standby-transfer.ts';
 import { minVersionBytes } from './bases/candidates.ts';
-import type { Carrier, Delivery, StoredBase, Task, TaskReport } from './carrier.ts';
+import type { Carrier, Delivery, StoredBase, Task, TaskReport, Whole } from './carrier.ts';
 import { bytesOf, type CarrierPool } from './carrier-pool.ts';
 import type { Block } from './store-block.ts';
 import { Turns } from './turns.ts';
@@ -69,6 +70,8 @@ export class Intake {
   /** A turn ends only with its slowest block. With twice its window, a carrier does not run dry meanwhile. */
   readonly #turns = new Turns(() => 2 * this.pool.windowBytes);
   readonly #announcements = new Semaphore('announced parts', 1, maxAnnouncements);
+  /** Small contents share their connections with the links, whose requests must never find a long queue. */
+  readonly #smallBytes = new Semaphore('small objects for a standby', 8 * MiB, Number.POSITIVE_INFINITY);
   /** The blocks that are on their way. A second order for such a block waits for it. */
   readonly #running = new Map<string, Promise<unknown>>();
   /** The blocks that carriers have verified. */
@@ -111,6 +114,18 @@ export class Intake {
   async receiveAnnounced(order: Order, { signal }: CallOptions): Promise<void> {
     using first = await this.#announcements.acquire(1, { signal });
     await this.#carryAll({ ...order, signal, isAnnounced: true, onDealt: first.release });
+  }
+
+  /** Protects a small content on this node, without a turn. */
+  async receiveSmall(whole: Whole, { signal }: CallOptions): Promise<void> {
+    // Many clients may write the same file at once, which must not fill the link.
+    const id = `small ${whole.content.blocks[0]?.name ?? whole.content.manifest?.name}`;
+    const protect = () =>
+      this.#smallBytes.use(whole.content.bytes, () => this.#carrier.protect(whole, { signal }), { signal });
+    const earlier = this.#running.get(id);
+    if (earlier === undefined) return await this.#whileRunning([id], protect());
+    await raceAbort(earlier, signal);
+    await protect();
   }
 
   /** Deletes the early parts of the tasks for a key. Call this when a version of that key has been committed. */
@@ -176,14 +191,17 @@ export class Intake {
       job.onTask?.(report);
     };
     const ids = blocks.map(({ ref }) => idIn(job, ref));
-    const dealing = Promise.all(blocks.map(withBase))
-      .then((all) => this.pool.deal({ ...delivery, blocks: all }, onDone, { signal }))
-      .finally(() => {
-        for (const id of ids) this.#running.delete(id);
-      });
-    const ended = dealing.catch(() => undefined);
+    const deal = (all: Task['blocks']) => this.pool.deal({ ...delivery, blocks: all }, onDone, { signal });
+    return this.#whileRunning(ids, Promise.all(blocks.map(withBase)).then(deal));
+  }
+
+  #whileRunning(ids: readonly string[], work: Promise<void>): Promise<void> {
+    const done = work.finally(() => {
+      for (const id of ids) this.#running.delete(id);
+    });
+    const ended = done.catch(() => undefined);
     for (const id of ids) this.#running.set(id, ended);
-    return dealing;
+    return done;
   }
 
   #noteVerified(task: Task): void {

@@ -83,11 +83,11 @@ export class Intakes {
     });
   }
 
-  /** Works like `Intake.receive`, on any node. The whole content of a small object bypasses the intake. */
+  /** Works like `Intake.receive`, on any node. The whole content of a small object stays on this node. */
   receive(order: Order, options: CallOptions): Promise<void> {
     const { content, wholeNumber: number } = order;
     if (number === undefined || content.bytes > maxSmallBytes) return this.#receive(order, options);
-    return this.#carrier.protect({ ...order, number, isVerified: false }, options);
+    return this.of(order.source).receiveSmall({ ...order, number, isVerified: false }, options);
   }
 
   /** Resolves when the coordinator has queued the announced parts, or has dropped them. */
