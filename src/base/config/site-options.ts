@@ -39,7 +39,7 @@ export const siteOptions = {
   differences: option(
     oneOf('auto', 'always', 'off'),
     'auto',
-    'send sites and edges only the difference from a similar file; `auto` does so on links below 200 MB/s',
+    'send and fetch only the difference from a similar file; `auto` does so on links below 200 MB/s',
   ),
   siteCount: {
     ...optional(

@@ -48,8 +48,6 @@ export type BlockCallOptions = CallOptions & {
   readonly computesName?: boolean | undefined;
   /** Small calls have connections and memory of their own, so that they never wait behind large ones. */
   readonly isSmall?: boolean | undefined;
-  /** Calls with the same value go to the same node of the other site, for as long as that node answers. */
-  readonly affinity?: string | undefined;
 };
 
 export type Peers = {

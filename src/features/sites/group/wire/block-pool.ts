@@ -20,15 +20,12 @@ const maxCalls = 16_384;
 const maxAttempts = 4;
 /** After a failure, an address is used only if there is no other, for this long. */
 const avoidMs = 5000;
-const maxAffinities = 1024;
 
 export class BlockPool {
   readonly #parts: LineParts;
   /** The connection that has had no new call for the longest time comes first. */
   readonly #lines = new Set<BlockLine>();
   readonly #avoidUntilMs = new Map<string, number>();
-  /** The connection of the latest call with each affinity. Behind a load balancer, only a connection means one node. */
-  readonly #affinities = new Map<string, BlockLine>();
   #route: Route;
   #reaching: Promise<void> | undefined;
   #calls = 0;
@@ -130,20 +127,13 @@ export class BlockPool {
   }
 
   /** Returns undefined if no connection is open. */
-  #choose({ affinity, isSmall = false }: BlockRequest, isRepeat: boolean): BlockLine | undefined {
-    const earlier = affinity === undefined ? undefined : this.#affinities.get(affinity);
+  #choose({ isSmall = false }: BlockRequest, isRepeat: boolean): BlockLine | undefined {
     const addresses = this.#bestAddresses(isSmall);
     if (addresses.length === 0) return undefined;
     const callsTo = (address: string) => this.#linesTo(address).reduce((sum, { calls }) => sum + calls, 0);
-    const address = addresses.find((each) => each === earlier?.address) ?? (least(addresses, callsTo) as string);
-    const canStay = earlier !== undefined && !earlier.isRetired && earlier.isSmall === isSmall;
-    const line = canStay ? earlier : this.#chooseLine(address, { isSmall, isRepeat });
+    const line = this.#chooseLine(least(addresses, callsTo) as string, { isSmall, isRepeat });
     this.#lines.delete(line);
     this.#lines.add(line);
-    if (affinity === undefined) return line;
-    this.#affinities.delete(affinity);
-    this.#affinities.set(affinity, line);
-    if (this.#affinities.size > maxAffinities) this.#affinities.delete(this.#affinities.keys().next().value as string);
     return line;
   }
 

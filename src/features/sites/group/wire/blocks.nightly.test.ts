@@ -187,11 +187,10 @@ describe('the nodes of a site', () => {
     const nodes = await Promise.all([startNode('1'), startNode('2'), startNode('3')]);
     const direct = ['127.0.0.1:1', await serve(() => undefined), ...nodes.map(({ address }) => address)];
     const { text } = callerOf(way === 'addresses' ? direct : [await balance([1, ...nodes.map(({ port }) => port)])]);
-    const pinned = await text('node', '', { affinity: 'x' });
+    await text('node');
     const calls = times(24, () => text('wait'));
     await expect.poll(() => nodes.reduce((sum, { state }) => sum + state.waiting, 0)).toBe(24);
     expect(Math.min(...nodes.map(({ state }) => state.waiting))).toBeGreaterThanOrEqual(4);
-    for (let count = 0; count < 6; count++) expect(await text('node', '', { affinity: 'x' })).toBe(pinned);
     await nodes[0].listener.close();
     for (const { state } of nodes) state.proceed.resolve();
     expect(new Set(await Promise.all(calls))).toEqual(new Set(['2', '3']));
