@@ -38,8 +38,7 @@ export const maxManifestBytes = MiB / 4;
 export const maxBundle = { blocks: 256, bytes: MiB };
 
 /** Returns how many bytes of the block its piece may cover. Only a difference covers more than `maxBytes`. */
-export function maxContentBytes({ bytes, from, maxBytes, base }: WantedBlock): number {
-  if (bytes === undefined) return maxManifestBytes;
+export function maxContentBytes({ bytes = maxManifestBytes, from, maxBytes, base }: WantedBlock): number {
   return Math.max(0, Math.min(bytes - from, (base === undefined && maxBytes) || Infinity));
 }
 

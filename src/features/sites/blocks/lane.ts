@@ -174,7 +174,10 @@ export class Lane {
 
 /** Returns the bytes of a plain answer. A manifest block counts as empty, because most are very small. */
 function expectedBytesOf(blocks: readonly WantedBlock[]): number {
-  return blocks.reduce((sum, { bytes = 0, from, maxBytes = Infinity }) => sum + Math.min(bytes - from, maxBytes), 0);
+  return blocks.reduce(
+    (sum, { bytes = 0, from, maxBytes = Infinity }) => sum + Math.min(Math.max(0, bytes - from), maxBytes),
+    0,
+  );
 }
 
 function countForRequest(waiting: readonly Entry[], maxBytes: number): number {

@@ -120,10 +120,10 @@ async function readPiece(
   const reading = { signal, skipsTiers: true };
   try {
     if (bytes === 0) {
-      const body = await blocks.read({ name, classId }, reading);
-      if (body.byteLength <= maxManifestBytes) return { size: body.byteLength, body };
-      give(body);
-      throw new CopysetError('request.invalid', `block ${name} is too large to be requested without its size`);
+      const whole = await blocks.read({ name, classId }, reading);
+      using _ = giveAtEnd([whole]);
+      const body = copyOf(whole.subarray(from, Math.min(maxManifestBytes, from + maxBytes)));
+      return { size: whole.byteLength, body };
     }
     if (from >= bytes) return { size: bytes, body: unavailable.body };
     if (encode !== undefined) return { size: differenceSize, body: await readUnits(blocks, block, encode, reading) };

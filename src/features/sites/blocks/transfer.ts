@@ -7,7 +7,7 @@ import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { Arrival } from '../../../store/rpc/blocks/arrival-checksums.ts';
 import type { WantedBlock } from '../protocol/messages.ts';
-import { differenceSize, malformed, sizeFieldBytes, unavailableSize } from './answer.ts';
+import { differenceSize, malformed, maxManifestBytes, sizeFieldBytes, unavailableSize } from './answer.ts';
 import { type Base, isValidBase, readBase } from './differences/base.ts';
 import { decodeUnit, unitBytes } from './differences/codec.ts';
 import type { ReceivedPiece } from './lane.ts';
@@ -56,7 +56,7 @@ export class Transfer {
   /** Takes the answer to `request`, and with it the memory of the body. Resolves with undefined if bytes are missing. */
   async add(request: WantedBlock, { size, body, arrival }: ReceivedPiece): Promise<Received | undefined> {
     const { site } = this.#options;
-    const { name, bytes = body.byteLength, from } = this.#wanted;
+    const { name, bytes = this.#content?.byteLength ?? Math.min(size, maxManifestBytes), from } = this.#wanted;
     if (size === bytes && this.#received === 0 && body.byteLength === bytes - from) return { content: body, arrival };
     using _ = giveAtEnd([body]);
     if (size === unavailableSize) throw new CopysetError('block.unavailable', `site ${site} cannot read block ${name}`);

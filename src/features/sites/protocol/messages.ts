@@ -253,7 +253,7 @@ export const wantedFields = {
   of: optional(5, placeField),
   /** Similar bytes that the caller has; see differences/base.ts. */
   base: optional(6, listField(recordField(defineRecord('range of a base', 1, baseRangeFields)))),
-  /** The source sends about this many bytes at most, and may send fewer. A manifest block always comes whole. */
+  /** The source sends about this many bytes at most, and may send fewer. */
   maxBytes: optional(7, uintField),
   /** The caller has received wrong bytes for this block, so the source compares its fragments with its name. */
   isSuspect: optional(8, flagField),
