@@ -38,7 +38,7 @@ test('a long scan does not begin again, and keeps no deleted data', () =>
   tellRoles(two, async (sites) => {
     await sites.put('old');
     await sites.settled('a', 'b');
-    sites.network.bytesPerSecond = 100;
+    sites.network.bytesPerSecond = 50;
     sites.home.isSpaceNeeded = true;
     await sites.put('large', 75_000);
     const blocks = countBlocks(sites.home);

@@ -305,13 +305,14 @@ test('a block that came early and that the replica has lost is fetched again', (
   tell({}, async (sites) => {
     await withReplica(sites);
     sites.network.bytesPerSecond = 1_000;
-    await sites.put('large', 30_000);
+    await sites.put('large', 300_000);
     await sites.until('blocks have arrived', () => countRecords(sites.site('b'), 'part') > 0);
     sites.site('b').crash();
     await loseBlocks(sites.site('b'));
+    sites.network.bytesPerSecond = Number.POSITIVE_INFINITY;
     await sites.site('b').start();
     await sites.inSync('b');
-    expect(await sites.read('b', 'large')).toEqual(contentOf('large', 30_000));
+    expect(await sites.read('b', 'large')).toEqual(contentOf('large', 300_000));
   }));
 
 test('the watermark returns from the future when the clock of the home is corrected', () =>

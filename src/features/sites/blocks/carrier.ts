@@ -63,12 +63,14 @@ export type Whole = Delivery & {
 /** Small objects have their own limits in both sites, so that they never queue behind large ones. */
 export const maxSmallBytes = MiB;
 
+type DownloaderFor = (source: string, use?: 'small-writes') => Downloader;
+
 export class Carrier {
   readonly #context: ObjectContext;
-  readonly #downloaderFor: (source: string) => Downloader;
+  readonly #downloaderFor: DownloaderFor;
   readonly #readMemory = new Semaphore('blocks that a carrier already has', 64 * MiB, Number.POSITIVE_INFINITY);
 
-  constructor(context: ObjectContext, downloaderFor: (source: string) => Downloader) {
+  constructor(context: ObjectContext, downloaderFor: DownloaderFor) {
     this.#context = context;
     this.#downloaderFor = downloaderFor;
   }
@@ -85,7 +87,8 @@ export class Carrier {
   async protect(whole: Whole, { signal }: CallOptions): Promise<void> {
     const { content, number, isVerified } = whole;
     const isSmall = content.bytes <= maxSmallBytes;
-    const options = { ...this.#storeOptions(whole, { isSmall, signal }), isVerified };
+    const downloader = this.#downloaderFor(whole.source, isSmall ? 'small-writes' : undefined);
+    const options = { ...this.#storeOptions(whole, downloader, { isSmall, signal }), isVerified };
     await this.#inSession(whole, async (session) => {
       await storeContent(this.#context, session, content, options);
       const part = { ...content, ...this.#partFields(whole) };
@@ -95,7 +98,7 @@ export class Carrier {
 
   /** Returns a node of a manifest. Its block is stored for the search for bases, but nothing protects it yet. */
   readManifest(delivery: Delivery, name: BlockName, { signal }: CallOptions): Promise<ManifestNode> {
-    const options = this.#storeOptions(delivery, { isSmall: true, signal });
+    const options = this.#storeOptions(delivery, this.#downloaderFor(delivery.source), { isSmall: true, signal });
     return this.#inSession(delivery, (session) => storeManifest(this.#context, session, name, options));
   }
 
@@ -129,9 +132,12 @@ export class Carrier {
     return { ...totals, windowBytes: downloader.windowBytes, wantsDifferences: downloader.wantsDifferences };
   }
 
-  #storeOptions({ source, classInSource, isBackground }: Delivery, options: CallOptions & { isSmall: boolean }) {
-    const fetch = ({ name, bytes }: Block) =>
-      this.#downloaderFor(source).download({ name, bytes, classId: classInSource }, options);
+  #storeOptions(
+    { classInSource, isBackground }: Delivery,
+    from: Downloader,
+    options: CallOptions & { isSmall: boolean },
+  ) {
+    const fetch = ({ name, bytes }: Block) => from.download({ name, bytes, classId: classInSource }, options);
     return { fetch, isBackground, signal: options.signal, memory: options.isSmall ? undefined : this.#readMemory };
   }
 

@@ -70,7 +70,7 @@ export class Intake {
   /** A turn ends only with its slowest block. With twice its window, a carrier does not run dry meanwhile. */
   readonly #turns = new Turns(() => 2 * this.pool.windowBytes);
   readonly #announcements = new Semaphore('announced parts', 1, maxAnnouncements);
-  /** Small contents share their connections with the links, whose requests must never find a long queue. */
+  /** Small contents share their connections with the links, so they must not fill them. */
   readonly #smallBytes = new Semaphore('small objects for a standby', 8 * MiB, Number.POSITIVE_INFINITY);
   /** The blocks that are on their way. A second order for such a block waits for it. */
   readonly #running = new Map<string, Promise<unknown>>();

@@ -49,7 +49,7 @@ export class Intakes {
     this.#pay = this.#atCoordinator('pay', (payment: Payment & { readonly source: string }, call) =>
       getOrCreate(this.#limits, payment.source, () => new LinkBucket(parts.context.clock)).pay(payment, call),
     );
-    this.#carrier = new Carrier(parts.context, (source) => this.downloaderFor(source));
+    this.#carrier = new Carrier(parts.context, (source, use) => this.downloaderFor(source, use));
     this.#calls = {
       carry: this.#atAnyNode('carry', (task: Task, call) => this.#carrier.carry(task, call)),
       protect: this.#atAnyNode('protect', (whole: Whole, call) => this.#carrier.protect(whole, call)),
@@ -58,8 +58,9 @@ export class Intakes {
     this.#announce = this.#atCoordinator('announce', async (announced: Announcement) => this.#queue(announced));
   }
 
-  downloaderFor(source: string): Downloader {
-    return getOrCreate(this.#downloaders, source, () => {
+  /** A standby's small writes have a downloader of their own, so that the links never queue behind them. */
+  downloaderFor(source: string, use?: 'small-writes'): Downloader {
+    return getOrCreate(this.#downloaders, `${source} ${use}`, () => {
       const { peers, context } = this.#parts;
       return new Downloader({
         peers,
