@@ -120,6 +120,11 @@ export type BlockStore = {
    * would need are enough.
    */
   keep(block: BlockRef, options: KeepOptions): Promise<WrittenBlock | undefined>;
+  /**
+   * Returns those of the blocks of which the volumes that answer soon have no intact copy. It reads and protects
+   * nothing, so a caller may write these blocks at once, but must still `confirm` the others before it relies on them.
+   */
+  findAbsent(names: readonly BlockName[], options: CallOptions & { readonly classId: number }): Promise<Set<BlockName>>;
   /** Returns the precondition that makes a commit fail if the layout of this class has changed. */
   guard(classId: number, options?: GuardOptions): Promise<PlacementGuard>;
   /** Whether the block's copyset is still the one that it was written to. */

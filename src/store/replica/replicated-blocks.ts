@@ -6,7 +6,7 @@
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { giveAtEnd } from '../../base/block-memory.ts';
-import { partitionOf } from '../../base/block-name.ts';
+import { type BlockName, partitionOf } from '../../base/block-name.ts';
 import type { ByteRange } from '../../base/byte-range.ts';
 import { deadline } from '../../base/clock.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
@@ -18,6 +18,7 @@ import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersO
 import type { DeleteToken } from '../volume/delete-gate.ts';
 import { chunkBytes, type SealedBlock, sealBlock, sealNamed } from '../volume/stored-form.ts';
 import type { PutOptions } from '../volume/volume.ts';
+import { findAbsent } from './absent-blocks.ts';
 import type {
   BlockLocation,
   BlockPlace,
@@ -246,6 +247,11 @@ export class ReplicatedBlocks implements BlockStore {
     const coded = layout.coded && { code: codeOf(layout.classId), isOffline: (id: VolumeId) => registry.hasFailed(id) };
     const rule = { targets, coded, quorum: Math.min(quorum, layout.copies), nodeOf: registry.nodeOf };
     return isQuorum(startWriteSet({ ...rule, domainOf: (id) => registry.domainOf(id) }), volumes);
+  }
+
+  async findAbsent(names: readonly BlockName[], { classId, signal }: CallOptions & { readonly classId: number }) {
+    const layout = this.#layouts.known(classId) ?? (await this.#layouts.refresh(classId, { signal }));
+    return await findAbsent(this.#write, { layout, names }, { signal });
   }
 
   guard(classId: number, options: GuardOptions = {}): ReturnType<Layouts['guard']> {

@@ -35,6 +35,7 @@ export class KnownDamage {
 
   watch(volume: Volume): Volume {
     const locate = volume.locate?.bind(volume);
+    const hasCopies = volume.hasCopies?.bind(volume);
     const flag = (stat: BlockStat): BlockStat => (this.#find(stat.address) ? { ...stat, isDamaged: true } : stat);
     return wrapVolume(volume, {
       reportDamage: (address, finding) => this.report(address, finding),
@@ -48,6 +49,12 @@ export class KnownDamage {
       read: (...request) => this.#read(volume, ...request),
       locate: locate && (async (address, ...rest) => (this.#find(address) ? undefined : locate(address, ...rest))),
       stat: (address, options) => volume.stat(address, options).then((stat) => stat && flag(stat)),
+      hasCopies:
+        hasCopies &&
+        (async (addresses, options) => {
+          const answers = await hasCopies(addresses, options);
+          return addresses.map((address, at) => answers[at] === true && this.#find(address) === undefined);
+        }),
       list: async (query, options) => (await volume.list(query, options)).map(flag),
       delete: async (address, options) => {
         const isDeleted = await volume.delete(address, options);

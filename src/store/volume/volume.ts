@@ -152,7 +152,7 @@ export type Volume = {
   readonly compactionFailure?: (() => CopysetError | undefined) | undefined;
   /** Returns undefined if the block is missing. */
   stat(address: BlockAddress, options?: StatOptions): Promise<BlockStat | undefined>;
-  /** Answers many look-ups in one call; see has-copies.ts. Only a volume of another node has this method. */
+  /** Answers many look-ups in one call; see has-copies.ts. Only a volume that gains from that has this method. */
   readonly hasCopies?:
     | ((addresses: readonly BlockAddress[], options: CallOptions) => Promise<readonly boolean[]>)
     | undefined;

@@ -18,6 +18,7 @@ import { mountOf, readMounts } from '../../../base/mounts.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { hourMs } from '../../../base/units.ts';
 import type { Volume } from '../../volume/volume.ts';
+import { hasCopies } from '../../volume/has-copies.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
 
 /** The options of a driver that belong to one run of the store. */
@@ -200,6 +201,7 @@ function loanOf(volume: Volume, { isCurrent, onReplaced, end }: Loan): Volume {
     },
     read: async (address, range, options) => lent().read(address, range, options),
     stat: async (address, options) => lent().stat(address, options),
+    hasCopies: async (addresses, options) => hasCopies(lent(), addresses, options),
     list: async (query, options) => lent().list(query, options),
     usage: async (options) => lent().usage(options),
     check: async (options) => lent().check(options),

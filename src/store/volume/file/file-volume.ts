@@ -180,6 +180,15 @@ export class FileVolume implements Volume, PageCache {
     return undefined;
   }
 
+  /** Works like `stat`, but checks the volume's directory once, instead of once for each missing block. */
+  async hasCopies(addresses: readonly BlockAddress[], options: CallOptions): Promise<readonly boolean[]> {
+    this.#admit(options);
+    const answers: boolean[] = [];
+    for (const address of addresses) answers.push(this.has(address) && (await this.stat(address, options)) !== undefined);
+    if (answers.includes(false)) await this.#parts.guard.check(this.#parts.disk, options);
+    return answers;
+  }
+
   /**
    * Fences later deletes and waits for the writes of the block that are queued, so that the ledger shows their result.
    */
