@@ -13,17 +13,14 @@
  * document. It leaves a cursor in the change log for the next increment.
  */
 
-import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded, mapBounded } from '../../base/async/promises.ts';
 import { giveAtEnd, moveOut } from '../../base/block-memory.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import { successor } from '../../base/bytes.ts';
 import { afterTurn } from '../../base/clock.ts';
-import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
-import { type FilePiece, readChunks } from '../../base/piece.ts';
-import { KiB, MiB } from '../../base/units.ts';
+import { MiB } from '../../base/units.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { keyPrefixes, rangeOf } from '../../store/catalog/codec/keys.ts';
 import { beginReads } from '../../store/catalog/confirm-reads.ts';
@@ -34,6 +31,7 @@ import { mayLackVersions } from '../../store/catalog/replicated.ts';
 import type { KeyRange } from '../../store/catalog/stored.ts';
 import type { Kv, Put, Revision } from '../../store/kv/kv.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
+import { mayBeResident, readResident } from '../../store/replica/read-resident.ts';
 import { alongside } from './alongside.ts';
 import { requireOutsideStore } from './job-files.ts';
 import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
@@ -80,8 +78,6 @@ const recordsPerPage = 1_000;
 const segmentBytes = MiB;
 const segmentsCheckedAtOnce = 8;
 const copyBounds = { atOnce: 32, maxBytes: 48 * MiB };
-/** If a block of this size is in the page cache, reading it at once costs far less than using the thread pool. */
-const maxSyncReadBytes = 32 * KiB;
 const storeKinds = ['bucket', 'accessKey', 'object'] as const;
 const sizeDecoder = versionCodec.only('bytes');
 
@@ -419,12 +415,10 @@ class Run {
 
   /** A backup reads each block once, so it bypasses the cache tiers. */
   async #read(block: Parameters<Source['blocks']['read']>[0]): Promise<Uint8Array | undefined> {
-    const { bytes = 0 } = block;
-    // Only a read without a range notices a wrong fragment.
-    if (!isCodedClass(block.classId) && bytes > 0 && bytes <= maxSyncReadBytes) {
+    if (mayBeResident(block)) {
       // Without this wait, a long run of synchronous reads would hold up clients and the reads that need the disk.
       await new Promise<void>(afterTurn);
-      const resident = readNow(this.#source.blocks.fileRange(block, { from: 0, to: bytes, of: bytes }));
+      const resident = readResident(this.#source.blocks, block);
       if (resident !== undefined) return resident;
     }
     try {
@@ -531,13 +525,4 @@ async function* pagesOf(kv: Kv, { from, to }: KeyRange, options: CallOptions): A
     if (!more || last === undefined) return;
     start = successor(last.key);
   }
-}
-
-/** Returns the verified bytes of a whole block, unless they are damaged or have left the page cache. */
-function readNow(block: FilePiece | undefined): Uint8Array | undefined {
-  if (block === undefined) return undefined;
-  const bytes = new Uint8Array(new ArrayBuffer(block.span.bytes));
-  const fault = readChunks(present(block.chunks, 'the checksums of a block'), 0, bytes);
-  block.release({ end: fault === undefined ? bytes.byteLength : 0, fault });
-  return fault === undefined ? bytes : undefined;
 }

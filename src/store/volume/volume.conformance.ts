@@ -10,6 +10,7 @@ import { afterTurn, systemClock } from '../../base/clock.ts';
 import { pick, seededRandom } from '../../base/random.ts';
 import { comparingDuplicates } from './compare-duplicates.ts';
 import { DeleteGate, type DeleteToken } from './delete-gate.ts';
+import { hasCopies } from './has-copies.ts';
 import { readBlockRange, readSealed, readWholeBlock } from './read-block.ts';
 import { chunkBytes, findDamage, type SealedBlock, sealAt, sealBlock, storedBytesOf } from './stored-form.ts';
 import type { Volume } from './volume.ts';
@@ -130,6 +131,14 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
         await volume.put(block);
         await expectWhole(block);
       }
+    });
+
+    test('says which of many copies it has', async () => {
+      const [kept, deleted, missing] = [blockOf(1), blockOf(2), blockOf(3)];
+      for (const block of [kept, deleted]) await volume.put(block);
+      await deleteBlock(volume, deleted.address);
+      const addresses = [missing, kept, deleted].map(({ address }) => address);
+      expect(await hasCopies(volume, addresses, {})).toEqual([false, true, false]);
     });
 
     test('reports missing blocks', async () => {

@@ -17,8 +17,8 @@ import { newId, type VolumeId } from '../../../base/ids.ts';
 import { mountOf, readMounts } from '../../../base/mounts.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { hourMs } from '../../../base/units.ts';
-import type { Volume } from '../../volume/volume.ts';
 import { hasCopies } from '../../volume/has-copies.ts';
+import type { Volume } from '../../volume/volume.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
 
 /** The options of a driver that belong to one run of the store. */

@@ -184,8 +184,9 @@ export class FileVolume implements Volume, PageCache {
   async hasCopies(addresses: readonly BlockAddress[], options: CallOptions): Promise<readonly boolean[]> {
     this.#admit(options);
     const answers: boolean[] = [];
-    for (const address of addresses) answers.push(this.has(address) && (await this.stat(address, options)) !== undefined);
-    if (answers.includes(false)) await this.#parts.guard.check(this.#parts.disk, options);
+    for (const address of addresses)
+      answers.push(this.has(address) && (await this.stat(address, options)) !== undefined);
+    if (answers.includes(false)) await this.#parts.guard.checkQuickly(this.#parts.disk, options);
     return answers;
   }
 

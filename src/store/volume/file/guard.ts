@@ -56,6 +56,11 @@ export class VolumeGuard {
     if (entry?.identity !== this.#identity) throw volumeGone(disk.root);
   }
 
+  /** Works like `check`, but asks no thread if the kernel can answer from its caches. */
+  async checkQuickly(disk: Disk, options?: CallOptions): Promise<void> {
+    if (disk.cachedIdentity?.(identityPath) !== this.#identity) await this.check(disk, options);
+  }
+
   /** Whether the segment's path still leads to the opened file, with at least `minBytes`. If not, `check` runs too. */
   async leadsTo(segment: number, disk: Disk, options?: CallOptions, minBytes = 0): Promise<boolean> {
     const opened = this.#segments.get(segment);
