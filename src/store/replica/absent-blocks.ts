@@ -39,7 +39,7 @@ export async function findAbsent(
     for (let from = 0; from < addresses.length; from += maxCopiesPerCall) {
       const some = addresses.slice(from, from + maxCopiesPerCall);
       const answers = volume && (await hasCopies(volume, some, { signal: limit.signal }).catch(throwIfBug));
-      for (const [at, { name }] of some.entries()) if (!answers || answers[at] !== false) absent.delete(name);
+      for (const [at, { name }] of some.entries()) if (answers?.[at] !== false) absent.delete(name);
     }
   };
   await Promise.all([...questions].map(ask));

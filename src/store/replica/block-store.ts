@@ -54,8 +54,11 @@ export type BlockLocation = {
   readonly bytes?: number | undefined;
 };
 
-/** With `onlyVerified`, the result is a direct range that needs no verification, or undefined. */
-export type FileRangeOptions = PieceOptions & { readonly onlyVerified?: boolean };
+/**
+ * With `onlyVerified`, the result is a direct range that needs no verification, or undefined. With `skipsTiers`, the
+ * metrics do not count it as a client's read.
+ */
+export type FileRangeOptions = PieceOptions & { readonly onlyVerified?: boolean; readonly skipsTiers?: boolean };
 
 /** With `mayHoldMemory`, the caller accepts fragments in memory, if they take no more of it than the range would. */
 export type LoadOptions = CallOptions & PieceOptions & { readonly mayHoldMemory?: boolean };

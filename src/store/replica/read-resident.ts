@@ -18,7 +18,9 @@ export function mayBeResident({ classId, bytes = 0 }: BlockLocation): boolean {
  */
 export function readResident(blocks: Pick<BlockStore, 'fileRange'>, block: BlockLocation): Uint8Array | undefined {
   const { bytes: to = 0 } = block;
-  const piece = mayBeResident(block) ? blocks.fileRange(block, { from: 0, to, of: to }) : undefined;
+  const piece = mayBeResident(block)
+    ? blocks.fileRange(block, { from: 0, to, of: to }, { skipsTiers: true })
+    : undefined;
   if (piece === undefined) return undefined;
   const bytes = new Uint8Array(new ArrayBuffer(piece.span.bytes));
   const fault = readChunks(present(piece.chunks, 'the checksums of a block'), 0, bytes);

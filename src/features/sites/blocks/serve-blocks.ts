@@ -8,6 +8,7 @@ import { isCodedClass } from '../../../base/erasure-code.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { BlockStore } from '../../../store/replica/block-store.ts';
+import { readResident } from '../../../store/replica/read-resident.ts';
 import { type BlockMethod, decodeMessage, type Peer } from '../peers.ts';
 import { type BaseRange, readBlocks, type WantedBlock } from '../protocol/messages.ts';
 import {
@@ -128,6 +129,8 @@ async function readPiece(
     if (from >= bytes) return { size: bytes, body: unavailable.body };
     if (encode !== undefined) return { size: differenceSize, body: await readUnits(blocks, block, encode, reading) };
     const range = { from, to: Math.min(bytes, from + maxBytes), of: bytes };
+    const resident = range.to - range.from === bytes ? readResident(blocks, { name, classId, bytes }) : undefined;
+    if (resident !== undefined) return { size: bytes, body: resident };
     // Only a read without a range finds a wrong fragment, leaves it out, and queues it for repair. Without memory, that
     // is left to the caller's next attempt.
     const isChecked = block.isSuspect === true && isCodedClass(classId);

@@ -44,8 +44,20 @@ export class ContentFetcher {
     return new WriteSession(this.#run.parts.context, { classId: this.classId, quorum: this.#run.bucket.writeQuorum });
   }
 
-  /** Stores one block of a small version. The block is protected until the session ends. */
-  store(session: WriteSession, version: VersionRecord, block: Block, { isAbsent = false } = {}): Promise<void> {
+  /**
+   * Begins to store the blocks of small versions, which are protected until the session ends. It passes each running
+   * task to `track`, which throws to end the work early. A volume's claim to have a block is verified by reading it.
+   */
+  async store(session: WriteSession, versions: readonly VersionRecord[], track: (task: Promise<void>) => void) {
+    const uses = versions.flatMap((version) => version.blocks.map((block) => ({ version, block })));
+    const byName = new Map(uses.map((use) => [use.block.name, use]));
+    if (byName.size === 0) return;
+    const { blocks } = this.#run.parts.context;
+    const absent = await blocks.findAbsent([...byName.keys()], { ...this.#call, classId: this.classId });
+    for (const [name, { version, block }] of byName) track(this.#storeBlock(session, version, block, absent.has(name)));
+  }
+
+  #storeBlock(session: WriteSession, version: VersionRecord, block: Block, isAbsent: boolean): Promise<void> {
     const { signal } = this.#call;
     const fetch = ({ name, bytes }: Block) =>
       this.#downloader.download({ name, bytes, classId: version.classId }, { signal, isSmall: true });

@@ -179,8 +179,7 @@ class Pipeline {
     const session = this.#fetcher.newSession();
     unit.session = session;
     unit.resources.defer(session.end);
-    for (const version of small)
-      for (const block of version.blocks) track(this.#fetcher.store(session, version, block));
+    await this.#fetcher.store(session, small, track);
   }
 
   /** Waits for the earlier units if one brings the version's likely base. Nothing that they need is held meanwhile. */

@@ -85,7 +85,8 @@ export class CachedBlocks extends ReplicatedBlocks {
 
   override fileRange(...args: Parameters<ReplicatedBlocks['fileRange']>): ReturnType<ReplicatedBlocks['fileRange']> {
     const fileRange = super.fileRange(...args);
-    if (fileRange !== undefined) this.#countRead('volumes', fileRange.span.bytes, args[0].bucket);
+    if (fileRange !== undefined && args[2]?.skipsTiers !== true)
+      this.#countRead('volumes', fileRange.span.bytes, args[0].bucket);
     return fileRange;
   }
 
