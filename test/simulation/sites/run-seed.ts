@@ -15,7 +15,7 @@ import { Tally } from '../tally.ts';
 import { areInSync, checkAssurances, checkBlocks, countBlocks, countRecords, linksOf } from './checks.ts';
 import { Faults, replicateTo } from './faults.ts';
 import type { Running, SimSite } from './site.ts';
-import { randomRequest } from './workload.ts';
+import { randomRequest, writeLarge } from './workload.ts';
 import { bucket, World } from './world.ts';
 
 export const severalSites: Simulation = {
@@ -34,8 +34,9 @@ export async function runSeed({ seed, trace }: Parameters<Simulation['runSeed']>
     keepTombstonesMs: seed % 4 < 2 ? 0 : 86_400_000,
     undoWindowMs: 60_000,
   };
-  const world = new World({ seed, trace, limits, nodes: seed % 5 === 0 ? 2 : 1 });
-  const story = new Story(world, { hasStandby: seed % 7 < 3 });
+  const nodes = [2, 3, 3][seed % 5] ?? 1;
+  const world = new World({ seed, trace, limits, nodes });
+  const story = new Story(world, { hasStandby: seed % 7 < 3, hasCarriers: nodes > 2 });
   story.faults.mayDiverge = limits.maxLogChanges < 1_000 && limits.keepTombstonesMs === 0;
   await world.run(() => story.tell());
   return story.tally;
@@ -46,10 +47,12 @@ class Story {
   readonly faults: Faults;
   readonly #world: World;
   readonly #hasStandby: boolean;
+  readonly #hasCarriers: boolean;
   #isWriting = true;
   #isOver = false;
 
-  constructor(world: World, { hasStandby }: { readonly hasStandby: boolean }) {
+  constructor(world: World, { hasStandby, hasCarriers }: Record<'hasStandby' | 'hasCarriers', boolean>) {
+    this.#hasCarriers = hasCarriers;
     this.#hasStandby = hasStandby;
     this.#world = world;
     this.faults = new Faults(world);
@@ -68,6 +71,7 @@ class Story {
         () => this.#isWriting,
       ),
     );
+    if (this.#hasCarriers) clients.push(...this.#troubleCarriers());
     const others = [...world.sites.values()].flatMap((site) => [
       this.#repeat(site, 9_000, (running) => this.#collect(running)),
       this.#repeat(site, 1_000, () => this.#check(site)),
@@ -96,6 +100,31 @@ class Story {
     await this.#expireEarlyParts();
   }
 
+  /** A further client writes large versions, and all sites lose nodes, in addition to the other faults. */
+  #troubleCarriers(): Promise<void>[] {
+    const world = this.#world;
+    // A task must last long enough for a loss to strike it.
+    world.network.bytesPerSecond = 4_000;
+    const isWriting = () => this.#isWriting;
+    const write = async ({ store, nodes }: Running) => {
+      await writeLarge(pick(world.random, nodes).guard(store), world);
+      this.tally.operated('large write');
+    };
+    const loseNode = async ({ cluster }: Running) => {
+      this.tally.happened('lost node', '');
+      await cluster.loseNode();
+    };
+    const losses = [...world.sites.values()].map((site) => this.#repeat(site, 6_000, loseNode, isWriting));
+    return [this.#repeat(world.home, 3_000, write, isWriting), ...losses];
+  }
+
+  #checkCarriers(): void {
+    for (const { name, clusterCounts } of this.#world.replicas) {
+      if (clusterCounts.carriedBytes === 0) throw new Error(`only the coordinator of site ${name} has carried blocks`);
+      this.tally.happened('calls between nodes that were cut off', '', clusterCounts.cutCalls);
+    }
+  }
+
   /** Replicas keep the data of writes that never ended for a day. They are down meanwhile, which takes no time. */
   async #expireEarlyParts(): Promise<void> {
     const world = this.#world;
@@ -119,6 +148,7 @@ class Story {
     await replicateTo(world, world.replicas);
     await world.until('all sites are equal', () => areInSync(world));
     for (const site of world.sites.values()) await checkBlocks(world, site);
+    if (this.#hasCarriers) this.#checkCarriers();
     await this.#checkQuota(world.site('b'));
     for (const version of history.stateOf(home).versions)
       await world.inSite(home, ({ store }) => store.delete(bucket, version.key, { versionId: versionIdOf(version) }));

@@ -28,12 +28,16 @@ import { sealNamed } from '../../../src/store/volume/stored-form.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../support/memory-storage.ts';
 import { countingReads, type ReadCost } from '../../support/read-counter.ts';
 import { type SimClock, SimTime } from '../../support/sim-clock.ts';
+import { type ClusterCounts, SimCluster } from './cluster.ts';
 
 export type Surroundings = {
   readonly time: SimTime;
   readonly random: Random;
   readonly limits: Partial<ReplicationLimits>;
-  /** How many nodes of each site run the jobs of replication. They all believe that they are the coordinator. */
+  /**
+   * The number of nodes in each site. They share the catalog and the volumes, and crash together. Two nodes both run the
+   * jobs of the coordinator, as during a change of coordinators. Of more nodes, only one does.
+   */
   readonly nodes: number;
   readonly peersOf: (site: SimSite) => Peers;
   readonly groupOf: (site: SimSite) => GroupView | undefined;
@@ -51,6 +55,7 @@ export type Running = {
   readonly context: ObjectContext;
   readonly store: ObjectStore;
   readonly nodes: readonly Replication[];
+  readonly cluster: SimCluster;
   /** The methods that the site serves besides those of its nodes. */
   readonly methods: readonly PeerMethod[];
   readonly startedMs: number;
@@ -86,6 +91,7 @@ export class SimSite {
   tiers: readonly CacheTier[] = [];
   /** Serves the requests that other sites forward. Set this before the first start. */
   serveForwarded: Forward | undefined;
+  readonly clusterCounts: ClusterCounts = { carriedBytes: 0, cutCalls: 0 };
   readonly #around: Surroundings;
 
   constructor(around: Surroundings, name: string, number: number) {
@@ -126,8 +132,12 @@ export class SimSite {
       : new Stamps(systemClock, 0, this.nodeNumber);
     const context: ObjectContext = { ...storage.context, stamps, random: seededRandom(random.integer(2 ** 31)) };
     const log = createLog({ level: 'info', clock, write: (line) => onLog(this, line) });
-    const nodes = Array.from({ length: this.#around.nodes }, () =>
-      startReplication({
+    const size = this.#around.nodes;
+    const cluster = new SimCluster(size, { clock, random, counts: this.clusterCounts });
+    const nodes = cluster.views().map((view) => {
+      const isCoordinator = () => size <= 2 || view.name === cluster.coordinator;
+      return startReplication({
+        cluster: size === 1 ? undefined : view,
         context,
         limits,
         arbiter: this.arbiter,
@@ -138,23 +148,23 @@ export class SimSite {
         differences: new DifferenceSender('off', context.clock),
         memoryBytes: 2 ** 29,
         readGroup: async () => groupOf(this),
-        isCoordinator: () => true,
+        isCoordinator,
         isSpaceNeeded: () => this.isSpaceNeeded,
         wallMs,
         log,
         runner: new JobRunner({
           clock: context.clock,
           log,
-          facts: { isCoordinator: () => true, isCatalogOld: () => false },
+          facts: { isCoordinator, isCatalogOld: () => false },
         }),
-      }),
-    );
+      });
+    });
     const store = createObjectStore(context);
     const startedMs = time.nowMs;
     const crashed = new AbortController();
     setMaxListeners(0, crashed.signal);
     const methods = this.serveForwarded === undefined ? [] : [answerForwarded(this.serveForwarded, clock)];
-    this.running = { clock, storage, context, store, nodes, methods, startedMs, crashed, jobs, costOf };
+    this.running = { clock, storage, context, store, nodes, cluster, methods, startedMs, crashed, jobs, costOf };
     return this.running;
   }
 

@@ -35,15 +35,7 @@ const operations: Readonly<Record<string, Operation>> = {
   },
   copy: (store, key, { random }) => store.copy({ bucket, key: pick(random, keys) }, { bucket, key }),
   tag: (store, key, { random }) => store.changeObject(bucket, key, { tags: { n: String(random.integer(1000)) } }),
-  'multipart upload': async (store, key, { random }) => {
-    const upload = { bucket, key, id: await store.createUpload(bucket, key, { headers }) };
-    const parts = [];
-    for (const number of [1, 2]) {
-      const { etag } = await store.putPart(upload, number, bodyOf(randomContent(random, [1_024, 2_500])));
-      parts.push({ number, etag });
-    }
-    await store.completeUpload(upload, { parts });
-  },
+  'multipart upload': (store, key, { random }) => putInParts(store, key, () => randomContent(random, [1_024, 2_500])),
   settings: (store, _key, { random }) =>
     store.changeBucket(
       bucket,
@@ -52,6 +44,24 @@ const operations: Readonly<Record<string, Operation>> = {
         : { policy: String(random.integer(1000)) },
     ),
 };
+
+/** Writes new content of up to 40 blocks, as a PUT or in parts. That is enough to give every node a task. */
+export async function writeLarge(store: ObjectStore, { random }: World): Promise<void> {
+  const key = pick(random, ['large', 'a']);
+  const newContent = (maxBytes: number) => random.bytes(4_000 + random.integer(maxBytes - 4_000));
+  if (random.float() < 0.5) await putObject(store, key, newContent(40_000));
+  else await putInParts(store, key, () => newContent(20_000));
+}
+
+async function putInParts(store: ObjectStore, key: string, nextPart: () => Uint8Array): Promise<void> {
+  const upload = { bucket, key, id: await store.createUpload(bucket, key, { headers }) };
+  const parts = [];
+  for (const number of [1, 2]) {
+    const { etag } = await store.putPart(upload, number, bodyOf(nextPart()));
+    parts.push({ number, etag });
+  }
+  await store.completeUpload(upload, { parts });
+}
 
 export function randomRequest(world: World): {
   readonly name: string;
