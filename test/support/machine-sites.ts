@@ -28,7 +28,11 @@ export type SitePlan = {
 
 export const launchDatabase = { postgres: launchSinglePostgres, etcd: launchSingleEtcd };
 
-export type Site = NamedSite & { readonly nodes: readonly [SiteNode, ...SiteNode[]] };
+export type Site = NamedSite & {
+  readonly nodes: readonly [SiteNode, ...SiteNode[]];
+  /** The URL of the catalog, unless that is SQLite. */
+  readonly catalog?: string | undefined;
+};
 
 const key = { accessKeyId: 'ADMIN', secretAccessKey: 'secret-of-the-group' };
 
@@ -120,7 +124,7 @@ export async function startSite(network: SiteNetwork, plan: SitePlan): Promise<S
   }
   await Promise.all(nodes.map((node) => node.start()));
   const [first, ...others] = nodes as [SiteNode, ...SiteNode[]];
-  return { name, dir: first.dir, nodes: [first, ...others] };
+  return { name, dir: first.dir, nodes: [first, ...others], catalog };
 }
 
 /** Starts an edge, or with `--member-listen` a member of a fleet. Its client has the root key. */

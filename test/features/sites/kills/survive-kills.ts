@@ -70,9 +70,11 @@ async function killUnderLoad(group: Group, kills: number): Promise<AuditCounts> 
   using auditing = new DisposableStack();
   const auditors = replicas.map((replica) => auditing.use(new Auditor({ home, replica }, writers, ownRandom())));
   const violations = () => [...writers.refusals, ...auditors.flatMap((auditor) => auditor.violations)].slice(0, 10);
+  const carriers = new Set<SiteNode>();
   for (const [round, victims] of planKills(group, kills).entries()) {
     const goal = writers.acknowledged.length + 10 + random.integer(40);
     await expect.poll(() => writers.acknowledged.length, { ...patiently, interval: 20 }).toBeGreaterThan(goal);
+    for (const carrier of await findCarriers(group)) carriers.add(carrier);
     const isHit = ({ replica }: Auditor) => replica.nodes.some((node) => victims.includes(node));
     const auditor = auditors.find(isHit) ?? pick(random, auditors);
     const names = victims.map(({ machine }) => machine.name).join(' and ');
@@ -89,9 +91,26 @@ async function killUnderLoad(group: Group, kills: number): Promise<AuditCounts> 
     await expectEqualSites(group, writers);
   });
   expect(violations()).toEqual([]);
+  for (const carrier of await findCarriers(group)) carriers.add(carrier);
+  if (replicas.some(({ nodes }) => nodes.length > 1))
+    expect(carriers.size, 'the nodes that have carried blocks without being the coordinator').toBeGreaterThan(0);
   const [first, second] = auditors.map(({ counts }) => counts) as [AuditCounts, AuditCounts];
   const names = Object.keys(first) as (keyof AuditCounts)[];
   return Object.fromEntries(names.map((name) => [name, first[name] + second[name]])) as AuditCounts;
+}
+
+/**
+ * Returns the nodes of the replicas that have received blocks since their start, and that are not the coordinator. They
+ * have not been the coordinator in that time either, because a node loses that role here only when it is killed.
+ */
+async function findCarriers({ home, replicas }: Group): Promise<SiteNode[]> {
+  const carriers: SiteNode[] = [];
+  for (const node of replicas.flatMap(({ nodes }) => nodes)) {
+    const { nodes = [], receivedBytes } = await node.admin.status();
+    const coordinator = nodes.find(({ isCoordinator }) => isCoordinator)?.name ?? node.machine.name;
+    if (coordinator !== node.machine.name && (receivedBytes?.[home.name] ?? 0) > 0) carriers.push(node);
+  }
+  return carriers;
 }
 
 /** Returns the victims of each round: one or two processes. All are killed once before any is killed again. */

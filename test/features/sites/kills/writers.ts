@@ -24,6 +24,7 @@ export type Change = {
 };
 
 const keysPerWriter = 8;
+const partBytes = 5 * MiB;
 const maxPauseMs = 200;
 const retryMs = 200;
 
@@ -78,12 +79,14 @@ export class Writers {
     };
     if (changes.at(-1)?.content !== undefined && random.float() < 0.3)
       return { change: record(), send: (client) => client.delete(bucket, key) };
-    const maxBytes = random.float() < 0.05 ? 3 * MiB : pick(random, [KiB, 16 * KiB, 200 * KiB]);
-    const content = { seed: random.integer(2 ** 32), bytes: random.integer(maxBytes) };
+    const isLarge = random.float() < 0.08;
+    const bytes = isLarge ? MiB + random.integer(6 * MiB) : random.integer(pick(random, [KiB, 16 * KiB, 200 * KiB]));
+    const content = { seed: random.integer(2 ** 32), bytes };
     while (changes.some((earlier) => earlier.content?.bytes === content.bytes)) content.bytes++;
-    const [body, isMultipart] = [bytesOf(content), random.float() < 0.1];
+    const [body, isMultipart] = [bytesOf(content), random.float() < (isLarge ? 0.5 : 0.1)];
+    const parts = body.length > partBytes ? [body.subarray(0, partBytes), body.subarray(partBytes)] : [body];
     const send = (client: S3Client) =>
-      isMultipart ? client.putParts(bucket, key, [body]) : client.put(bucket, key, body);
+      isMultipart ? client.putParts(bucket, key, parts) : client.put(bucket, key, body);
     return { change: record(content), send };
   }
 
