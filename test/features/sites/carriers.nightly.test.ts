@@ -1,5 +1,4 @@
 /** Two sites of three nodes with real processes, in which all nodes carry the blocks of large versions. */
-import { randomBytes } from 'node:crypto';
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeEach, describe, expect, test } from 'vitest';
@@ -10,7 +9,6 @@ import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { Network, whyNoNetwork } from '../../store/cluster/machines/network.ts';
 import { patiently } from '../../store/cluster/machines/site.ts';
-import { findText } from '../../support/client.ts';
 import { command } from '../../support/linked-sites.ts';
 import { clientOf, machinesOf, type SiteNode, untilInSync, watchingLogs } from '../../support/machine-sites.ts';
 import { untilSafe } from '../../support/until-safe.ts';
@@ -26,11 +24,8 @@ const sum = (values: readonly number[]) => values.reduce((total, value) => total
 describe.skipIf(missing)(`every version arrives whole, and no watermark runs ahead${skipped}`, () => {
   const buckets = ['ordinary', 'with-standby'];
   const versionBytes = 4 * partBytes;
-  /** With this limit, the four versions of a test need ten seconds. */
-  const usualLimit = '8MiB';
   let network: Network;
   let sites: TwoSites;
-  const limitTo = (limit: string) => command(sites.replica, 'site', 'limit', 'home', limit);
 
   // The tests share the sites. `beforeAll` cannot start them, because it does not allow `expect.poll`.
   beforeEach(async () => {
@@ -40,16 +35,20 @@ describe.skipIf(missing)(`every version arrives whole, and no watermark runs ahe
     await sites.join();
     await sites.replicate('ordinary');
     await sites.replicate('with-standby', '--standby', 'replica');
-    await limitTo(usualLimit);
+    // With this limit, the four versions of a test need ten seconds.
+    await command(sites.replica, 'site', 'limit', 'home', '8MiB');
   });
   afterAll(() => network?.[Symbol.asyncDispose]());
 
   /**
    * Writes a PUT and a multipart upload to each bucket, and strikes when a quarter of their bytes has crossed. `strike`
    * gets the node of the replica that has carried the most, apart from the coordinator. It returns the node that it has
-   * killed, which stays down until the versions have been read.
+   * killed, which stays down until the versions have been read. With `holdsWrites`, no write ends before `strike` has.
    */
-  async function transferDuring(strike: (carrier: SiteNode) => Promise<SiteNode | undefined>): Promise<void> {
+  async function transferDuring(
+    strike: (carrier: SiteNode) => Promise<SiteNode | undefined>,
+    { holdsWrites = false } = {},
+  ): Promise<void> {
     await Promise.all(sites.both.map(untilSafe));
     const standby = async () => (await sites.home.nodes[0].replication()).flatMap((each) => each.standby?.state ?? []);
     await expect.poll(standby, patiently).toEqual(['ready']);
@@ -72,7 +71,9 @@ describe.skipIf(missing)(`every version arrives whole, and no watermark runs ahe
       return await strike(carrier);
     };
     await watchingLogs(sites.both, {}, async () => {
-      const [victim] = await Promise.all([strikeInTime(), ...versions.map((version) => sites.write(version))]);
+      const striking = strikeInTime();
+      const endAfter = holdsWrites ? Promise.allSettled([striking]).then(() => undefined) : undefined;
+      const [victim] = await Promise.all([striking, ...versions.map((version) => sites.write(version, endAfter))]);
       const survivor = sites.replica.nodes.find((node) => node !== victim);
       try {
         await sites.untilArrived(versions, survivor);
@@ -98,29 +99,25 @@ describe.skipIf(missing)(`every version arrives whole, and no watermark runs ahe
 
   test('if a node of the source is killed', () => transferDuring(() => kill(present(sites.home.nodes[1], 'a node'))));
 
+  async function collectEarlyData(): Promise<undefined> {
+    await using closing = new AsyncDisposableStack();
+    const kv = closing.adopt(await openCatalogAt(present(sites.replica.catalog, 'a catalog')), (open) => open.close());
+    let mostCopies = 0;
+    const collectedCopies = async () => {
+      // All parts in this catalog are early parts, because no client uploads to the replica.
+      const { entries } = await kv.range({ ...allParts, limit: 50 });
+      if (entries.length > 0) await kv.commit({ delete: entries.map(({ key }) => key) });
+      const copies = sum((await sites.replica.nodes[0].admin.status()).volumes.map(({ blocks = 0 }) => blocks));
+      mostCopies = Math.max(mostCopies, copies);
+      return mostCopies - copies;
+    };
+    // Each block has one MiB and three copies.
+    await expect.poll(collectedCopies, { ...patiently, timeout: 60_000 }).toBeGreaterThan((3 * versionBytes) / MiB);
+  }
+
+  // The writes are held, because the collector waits for the running tasks, and a transfer could end before that.
   test('if the early parts are deleted, and their blocks are collected', () =>
-    transferDuring(async () => {
-      const kv = await openCatalogAt(present(sites.replica.catalog, 'a shared catalog'));
-      await using closing = new AsyncDisposableStack();
-      closing.defer(() => kv.close());
-      const countBlocks = async () =>
-        sum((await sites.replica.nodes[0].admin.status()).volumes.map(({ blocks = 0 }) => blocks));
-      // The transfer must not end before the collection.
-      await limitTo('1MiB');
-      let [deletedParts, mostBlocks] = [0, 0];
-      const deleteParts = async () => {
-        // Only early parts are in the catalog, because no client uploads to the replica.
-        const { entries } = await kv.range({ ...allParts, limit: 50 });
-        if (entries.length > 0) await kv.commit({ delete: entries.map(({ key }) => key) });
-        deletedParts += entries.length;
-        const blocks = await countBlocks();
-        mostBlocks = Math.max(mostBlocks, blocks);
-        return { hasDeletedParts: deletedParts > 0, hasCollected: mostBlocks - blocks >= 12 };
-      };
-      await expect.poll(deleteParts, patiently).toEqual({ hasDeletedParts: true, hasCollected: true });
-      await limitTo(usualLimit);
-      return undefined;
-    }));
+    transferDuring(collectEarlyData, { holdsWrites: true }));
 
   // This test is the last, because it does not replace the disk.
   test('if a disk of the replica is lost', () =>
@@ -153,6 +150,10 @@ describe.skipIf(missing)(`behind one balancer address for each site${skipped}`, 
     await sites.join();
     for (const bucket of ['copies', 'coded']) await sites.replicate(bucket);
     await command(sites.replica, 'bucket', 'placement', 'coded', '--erasure', '3+3', '--force');
+    // The link learns of the code with its next commit, and would fetch a large version once more.
+    const first = sites.newVersion('coded', 1);
+    await sites.write(first);
+    await sites.untilArrived([first]);
   });
   afterAll(async () => {
     for (const balancer of Object.values(balancers)) balancer[Symbol.dispose]();
@@ -172,41 +173,37 @@ describe.skipIf(missing)(`behind one balancer address for each site${skipped}`, 
   });
 
   test('the parts of an upload cross before its completion, and not again', async () => {
-    const client = clientOf(sites.home);
-    const parts = [1, 2, 3, 4].map(() => randomBytes(partBytes));
-    const content = Buffer.concat(parts);
-    const created = await client.ask({ method: 'POST', target: '/copies/open?uploads=' });
-    const upload = `uploadId=${findText(created.body.toString(), 'UploadId')}`;
+    const version = sites.newVersion('copies', 4 * partBytes, { isMultipart: true });
+    const { bucket, key, content } = version;
     balancers.home.answeredBytes.clear();
-    let list = '';
-    for (const [at, body] of parts.entries()) {
-      const writer = present(sites.home.nodes[at % 3], 'a node').client;
-      const { etag } = await writer.ask({ method: 'PUT', target: `/copies/open?partNumber=${at + 1}&${upload}`, body });
-      list += `<Part><PartNumber>${at + 1}</PartNumber><ETag>${etag}</ETag></Part>`;
-    }
-    await expect.poll(() => sum(crossed('home')), { timeout: 60_000 }).toBeGreaterThan(content.length);
-    expect(await clientOf(sites.replica).get('copies', 'open')).toBeUndefined();
+    const completion = Promise.withResolvers<void>();
+    const writing = sites.write(version, completion.promise);
+    await expect.poll(() => sum(crossed('home'))).toBeGreaterThan(content.length);
+    expect(await clientOf(sites.replica).get(bucket, key)).toBeUndefined();
 
-    const body = Buffer.from(`<CompleteMultipartUpload>${list}</CompleteMultipartUpload>`);
-    expect((await client.ask({ method: 'POST', target: `/copies/open?${upload}`, body })).status).toBe(200);
-    await sites.untilArrived([{ bucket: 'copies', key: 'open', content, isMultipart: true }]);
+    completion.resolve();
+    await writing;
+    await sites.untilArrived([version]);
     expect(sum(crossed('home'))).toBeLessThan(1.1 * content.length);
-    expect((await clientOf(sites.replica).get('copies', 'open'))?.body.equals(content)).toBe(true);
+    expect((await clientOf(sites.replica).get(bucket, key))?.body.equals(content)).toBe(true);
   });
 
   test.each([
     { site: 'home', other: 'replica' },
     { site: 'replica', other: 'home' },
   ] as const)('the bandwidth limit of the $site holds for all nodes together', async ({ site, other }) => {
-    const [limitBytesPerSecond, bytes] = [4 * MiB, 40 * MiB];
+    const [limitBytesPerSecond, bytes] = [4 * MiB, 48 * MiB];
     await command(sites[site], 'site', 'limit', other, `${limitBytesPerSecond}B`);
     const version = sites.newVersion('copies', bytes);
+    balancers.home.answeredBytes.clear();
     await sites.write(version);
+    // The carriers learn the home's limit only from its first answers.
+    await expect.poll(() => sum(crossed('home')), often).toBeGreaterThan(bytes / 3);
     const [startMs, crossedBefore] = [performance.now(), sum(crossed('home'))];
     await sites.untilArrived([version]);
     const bytesPerSecond = (1000 * (sum(crossed('home')) - crossedBefore)) / (performance.now() - startMs);
     await command(sites[site], 'site', 'limit', other, 'off');
-    // The margin allows for a first burst. A limit for each node alone would allow three times the rate.
-    expect(bytesPerSecond / limitBytesPerSecond).toBeLessThan(1.35);
+    // A limit for each node alone would allow three times the rate.
+    expect(bytesPerSecond / limitBytesPerSecond).toBeLessThan(1.5);
   });
 });

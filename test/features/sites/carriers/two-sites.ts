@@ -3,8 +3,9 @@ import { randomBytes } from 'node:crypto';
 import { expect } from 'vitest';
 import { present } from '../../../../src/base/assert.ts';
 import { MiB } from '../../../../src/base/units.ts';
-import type { Network } from '../../../store/cluster/machines/network.ts';
+import type { SiteNetwork } from '../../../store/cluster/machines/network.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
+import { type Ask, findText } from '../../../support/client.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
 import {
   clientOf,
@@ -30,17 +31,17 @@ export const partBytes = 5 * MiB;
 export class TwoSites {
   readonly home: Site;
   readonly replica: Site;
-  readonly #network: Network;
+  readonly #network: SiteNetwork;
   #versions = 0;
 
-  private constructor(network: Network, home: Site, replica: Site) {
+  private constructor(network: SiteNetwork, home: Site, replica: Site) {
     this.#network = network;
     this.home = home;
     this.replica = replica;
   }
 
   /** The sites are named `home` and `replica`, and each node has two disks. */
-  static async start(network: Network, options: { home?: object; replica?: object } = {}): Promise<TwoSites> {
+  static async start(network: SiteNetwork, options: { home?: object; replica?: object } = {}): Promise<TwoSites> {
     const start = (name: 'home' | 'replica') =>
       startSite(network, { name, catalog: 'etcd', nodes: 3, options: { volumes: 2, threads: 1, ...options[name] } });
     const [home, replica] = await Promise.all([start('home'), start('replica')]);
@@ -68,16 +69,35 @@ export class TwoSites {
     return { bucket, key: `version-${++this.#versions}`, content: randomBytes(bytes), isMultipart };
   }
 
-  /** Writes through the first node of the home, and repeats a write that fails, as the SDKs do. */
-  async write(version: Version): Promise<void> {
+  /**
+   * Writes through the first node of the home, and repeats a write that fails, as the SDKs do. The last byte of the PUT
+   * or of the upload's completion is sent when `endAfter` resolves.
+   */
+  async write(version: Version, endAfter = Promise.resolve()): Promise<void> {
     const { bucket, key, content, isMultipart } = version;
-    const client = clientOf(this.home);
-    const parts = Array.from({ length: Math.ceil(content.length / partBytes) }, (_, at) =>
-      content.subarray(at * partBytes, (at + 1) * partBytes),
-    );
-    const attempt = () => (isMultipart ? client.putParts(bucket, key, parts) : client.put(bucket, key, content));
-    await expect.poll(attempt, patiently).toBeDefined();
+    const put = { method: 'PUT', target: `/${bucket}/${key}`, body: content };
+    const attempt = async () => {
+      const last = isMultipart ? await this.#uploadParts(version) : put;
+      const { status, body } = await clientOf(this.home).ask({ ...last, lastByteAfter: endAfter });
+      return status === 200 && !body.includes('<Error>') ? 'written' : body.toString();
+    };
+    await expect.poll(attempt, patiently).toBe('written');
     version.acknowledgedMs = Date.now();
+  }
+
+  /** Returns the request that completes the upload. It fails if one of the parts has. */
+  async #uploadParts({ bucket, key, content }: Version): Promise<Ask> {
+    const [client, path] = [clientOf(this.home), `/${bucket}/${key}`];
+    const created = await client.ask({ method: 'POST', target: `${path}?uploads=` });
+    const upload = `uploadId=${findText(created.body.toString(), 'UploadId')}`;
+    let parts = '';
+    for (let number = 1; (number - 1) * partBytes < content.length; number++) {
+      const body = content.subarray((number - 1) * partBytes, number * partBytes);
+      const { etag } = await client.ask({ method: 'PUT', target: `${path}?partNumber=${number}&${upload}`, body });
+      parts += `<Part><PartNumber>${number}</PartNumber><ETag>${etag}</ETag></Part>`;
+    }
+    const body = Buffer.from(`<CompleteMultipartUpload>${parts}</CompleteMultipartUpload>`);
+    return { method: 'POST', target: `${path}?${upload}`, body };
   }
 
   /** Returns the versions that the replica does not list. */
