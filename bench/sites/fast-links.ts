@@ -152,13 +152,13 @@ function shares({ scaled }: Setup): Promise<Row[]> {
   const batch = largeObjects(scaled(16));
   return onPair({ count: 3, volumes: 2 }, async (pair) => {
     const copies = await measureShares(pair, batch, 'copies');
-    const coded = await measureShares(pair, batch, 'coded', '--erasure', '4+2');
+    const coded = await measureShares(pair, batch, 'coded', '--erasure', '3+3');
     const row = (what: string, ours: number): Row => ({ what, ours, unit: 'share', goal: ['<=', 0.42] });
     return [
       row("the busiest of three nodes' share of the link's bytes, with copies: in the home", copies.home),
       row('with copies: in the replica', copies.replica),
-      row('with the code 4+2: in the home', coded.home),
-      row('with the code 4+2: in the replica', coded.replica),
+      row('with the code 3+3: in the home', coded.home),
+      row('with the code 3+3: in the replica', coded.replica),
     ];
   });
 }
