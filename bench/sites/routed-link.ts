@@ -3,6 +3,7 @@
  * packets between the sites are counted, limited and delayed, and not those within a site or from the clients.
  */
 import { spawn } from 'node:child_process';
+import { constants, setPriority } from 'node:os';
 import { join } from 'node:path';
 import { type Machine, run } from '../../test/store/cluster/machines/machine.ts';
 import type { Network } from '../../test/store/cluster/machines/network.ts';
@@ -57,6 +58,8 @@ async function delay(near: Network, far: Network, delayMs: number, cleanUp: Asyn
   const line = spawn(program, [device, String(delayMs)], { stdio: ['pipe', 'pipe', 'inherit'] });
   cleanUp.defer(() => void line.stdin.end());
   if ((await line.stdout[Symbol.asyncIterator]().next()).done) throw new Error('the delay line did not start');
+  // A late packet looks like congestion to TCP.
+  setPriority(line.pid as number, constants.priority.PRIORITY_HIGHEST);
   // The long queue keeps the packets that arrive while the delay line waits for a core.
   await run(['ip', 'link', 'set', device, 'up', 'txqueuelen', '30000']);
   await run(['ip', 'route', 'add', 'default', 'dev', device, 'table', table]);
