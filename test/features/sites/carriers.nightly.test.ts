@@ -112,7 +112,7 @@ describe.skipIf(missing)(`every version arrives whole, and no watermark runs ahe
       return mostCopies - copies;
     };
     // Each block has one MiB and three copies.
-    await expect.poll(collectedCopies, { ...patiently, timeout: 60_000 }).toBeGreaterThan((3 * versionBytes) / MiB);
+    await expect.poll(collectedCopies, patiently).toBeGreaterThan((3 * versionBytes) / MiB);
   }
 
   // The writes are held, because the collector waits for the running tasks, and a transfer could end before that.

@@ -64,7 +64,7 @@ export class SimCluster {
     }));
   }
 
-  /** Cuts any node off from the others, and resolves when it is back. Another node takes over if it was the coordinator. */
+  /** Cuts any node off from the others, and resolves when it is back. A lost coordinator is replaced. */
   async loseNode(): Promise<void> {
     const [clock, random] = [this.#clock, this.#random];
     const node = pick(random, this.#nodes);

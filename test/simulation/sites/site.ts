@@ -35,8 +35,8 @@ export type Surroundings = {
   readonly random: Random;
   readonly limits: Partial<ReplicationLimits>;
   /**
-   * The number of nodes in each site. They share the catalog and the volumes, and crash together. Two nodes both run the
-   * jobs of the coordinator, as during a change of coordinators. Of more nodes, only one does.
+   * The number of nodes in each site. They share the catalog and the volumes, and crash together. Two nodes both run
+   * the jobs of the coordinator, as during a change of coordinators. Of more nodes, only one does.
    */
   readonly nodes: number;
   readonly peersOf: (site: SimSite) => Peers;

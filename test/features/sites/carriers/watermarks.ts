@@ -7,7 +7,7 @@ const pauseMs = 100;
 
 export class WatermarkWatch {
   readonly violations: string[] = [];
-  /** The samples in which the replica lacked an acknowledged version, so that a later watermark would have been false. */
+  /** The samples in which the replica lacked an acknowledged version, so that a later watermark would be false. */
   samplesWhileBehind = 0;
   readonly #sites: TwoSites;
   readonly #versions: readonly Version[];
