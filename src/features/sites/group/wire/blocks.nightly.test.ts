@@ -112,7 +112,7 @@ function balance(ports: readonly number[]): Promise<string> {
 
 /** Opens a block connection that reads nothing and sends no heartbeats unless the test does. */
 async function openRaw(port: number, identity: string) {
-  const socket = connect(port, '127.0.0.1').on('error', () => undefined);
+  const socket = connect({ port, host: '127.0.0.1', noDelay: true }).on('error', () => undefined);
   onTestFinished(() => void socket.destroy());
   const bytesOf = (frame: Frame) => Buffer.concat(encodeFrame(frame));
   await new Promise((sent) => socket.write(bytesOf({ kind: frameKinds.attach, fields: ticketOf(identity) }), sent));
@@ -279,9 +279,7 @@ describe('hostile callers', () => {
   test('cannot take the connections of other edges', async () => {
     const node = await startNode();
     for (let count = 0; count < maxBlockConnections.edge; count++) await openRaw(node.port, 'e');
-    const excess = await openRaw(node.port, 'e');
-    excess.secure.resume();
-    await excess.closed;
+    await expect(callerOf([node.address], 'e').call('block', 1)).rejects.toMatchObject({ code: 'site.unreachable' });
     await callerOf([node.address], 'f').call('block', 1);
     node.callers.set('e', edge('e', { machines: 2 }));
     await callerOf([node.address], 'e').call('block', 1);
