@@ -306,7 +306,8 @@ test('a block that came early and that the replica has lost is fetched again', (
     await withReplica(sites);
     sites.network.bytesPerSecond = 1_000;
     await sites.put('large', 300_000);
-    await sites.until('blocks have arrived', () => countRecords(sites.site('b'), 'part') > 0);
+    await sites.until('blocks have arrived', () => countRecords(sites.site('b'), 'part') > 0, 600_000);
+    expect(sites.keys('b')).not.toContain('large');
     sites.site('b').crash();
     await loseBlocks(sites.site('b'));
     sites.network.bytesPerSecond = Number.POSITIVE_INFINITY;

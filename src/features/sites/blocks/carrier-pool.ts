@@ -148,6 +148,6 @@ export class CarrierPool {
   }
 }
 
-export function bytesOf(blocks: readonly { readonly bytes: number }[]): number {
+function bytesOf(blocks: readonly { readonly bytes: number }[]): number {
   return blocks.reduce((sum, { bytes }) => sum + bytes, 0);
 }

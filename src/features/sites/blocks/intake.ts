@@ -24,7 +24,8 @@ import type { ObjectContext } from '../../../store/object/context.ts';
 import type { SizedContent } from '../../../store/object/standby-transfer.ts';
 import { minVersionBytes } from './bases/candidates.ts';
 import type { Carrier, Delivery, StoredBase, Task, TaskReport, Whole } from './carrier.ts';
-import { bytesOf, type CarrierPool } from './carrier-pool.ts';
+import type { CarrierPool } from './carrier-pool.ts';
+import { minChargedBytes } from './download.ts';
 import type { Block } from './store-block.ts';
 import { Turns } from './turns.ts';
 
@@ -145,7 +146,7 @@ export class Intake {
     };
     try {
       for await (const batch of this.#batchesOf(job)) {
-        const bytes = bytesOf(batch.map(({ ref }) => ref));
+        const bytes = batch.reduce((sum, block) => sum + chargeOf(block), 0);
         const endTurn = await this.#turns.take(job.isAnnounced ? undefined : job.bucketId, bytes, job);
         if (failure !== undefined) endTurn();
         if (failure !== undefined) break;
@@ -165,7 +166,7 @@ export class Intake {
     for await (const block of walkContent(this.#context, job.content, { ...call, readNode, skipsRepeats: true })) {
       if (this.#isHere(job, block)) continue;
       if (batch.length === 0) room = this.pool.windowBytes / 2;
-      room -= block.ref.bytes;
+      room -= chargeOf(block);
       if (batch.push(block) === maxBlocksPerBatch || room <= 0) yield batch.splice(0);
     }
     if (batch.length > 0) yield batch;
@@ -220,6 +221,10 @@ export class Intake {
       return false;
     return arrival.isOpen || job.isAnnounced === true;
   }
+}
+
+function chargeOf({ ref }: PlacedRef): number {
+  return Math.max(minChargedBytes, ref.bytes);
 }
 
 function idIn({ classId }: Delivery, { name }: Block): string {
