@@ -150,11 +150,15 @@ export class Group {
    * Opens the listener, for example for an edge that was just added. Returns the addresses of the nodes that listen.
    */
   async listen(options: CallOptions): Promise<string[]> {
-    const { clock } = this.#records.parts;
     await this.#locked(() => this.#listener.open(options), options);
-    for (let waitedMs = 0; waitedMs < courtesyMs && !(await this.#listener.hasAllNodes(options)); waitedMs += pollMs)
-      await clock.sleep(pollMs, options);
+    await this.#waitForAllNodes(options);
     return this.readAddresses(options);
+  }
+
+  /** Waits a moment until the other nodes listen too, because a load balancer may lead a caller to any of them. */
+  async #waitForAllNodes(options: CallOptions): Promise<void> {
+    for (let waitedMs = 0; waitedMs < courtesyMs && !(await this.#listener.hasAllNodes(options)); waitedMs += pollMs)
+      await this.#records.parts.clock.sleep(pollMs, options);
   }
 
   readAddresses(options: CallOptions): Promise<string[]> {
@@ -218,7 +222,10 @@ export class Group {
     inviteSite: async (input, options = {}) => {
       if (input.replace === true && input.force !== true)
         await refuseReplacement(this.#departures, input.name, options);
-      return this.#locked(() => invite({ records: this.#records, listener: this.#listener }, input, options), options);
+      const parts = { records: this.#records, listener: this.#listener };
+      const invitation = await this.#locked(() => invite(parts, input, options), options);
+      await this.#waitForAllNodes(options);
+      return invitation;
     },
     joinSite: ({ invitation }, options = {}) => this.#join(invitation, options),
     listSites: (_, options = {}) => this.#requireStatus(options),
@@ -241,15 +248,14 @@ export class Group {
   async #join(text: string, options: CallOptions): Promise<JoinedGroup> {
     const records = this.#records;
     const listener = this.#listener;
-    const { account, clock } = records.parts;
+    const { account } = records.parts;
     const { key } = account.current;
     await this.#locked(async () => {
       await join({ records, listener }, parseInvitation(text), options);
       await followAccount(records.parts, (await records.require(options)).secrets, options);
     }, options);
     // The other nodes of this site listen after they have switched to the group's root key.
-    for (let waitedMs = 0; waitedMs < courtesyMs && !(await listener.hasAllNodes(options)); waitedMs += pollMs)
-      await clock.sleep(pollMs, options);
+    await this.#waitForAllNodes(options);
     await listener.publish(options);
     await this.#greetings.greetAgain(homeOf((await records.require(options)).group), options);
     await this.#waitUntilKnown(options);

@@ -27,13 +27,9 @@ export class Balancer {
     this.#server.close();
   }
 
-  /** A node listens only once it knows that its site is in a group, so a refused connection goes to the next node. */
-  #accept(caller: Socket, attempts = this.hosts.length): void {
+  #accept(caller: Socket): void {
     const host = this.hosts[this.#connections++ % this.hosts.length] ?? '';
-    const node = connect({ host, port: this.#nodePort, noDelay: true });
-    const tryNext = () => (attempts > 1 ? this.#accept(caller, attempts - 1) : caller.destroy());
-    caller.on('error', () => node.destroy());
-    node.once('error', tryNext).once('connect', () => this.#relay(caller, node.off('error', tryNext), host));
+    this.#relay(caller, connect({ host, port: this.#nodePort, noDelay: true }), host);
   }
 
   #relay(caller: Socket, node: Socket, host: string): void {
