@@ -12,12 +12,17 @@ import { dataThreads, installMinio, type Pair, type PairShape, type StartPair, s
 import type { Batch } from './uploads.ts';
 import { largeBytes, smallBytes } from './workloads.ts';
 
-type Setup = {
+type Options = {
+  /** The folder of another version of Copyset. */
+  readonly baseline?: string | undefined;
+  /** The congestion control of TCP with which the window is measured. */
+  readonly congestion: string;
+};
+
+type Setup = Options & {
   /** Turns a number of objects, blocks or round trips into that for this run. */
   readonly scaled: (count: number) => number;
   readonly startMinio: StartPair | undefined;
-  /** The folder of another version of Copyset. */
-  readonly baseline: string | undefined;
 };
 
 type Row = {
@@ -52,13 +57,13 @@ export const fastLinkParts: Readonly<Record<string, (setup: Setup) => Promise<re
 };
 
 /** Returns paragraphs of Markdown. The process leaves the real network for good. */
-export async function measureFastLinks(ids: readonly string[], scale: number, baseline?: string): Promise<string[]> {
+export async function measureFastLinks(ids: readonly string[], scale: number, options: Options): Promise<string[]> {
   const missing =
     whyNoNetwork() ?? etcdMembers.whyMissing() ?? installIfPossible('cc', 'gcc') ?? installIfPossible('curl', 'curl');
   if (missing !== undefined) return [`Skipped ${ids.join()}: ${missing}`];
   const minio = await installMinio();
   const scaled = (count: number) => Math.ceil(count * scale);
-  const setup = { scaled, baseline, startMinio: 'missing' in minio ? undefined : minio.start };
+  const setup = { ...options, scaled, startMinio: 'missing' in minio ? undefined : minio.start };
   const cells: string[][] = [];
   for (const [id, measure] of Object.entries(fastLinkParts).filter(([each]) => ids.includes(each))) {
     console.error(`Measuring ${id}`);
@@ -179,11 +184,11 @@ async function throughput({ scaled }: Setup): Promise<Row[]> {
 }
 
 /** The round trip is so long that the windows limit the rate, and not two cores. */
-async function window({ scaled }: Setup): Promise<Row[]> {
+async function window({ scaled, congestion }: Setup): Promise<Row[]> {
   const roundTripMs = 800;
-  const shape = { count: 1, roundTripMs, flags: ['--memory-bytes', '2GiB'] };
-  const bytesPerSecond = await onPair(shape, (pair) => measureSteadyRate(pair, scaled(54) * roundTripMs));
-  const what = 'data in each round trip, from one server to another';
+  const shape = { count: 1, roundTripMs, congestion, flags: ['--memory-bytes', '2GiB'] };
+  const bytesPerSecond = await onPair(shape, (pair) => measureSteadyRate(pair, scaled(105) * roundTripMs));
+  const what = `data in each round trip, from one server to another, with ${congestion.toUpperCase()}`;
   return [{ what, ours: (bytesPerSecond * roundTripMs) / 1000, unit: 'bytes', goal: ['>=', 48 * MiB] }];
 }
 

@@ -5,6 +5,7 @@
  * The goals for fast links come first, and need root. Their names are save, server, parts, nodes, shares, throughput,
  * window, fleet and small, or fast for all of them. `--scale` multiplies their amounts of data. The
  * fleet is compared with that of `--baseline`, which is a clone of another version after `npm ci`.
+ * `--congestion bbr` measures the window with BBR instead of CUBIC.
  *
  * The others use a slow link of `--mbits`. Their names are copyset, minio, rclone, steps, failover and edge.
  */
@@ -36,6 +37,7 @@ const { values } = parseArgs({
     only: { type: 'string', default: parts.join() },
     scale: { type: 'string' },
     baseline: { type: 'string' },
+    congestion: { type: 'string', default: 'cubic' },
     mbits: { type: 'string', default: '200' },
   },
 });
@@ -207,7 +209,7 @@ const unknown = only.find((id) => !parts.includes(id));
 if (unknown !== undefined) throw new Error(`--only takes some of ${parts.join()}, not ${unknown}`);
 const fast = only.filter((id) => fastParts.includes(id));
 if (fast.length === only.length) {
-  await report('fast-links', () => measureFastLinks(fast, scale, values.baseline));
+  await report('fast-links', () => measureFastLinks(fast, scale, values));
 } else if (fast.length > 0) {
   // These measurements leave the real network for good, and the others need it to install programs.
   const args = [...process.execArgv, ...process.argv.slice(1), '--only', fast.join()];

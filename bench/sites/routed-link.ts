@@ -13,17 +13,20 @@ export type LinkShape = {
   /** The rate at which each node can send to the other site, and receive from it. By default there is no limit. */
   readonly nodeMbits?: number;
   readonly roundTripMs?: number;
+  /** The congestion control of TCP. The default is CUBIC, as in Linux. */
+  readonly congestion?: string;
 };
 
 type End = Pick<Cluster, 'network' | 'nodes'>;
 
 export async function connectSites(near: End, far: End, shape: LinkShape, cleanUp: AsyncDisposableStack) {
+  const { congestion = 'cubic' } = shape;
   const noFilter = ['net.ipv4.conf.all.rp_filter=0', 'net.ipv4.conf.default.rp_filter=0'];
   await run(['sysctl', 'net.ipv4.ip_forward=1', ...noFilter]);
   for (const { network, nodes } of [near, far]) {
     const others = subnetOf(network === near.network ? far.network : near.network);
     for (const node of nodes) {
-      await run([...node.under, 'ip', 'route', 'add', others, 'via', network.ownAddress, 'congctl', 'cubic']);
+      await run([...node.under, 'ip', 'route', 'add', others, 'via', network.ownAddress, 'congctl', congestion]);
       await run([...node.under, 'nft', counterFor(others)]);
       if (shape.nodeMbits !== undefined) await network.limit(node, shape.nodeMbits, others);
     }
