@@ -34,8 +34,8 @@ export async function measureTimes(pair: Pair, batch: Batch) {
 }
 
 /**
- * Uploads the batch to a replicated bucket twice, of which the first time only warms the servers up. Half a batch goes to
- * a plain bucket before and after the second time, so that servers which still get faster do not distort the difference.
+ * Uploads the batch to a replicated bucket twice, of which the first time only warms the servers up. Half a batch goes
+ * to a plain bucket before and after the second time, so that servers which still get faster do not distort the result.
  */
 export async function measureCosts(pair: Pair, batch: Batch): Promise<Costs> {
   await pair.addBucket('plain');

@@ -113,8 +113,8 @@ export class Network {
   }
 
   /**
-   * Limits the machine's link in both directions. Each end queues packets for 20 ms, and then drops them. With `subnet`,
-   * only the packets from and to its addresses are limited, and the limit cannot be changed later.
+   * Limits the machine's link in both directions. Each end queues packets for 20 ms, and then drops them. With
+   * `subnet`, only the packets from and to its addresses are limited, and the limit cannot be changed later.
    */
   async limit(machine: Machine, megabitsPerSecond: number, subnet?: string): Promise<void> {
     const bucket = `tbf rate ${megabitsPerSecond}mbit burst 256kb latency 20ms`;
