@@ -69,9 +69,11 @@ test.each([true, false])(
 test('a large object resumes after cuts, crashes and garbage collections (minio#20071)', () =>
   tell({}, async (sites) => {
     const bytes = 2_000_000;
+    // The manifest crosses the link again after each crash, so it should be small.
+    await sites.store().changeBucket(bucket, { options: { blockBytes: 4096 } });
     await sites.replicate('b');
     await sites.inSync('b');
-    sites.network.bytesPerSecond = 4_000;
+    sites.network.sharedBytesPerSecond = 16_000;
     await sites.put('large', bytes);
     let interruptions = 0;
     for (; sites.keys('b').length === 0; interruptions++) {

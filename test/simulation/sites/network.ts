@@ -3,6 +3,7 @@
  * can also lose an answer, and deliver a request twice or long after its caller has given up.
  */
 import { raceAbort, throwIfAborted } from '../../../src/base/async/abort.ts';
+import { Semaphore } from '../../../src/base/async/semaphore.ts';
 import { concatBytes } from '../../../src/base/bytes.ts';
 import { type Clock, deadline } from '../../../src/base/clock.ts';
 import { CopysetError, fromWire, throwIfBug, toWire } from '../../../src/base/errors.ts';
@@ -45,6 +46,8 @@ export class Network {
   flipRate = 0;
   /** The rate at which one answer carries blocks. */
   bytesPerSecond = Number.POSITIVE_INFINITY;
+  /** The rate that all answers with blocks share. They take turns. */
+  sharedBytesPerSecond = Number.POSITIVE_INFINITY;
   /** The number of bytes that answers with blocks have carried. */
   blockBytes = 0;
   /** The number of calls that were begun, by method. */
@@ -58,6 +61,7 @@ export class Network {
   readonly #random: Random;
   readonly #sites: ReadonlyMap<string, SimSite>;
   readonly #clock: Clock;
+  readonly #turn = new Semaphore('the shared link', 1, Number.POSITIVE_INFINITY);
 
   /** `clock` must outlive the sites, because a request can outlive its sender. */
   constructor(random: Random, sites: ReadonlyMap<string, SimSite>, clock: Clock) {
@@ -120,6 +124,8 @@ export class Network {
       if (next.done === true) return;
       if (call.isForBlocks && Number.isFinite(this.bytesPerSecond))
         await clock.sleep((1000 * blockBytesOf(next.value)) / this.bytesPerSecond, { signal });
+      const sharedMs = call.isForBlocks ? (1000 * blockBytesOf(next.value)) / this.sharedBytesPerSecond : 0;
+      if (sharedMs > 0) await this.#turn.use(1, () => this.#clock.sleep(sharedMs, { signal }), { signal });
       await travel('answer');
       if (next.value.byteLength > 0) yield call.isForBlocks ? this.#carryBlocks(next.value) : next.value;
     }

@@ -82,7 +82,7 @@ export type EdgeMethods = { readonly methods: readonly PeerMethod[]; readonly bl
 export function serveEdges(edges: Upstream): EdgeMethods {
   const { context, clock } = edges.parts;
   const s3: Forward = (...request) => edges.s3(...request);
-  // A check can hold a large record and the nodes of a manifest. The transport bounds the edge's calls, and so this queue.
+  // A check can hold a large record and the nodes of a manifest. The transport's limit on calls bounds the queue.
   const checks = new TeamSemaphore('checks of blocks', {
     capacity: Infinity,
     capacityOfTeam: 32,

@@ -26,7 +26,7 @@ export { maxManifestBytes };
 
 const smallMemoryBytes = 32 * MiB;
 /** A tiny block counts as this large, which limits how many are on their way. */
-export const minChargedBytes = 8 * KiB;
+export const minChargedBytes = 2 * KiB;
 /** A link that is cut for longer than this gives up the partial blocks that it has in memory. */
 const patienceMs = 60_000;
 const retryPauseMs = 250;

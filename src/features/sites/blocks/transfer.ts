@@ -53,7 +53,7 @@ export class Transfer {
     return { ...this.#wanted, from, maxBytes: Math.min(maxBytes, unitBytes - (from % unitBytes)) };
   }
 
-  /** Takes the answer to `request`, and with it the memory of the body. Resolves with undefined if bytes are missing. */
+  /** Takes the answer to `request`, and with it the memory of the body. Resolves with undefined if more is due. */
   async add(request: WantedBlock, { size, body, arrival }: ReceivedPiece): Promise<Received | undefined> {
     const { site } = this.#options;
     const { name, bytes = this.#content?.byteLength ?? Math.min(size, maxManifestBytes), from } = this.#wanted;

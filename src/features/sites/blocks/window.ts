@@ -1,6 +1,5 @@
 /** Limits the blocks that are on their way from one site, or have arrived and are still being written. */
 import { abortedError, type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
-import { MiB } from '../../../base/units.ts';
 import { maxBundle } from './answer.ts';
 import type { LinkMeter } from './link-meter.ts';
 
@@ -32,7 +31,7 @@ export class Window {
   /** The callers bound this queue. */
   readonly #waiters = new Set<Waiter>();
   #held = { blocks: 0, bytes: 0 };
-  #lastBlockBytes = 8 * MiB;
+  #lastBlockBytes = 0;
 
   constructor(memory: WindowMemory, meter: LinkMeter, requestBytes: () => number) {
     this.#requestBytes = requestBytes;
