@@ -1,9 +1,9 @@
 /** The carriers as one intake sees them: which node gets a block, and which one takes over if that node fails. */
-import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { type CallOptions, LinkedAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { allDone } from '../../../base/async/promises.ts';
-import { type Clock, deadline } from '../../../base/clock.ts';
+import type { Clock } from '../../../base/clock.ts';
 import { isCodedClass } from '../../../base/erasure-code.ts';
-import { throwIfBug } from '../../../base/errors.ts';
+import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
 import type { SiteNodes } from '../replication.ts';
 import type { Task, TaskReport, Whole } from './carrier.ts';
@@ -20,7 +20,7 @@ type PoolOptions = CarrierCalls & {
   readonly clock: Clock;
   readonly cluster: SiteNodes | undefined;
   /** This node's downloader. It stands for the carriers that have not reported yet. */
-  readonly downloader: Pick<Downloader, 'windowBytes' | 'wantsDifferences'>;
+  readonly downloader: Pick<Downloader, 'measuredWindowBytes' | 'wantsDifferences'>;
 };
 
 type NodeLoad = {
@@ -33,17 +33,27 @@ type NodeLoad = {
   windowBytes?: number;
 };
 
+type RunningTask = {
+  readonly node: NodeLoad;
+  readonly bytes: number;
+  readonly beganMs: number;
+  readonly abort: LinkedAbort;
+  limitMs?: number;
+  stopTimer?: () => void;
+};
+
 const maxTries = 3;
 /** A node that has failed gets no work for this long, unless all others have failed too. */
-const avoidMs = 10_000;
-/** A task is overdue after this time plus a multiple of what the last one took. */
+const avoidMs = 30_000;
+/** A task is overdue after this time plus a multiple of what another node has needed meanwhile. */
 const overdue = { afterMs: 10_000, factor: 4 };
 
 export class CarrierPool {
   readonly #options: PoolOptions;
   readonly #loads = new Map<string, NodeLoad>();
+  /** The running tasks that another node could take over. */
+  readonly #limitable = new Set<RunningTask>();
   #choices = 0;
-  #lastTaskMs = 0;
   #wantsDifferences: boolean | undefined;
 
   constructor(options: PoolOptions) {
@@ -52,7 +62,7 @@ export class CarrierPool {
 
   /** The sum of the windows of the carriers that get work. */
   get windowBytes(): number {
-    const usual = this.#options.downloader.windowBytes;
+    const usual = this.#options.downloader.measuredWindowBytes;
     return this.#usable().reduce((sum, { windowBytes = usual }) => sum + windowBytes, 0);
   }
 
@@ -107,21 +117,39 @@ export class CarrierPool {
     }
   }
 
-  /** The last node has no time limit, because it may be the link that is slow. */
+  /** The last node has no time limit, and waits for the link to return. The others leave the task to the next. */
   async #carry(node: NodeLoad, task: Task, { isLast, signal }: CallOptions & { readonly isLast: boolean }) {
     const { clock, carry } = this.#options;
-    const beganMs = clock.monotonicMs();
-    const limitMs = overdue.afterMs + overdue.factor * this.#lastTaskMs;
-    using limit = isLast ? undefined : deadline(clock, limitMs, `a transfer through node ${node.name}`, { signal });
-    node.bytes += bytesOf(task.blocks);
+    using abort = new LinkedAbort(signal);
+    const running: RunningTask = { node, bytes: bytesOf(task.blocks), beganMs: clock.monotonicMs(), abort };
+    node.bytes += running.bytes;
+    if (!isLast) this.#limitable.add(running);
     try {
-      const report = await carry(node.name, task, { signal: limit?.signal ?? signal });
+      const report = await carry(node.name, { ...task, isPatient: isLast }, { signal: abort.signal });
       node.windowBytes = report.windowBytes;
       this.#wantsDifferences = report.wantsDifferences;
-      if (report.plainBytes + report.rebuiltBytes > 0) this.#lastTaskMs = clock.monotonicMs() - beganMs;
+      if (report.plainBytes > 0) this.#limitOthers(node, clock.monotonicMs() - running.beganMs, report.plainBytes);
       return report;
     } finally {
-      node.bytes -= bytesOf(task.blocks);
+      node.bytes -= running.bytes;
+      this.#limitable.delete(running);
+      running.stopTimer?.();
+    }
+  }
+
+  /**
+   * Gives the running tasks of the other nodes a time limit, or extends it. A fixed limit could not tell a slow node from
+   * a slow link, but a node that has just finished a task shows how fast the link is now.
+   */
+  #limitOthers(finisher: NodeLoad, tookMs: number, bytes: number): void {
+    const { clock } = this.#options;
+    for (const other of this.#limitable) {
+      const limitMs = overdue.afterMs + overdue.factor * tookMs * Math.max(1, other.bytes / bytes);
+      if (other.node === finisher || limitMs <= (other.limitMs ?? 0)) continue;
+      const giveUp = () => other.abort.abort(new CopysetError('timeout', `node ${other.node.name} is too slow`));
+      other.stopTimer?.();
+      other.limitMs = limitMs;
+      other.stopTimer = clock.timer(Math.max(0, other.beganMs + limitMs - clock.monotonicMs()), giveUp);
     }
   }
 

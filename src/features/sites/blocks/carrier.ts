@@ -39,7 +39,11 @@ export type Delivery = {
 /** The base of a difference, as ranges of this site's blocks in one placement class. */
 export type StoredBase = { readonly classId: number; readonly ranges: readonly BaseRange[] };
 
-export type Task = Delivery & { readonly blocks: readonly (BlockRef & { readonly base?: StoredBase | undefined })[] };
+export type Task = Delivery & {
+  /** Without this, the task fails after a short outage of the link, because another node may still reach the source. */
+  readonly isPatient?: boolean;
+  readonly blocks: readonly (BlockRef & { readonly base?: StoredBase | undefined })[];
+};
 
 export type TaskReport = {
   /** The size of the blocks that came as they are, and of those that came as differences. */
@@ -62,6 +66,8 @@ export type Whole = Delivery & {
 
 /** Small objects have their own limits in both sites, so that they never queue behind large ones. */
 export const maxSmallBytes = MiB;
+
+const shortPatienceMs = 5_000;
 
 type DownloaderFor = (source: string, use?: 'small-writes') => Downloader;
 
@@ -116,7 +122,7 @@ export class Carrier {
       };
       const arrived = await downloader.download(
         { name, bytes, classId: task.classInSource },
-        { base, onSaved, signal },
+        { base, onSaved, signal, patienceMs: task.isPatient === true ? undefined : shortPatienceMs },
       );
       totals[savedBytes > 0 ? 'rebuiltBytes' : 'plainBytes'] += bytes;
       totals.savedBytes += savedBytes;
@@ -129,7 +135,7 @@ export class Carrier {
       const part = { ...this.#partFields(task), blocks, bytes: blocks.reduce((sum, { bytes }) => sum + bytes, 0) };
       await this.#commit(session, putOfTask(part), { signal, contents: [part] });
     });
-    return { ...totals, windowBytes: downloader.windowBytes, wantsDifferences: downloader.wantsDifferences };
+    return { ...totals, windowBytes: downloader.measuredWindowBytes, wantsDifferences: downloader.wantsDifferences };
   }
 
   #storeOptions(

@@ -28,7 +28,7 @@ const smallMemoryBytes = 32 * MiB;
 /** A tiny block counts as this large, which limits how many are on their way. */
 export const minChargedBytes = 2 * KiB;
 /** A link that is cut for longer than this gives up the partial blocks that it has in memory. */
-const patienceMs = 60_000;
+const usualPatienceMs = 60_000;
 const retryPauseMs = 250;
 
 type DownloaderOptions = {
@@ -48,6 +48,8 @@ type DownloaderOptions = {
 type Wanted = Pick<WantedBlock, 'name' | 'bytes' | 'classId' | 'of'>;
 
 type DownloadOptions = CallOptions & {
+  /** Shortens the time for which an outage is waited out. */
+  readonly patienceMs?: number | undefined;
   /** With a base, the block may come as a difference. A base that is invalid, lost or damaged only costs time. */
   readonly base?: Base | undefined;
   /** Small blocks have memory and connections of their own, so they never wait behind the others. */
@@ -97,6 +99,11 @@ export class Downloader {
   /** The bytes of large blocks that may be on their way or in memory now. */
   get windowBytes(): number {
     return this.#window.bytes;
+  }
+
+  /** Works like `windowBytes`, but may be less than four blocks. On a slow link, those would take long. */
+  get measuredWindowBytes(): number {
+    return this.#window.measuredBytes;
   }
 
   /** Whether a search for a base is worthwhile now. With `auto`, a link counts as slow until it has proven fast. */
@@ -170,11 +177,11 @@ export class Downloader {
     return received;
   }
 
-  #fetch(wanted: WantedBlock, { base, isSmall, onBytes, signal }: DownloadOptions): Promise<Received> {
+  #fetch(wanted: WantedBlock, { base, isSmall, onBytes, signal, patienceMs }: DownloadOptions): Promise<Received> {
     const { site, clock } = this.#options;
     const lane = this.#lanes[isSmall === true ? 'small' : 'large'];
     const transfer = new Transfer(wanted, base, { site, clock, signal });
-    return patiently({ clock, signal }, async (onProgress) => {
+    return patiently({ clock, signal, patienceMs }, async (onProgress) => {
       for (;;) {
         const mayUseBase = base !== undefined && this.wantsDifferences && !this.#isProbing;
         const request = transfer.nextRequest({ maxBytes: lane.requestBytes, mayUseBase });
@@ -202,7 +209,11 @@ function isPassing(error: unknown): boolean {
  * `attempt` last called `onProgress`.
  */
 export async function patiently<T>(
-  { clock, signal }: CallOptions & { readonly clock: Clock },
+  {
+    clock,
+    signal,
+    patienceMs = usualPatienceMs,
+  }: Pick<DownloadOptions, 'signal' | 'patienceMs'> & { readonly clock: Clock },
   attempt: (onProgress: () => void) => Promise<T>,
 ): Promise<T> {
   let progressMs = clock.monotonicMs();

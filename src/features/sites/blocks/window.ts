@@ -43,6 +43,10 @@ export class Window {
     return Math.min(this.#shareBytes, Math.max(this.#measuredBytes, minBlocks * this.#lastBlockBytes));
   }
 
+  get measuredBytes(): number {
+    return Math.min(this.#shareBytes, this.#measuredBytes);
+  }
+
   get #measuredBytes(): number {
     return Math.max(minBlocks * Math.min(maxBundle.bytes, this.#requestBytes()), this.#meter.windowBytes);
   }
