@@ -309,6 +309,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/maintenance',
       'store/cluster',
       'store/rpc',
+      'store/volume',
       'api/admin',
     ],
     purpose: [

@@ -14,7 +14,7 @@ export type MemoryShares = {
   readonly bodyBytes: number;
   /** The memory for blocks that other nodes send or read. With one shared budget, two busy nodes could deadlock. */
   readonly incomingBytes: number;
-  /** The memory for blocks that are sent to other sites. It is in addition to the budget, because few servers use it. */
+  /** The memory for blocks that are sent to other sites. It is outside the budget, because few servers use it. */
   readonly blockAnswerBytes: number;
   /** The memory cache for small blocks and manifests. */
   readonly tierBytes: number;

@@ -65,7 +65,7 @@ export class Upstream {
     this.peers = {
       call: (site, method, ...rest) => this.#client.call(site, prefixed(method), ...rest),
       callForBlocks: (site, method, ...rest) => this.#client.callForBlocks(site, prefixed(method), ...rest),
-      limitOf: this.#client.limitOf,
+      limitOf: (site) => this.#client.limitOf(site),
     };
   }
 

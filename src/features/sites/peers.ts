@@ -42,7 +42,7 @@ export type PeerCallOptions = CallOptions & Upload & { readonly reachMs?: number
 export type BlockCallOptions = CallOptions & {
   /** A longer answer gets no memory, and the call rejects with `request.too_large`. */
   readonly maxResponseBytes: number;
-  /** The offset in the answer from which a data thread computes checksums; see store/rpc/blocks/arrival-checksums.ts. */
+  /** From this offset of the answer on, a data thread computes checksums; see store/rpc/blocks/arrival-checksums.ts. */
   readonly chunksFrom?: number | undefined;
   /** The bytes from `chunksFrom` on are a whole block, whose name is computed on arrival too. */
   readonly computesName?: boolean | undefined;

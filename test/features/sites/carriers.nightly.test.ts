@@ -107,7 +107,7 @@ describe.skipIf(missing)(`every version arrives whole, and no watermark runs ahe
       // All parts in this catalog are early parts, because no client uploads to the replica.
       const { entries } = await kv.range({ ...allParts, limit: 50 });
       if (entries.length > 0) await kv.commit({ delete: entries.map(({ key }) => key) });
-      const copies = sum((await sites.replica.nodes[0].admin.status()).volumes.map(({ blocks = 0 }) => blocks));
+      const copies = sum((await sites.replica.nodes[0].admin.status()).volumes.map(({ blocks }) => blocks));
       mostCopies = Math.max(mostCopies, copies);
       return mostCopies - copies;
     };

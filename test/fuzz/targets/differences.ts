@@ -1,4 +1,4 @@
-/** An input is the difference that answers a request for a block with a base. Whatever it is, the download must succeed. */
+/** An input is the difference that a source sends for a block. Whatever it is, the download must succeed. */
 import assert from 'node:assert/strict';
 import { present } from '../../../src/base/assert.ts';
 import { nameBlock } from '../../../src/base/block-name.ts';

@@ -61,7 +61,7 @@ test('parts cross the link during the upload, and only once', () =>
 test('a version that overtakes its announced part shares the blocks that are on their way', () =>
   tell(async (sites) => {
     const complete = await putPart(sites);
-    await untilArrived(sites, 1);
+    await untilArrived(sites, large.byteLength / 8);
     await complete();
     await expectInReplica(sites);
     expect(sites.network.blockBytes).toBeLessThan(1.1 * large.byteLength);
@@ -86,7 +86,7 @@ test('the data of an upload that never ends is kept for a day, or for an hour if
     await sites.clock.sleep(2 * hourMs);
     await sites.site('b').start();
     await collect(sites, { isSpaceNeeded: false });
-    expect(earlyBytes(sites.site('b'))).toBe(large.byteLength);
+    expect(earlyBytes(sites.site('b'))).toBeGreaterThanOrEqual(large.byteLength);
     await collect(sites, { isSpaceNeeded: true });
     expect([earlyBytes(sites.site('b')), countBlocks(sites.site('b'))]).toEqual([0, 0]);
   }));

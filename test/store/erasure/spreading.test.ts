@@ -83,7 +83,7 @@ test('a copy in parts, as `aws s3 mv` makes it, fails until the repair', async (
 
 const peer: Peer = { name: 'replica', number: 2 };
 
-test('a replica or an edge that has received a wrong fragment gets the block, and it is queued for repair', async () => {
+test('a replica or an edge that has received a wrong fragment gets the block, and a repair is queued', async () => {
   const { context, block, body, isQueued } = await startWithWrongFragment(2 * MiB, largeBlocks);
   const method = serveBlocks(context.blocks, new DifferenceSender('off', context.clock));
   const downloader = downloaderOver({ callForBlocks: (_site, _method, request) => answerOf(method, peer, request) });

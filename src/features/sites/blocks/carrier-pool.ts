@@ -94,7 +94,7 @@ export class CarrierPool {
     await allDone([...shares].map(run));
   }
 
-  /** Lets the least busy node commit the early part with the whole content. That takes as long as the object is large. */
+  /** Lets the least busy node commit the early part with the whole content. That has no time limit. */
   protect(whole: Whole, options: CallOptions): Promise<void> {
     const first = this.#leastBusy(this.#usable());
     return this.#tryNodes(first, ({ name }) => this.#options.protect(name, whole, options), options);
@@ -138,8 +138,8 @@ export class CarrierPool {
   }
 
   /**
-   * Gives the running tasks of the other nodes a time limit, or extends it. A fixed limit could not tell a slow node from
-   * a slow link, but a node that has just finished a task shows how fast the link is now.
+   * Gives the running tasks of the other nodes a time limit, or extends it. A fixed limit could not tell a slow node
+   * from a slow link, but a node that has just finished a task shows how fast the link is now.
    */
   #limitOthers(finisher: NodeLoad, tookMs: number, bytes: number): void {
     const { clock } = this.#options;

@@ -102,10 +102,14 @@ export class Carrier {
     });
   }
 
-  /** Returns a node of a manifest. Its block is stored for the search for bases, but nothing protects it yet. */
+  /** Stores a block of a manifest as if it were a task, and returns its node. */
   readManifest(delivery: Delivery, name: BlockName, { signal }: CallOptions): Promise<ManifestNode> {
     const options = this.#storeOptions(delivery, this.#downloaderFor(delivery.source), { isSmall: true, signal });
-    return this.#inSession(delivery, (session) => storeManifest(this.#context, session, name, options));
+    return this.#inSession(delivery, async (session) => {
+      const node = await storeManifest(this.#context, session, name, options);
+      await this.#commitTask(session, delivery, [{ name, bytes: node.bytes }], { signal });
+      return node;
+    });
   }
 
   async #carry(task: Task, { signal }: CallOptions): Promise<TaskReport> {
@@ -131,9 +135,7 @@ export class Carrier {
     const options = { signal, memory: this.#readMemory, isBackground: task.isBackground };
     await this.#inSession(task, async (session) => {
       await allDone(task.blocks.map((block) => storeBlock(session, block, { ...options, fetch: () => fetch(block) })));
-      const blocks = task.blocks.map(({ name, bytes }) => ({ name, bytes }));
-      const part = { ...this.#partFields(task), blocks, bytes: blocks.reduce((sum, { bytes }) => sum + bytes, 0) };
-      await this.#commit(session, putOfTask(part), { signal, contents: [part] });
+      await this.#commitTask(session, task, task.blocks, { signal });
     });
     return { ...totals, windowBytes: downloader.measuredWindowBytes, wantsDifferences: downloader.wantsDifferences };
   }
@@ -155,6 +157,12 @@ export class Carrier {
     const session = new WriteSession(this.#context, { classId, quorum });
     using _ = { [Symbol.dispose]: session.end };
     return await work(session);
+  }
+
+  #commitTask(session: WriteSession, delivery: Delivery, refs: readonly BlockRef[], { signal }: CallOptions) {
+    const blocks = refs.map(({ name, bytes }) => ({ name, bytes }));
+    const part = { ...this.#partFields(delivery), blocks, bytes: blocks.reduce((sum, { bytes }) => sum + bytes, 0) };
+    return this.#commit(session, putOfTask(part), { signal, contents: [part] });
   }
 
   async #commit(session: WriteSession, put: Put, options: CallOptions & { contents: Content[] }): Promise<void> {

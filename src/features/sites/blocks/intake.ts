@@ -106,12 +106,12 @@ export class Intake {
       await this.pool.protect({ ...order, number, isVerified: true }, { signal: options.signal });
   }
 
-  /** Whether the bucket's next version will probably come as differences. Their bases are known only with the version. */
+  /** Whether the bucket's next version will probably come as differences, whose bases only the version reveals. */
   expectsDifferences(bucket: BucketId): boolean {
     return this.#similar.has(bucket);
   }
 
-  /** Works like `receive` for a part of an open upload, while the link is idle. Rejects with `busy` if too many wait. */
+  /** Works like `receive` for an announced part, while the link is idle. Rejects with `busy` if too many wait. */
   async receiveAnnounced(order: Order, { signal }: CallOptions): Promise<void> {
     using first = await this.#announcements.acquire(1, { signal });
     await this.#carryAll({ ...order, signal, isAnnounced: true, onDealt: first.release });
@@ -178,7 +178,7 @@ export class Intake {
       const wanted = left.filter((block) => !this.#isHere(job, block));
       const own = wanted.filter((block) => !this.#running.has(idIn(job, block.ref)));
       left = wanted.filter((block) => !own.includes(block));
-      const others = Promise.all(left.map((block) => this.#running.get(idIn(job, block.ref))));
+      const others = Promise.all(left.flatMap((block) => this.#running.get(idIn(job, block.ref)) ?? []));
       await allDone([this.#deal(job, own), raceAbort(others, job.signal)]);
     }
   }

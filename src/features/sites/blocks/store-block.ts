@@ -66,7 +66,7 @@ export async function storeManifest(
   return decodeNode(await blocks.read({ name, classId: session.classId }, { signal: options.signal }));
 }
 
-/** Whether the source cannot read a block. This site's own volumes fail with the same code, which means other things. */
+/** Whether the source cannot read a block. This site's own volumes can fail with the same code. */
 export function isUnavailableInSource(error: unknown): error is CopysetError {
   return isCopysetError(error, 'block.unavailable') && error.details.isInSource === true;
 }

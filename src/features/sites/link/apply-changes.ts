@@ -66,7 +66,7 @@ export type Arrival = {
 export async function planChanges(run: LinkRun, arrival: Arrival, { isRetry = false } = {}): Promise<LinkCommit> {
   const { kv, stamps } = run.parts.context;
   const names = new Map(arrival.changes.flatMap(({ version, removed }) => version ?? removed ?? []).map(withId));
-  const stateOf = ([id, name]: [string, VersionName]): LocalVersion | Promise<LocalVersion> =>
+  const stateOf = async ([id, name]: [string, VersionName]): Promise<LocalVersion> =>
     !isRetry && arrival.fetched.has(id) ? { name, stored: undefined, isRemoved: false } : readLocal(run, name);
   const before = await Promise.all([...names].map(stateOf));
   const locals = new Map(before.map((local) => [idOf(local.name), local]));

@@ -84,6 +84,11 @@ export class ManifestNode {
     this.count = this.#view.getUint32(8, true);
   }
 
+  /** The size of the node's block. */
+  get bytes(): number {
+    return this.#bytes.byteLength;
+  }
+
   /** Decodes all entries. */
   get entries(): readonly BlockRef[] {
     return this.within(0, everything, this.count).map(({ ref }) => ref);

@@ -149,7 +149,10 @@ export class BlockCallers {
       },
       onClose: (reason) => (line === undefined ? unproven.onClose(reason) : this.#remove(line)),
     });
-    const unproven = { onClose: (_: CopysetError) => undefined, close: (why: CopysetError) => connection.close(why) };
+    const unproven: Parameters<Newcomer['becomes']>[0] = {
+      onClose: () => undefined,
+      close: (why) => connection.close(why),
+    };
     newcomer.becomes(unproven, { hasSecret: false });
     connection.open({ socket }, blockSecretOf(proof));
   }

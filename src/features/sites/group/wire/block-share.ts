@@ -1,6 +1,6 @@
 /**
  * What the block calls of one proven identity may use at this node. Every identity has some memory for answers that
- * nobody else can take. Beyond that, it borrows from a pool while the pool has any. Sites and edges have separate pools.
+ * nobody else can take. Beyond that, it borrows from a pool while the pool has any. Sites and edges have one pool each.
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { Bandwidth } from '../../../../base/async/bandwidth.ts';
