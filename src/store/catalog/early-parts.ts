@@ -19,8 +19,15 @@ import { type PartRecord, partCodec, partKey, partsOf } from './records/part.ts'
 import { type Content, haveSameBlocks } from './records/version.ts';
 import { unchanged } from './stored.ts';
 
-/** How long the early parts of one id are kept after the newest of them was written. */
-export const earlyPartsMs = { usual: dayMs, ifSpaceIsNeeded: hourMs } as const;
+/**
+ * How long an early part is kept. Each expires by its own age, or a client could keep any amount of data by aborting
+ * uploads of one key again and again. A version that the source has committed can need days to cross a slow link.
+ */
+export const earlyPartsMs = { ofOpenWrite: dayMs, ofVersion: 7 * dayMs, ifSpaceIsNeeded: hourMs } as const;
+
+export function lifetimeOfEarlyPart({ isOfVersion }: PartRecord, isSpaceNeeded: boolean): number {
+  return earlyPartsMs[isSpaceNeeded ? 'ifSpaceIsNeeded' : isOfVersion === true ? 'ofVersion' : 'ofOpenWrite'];
+}
 
 /** The content of a version, with the placement class that it has in the replica. */
 export type EarlyContent = Content & { readonly bucketId: BucketId };
@@ -40,7 +47,7 @@ function digestOf(words: readonly unknown[]): Uint8Array {
   return sha256(utf8(words.join(' '))).subarray(0, idBytes);
 }
 
-type NewPart = EarlyContent & Pick<PartRecord, 'key' | 'bytes' | 'modifiedAtMs'>;
+type NewPart = EarlyContent & Pick<PartRecord, 'key' | 'bytes' | 'modifiedAtMs' | 'isOfVersion'>;
 
 /** `number` is from 0 to 65,535. A part of the same content and number is replaced. */
 export function putOfWhole(part: NewPart, number: number): Put {
@@ -56,7 +63,7 @@ export function putOfTask(part: NewPart): Put {
 }
 
 function encodePart(part: NewPart, uploadId: UploadId, number: number): Uint8Array {
-  const { bucketId, key, bytes, modifiedAtMs, classId, blocks, manifest, manifestDepth } = part;
+  const { bucketId, key, bytes, modifiedAtMs, classId, blocks, manifest, manifestDepth, isOfVersion } = part;
   const content = { classId, blocks, manifest, manifestDepth };
   return partCodec.encode({
     ...content,
@@ -68,6 +75,7 @@ function encodePart(part: NewPart, uploadId: UploadId, number: number): Uint8Arr
     etag: '',
     modifiedAtMs,
     isEarly: true,
+    isOfVersion,
   });
 }
 

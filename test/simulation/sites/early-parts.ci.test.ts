@@ -21,14 +21,14 @@ function tell(story: (sites: RolesStory) => Promise<void>) {
 }
 
 /** Uploads the content as one part, and returns the function that completes the upload. */
-async function putPart(sites: RolesStory) {
+async function putPart(sites: RolesStory, content = large) {
   const client = sites.client('a');
   const upload = {
     bucket,
     key: 'large',
     id: await client.createUpload(bucket, 'large', { headers: { metadata: {} } }),
   };
-  const { number, etag } = await client.putPart(upload, 1, bodyOf(large));
+  const { number, etag } = await client.putPart(upload, 1, bodyOf(content));
   return () => client.completeUpload(upload, { parts: [{ number, etag }] });
 }
 
@@ -89,4 +89,17 @@ test('the data of an upload that never ends is kept for a day, or for an hour if
     expect(earlyBytes(sites.site('b'))).toBeGreaterThanOrEqual(large.byteLength);
     await collect(sites, { isSpaceNeeded: true });
     expect([earlyBytes(sites.site('b')), countBlocks(sites.site('b'))]).toEqual([0, 0]);
+  }));
+
+test('new uploads of a key do not keep the data of its earlier ones', () =>
+  tell(async (sites) => {
+    await putPart(sites);
+    await untilArrived(sites);
+    for (const site of sites.sites.values()) site.crash();
+    await sites.clock.sleep(2 * hourMs);
+    for (const site of sites.sites.values()) await site.start();
+    await putPart(sites, contentOf('next', large.byteLength));
+    await untilArrived(sites, 1.5 * large.byteLength);
+    await collect(sites, { isSpaceNeeded: true });
+    expect(earlyBytes(sites.site('b'))).toBeLessThan(1.2 * large.byteLength);
   }));

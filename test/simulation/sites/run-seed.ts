@@ -125,14 +125,14 @@ class Story {
     }
   }
 
-  /** Replicas keep the data of writes that never ended for a day. They are down meanwhile, which takes no time. */
+  /** Replicas keep the data of writes that never ended for days. They are down meanwhile, which takes no time. */
   async #expireEarlyParts(): Promise<void> {
     const world = this.#world;
     const sites = [...world.sites.values()];
     const keeping = sites.filter((site) => site !== world.home && countRecords(site, 'part') > 0);
     if (keeping.length === 0) return;
     for (const site of sites) site.crash();
-    await world.clock.sleep(earlyPartsMs.usual);
+    await world.clock.sleep(earlyPartsMs.ofVersion);
     for (const site of keeping) {
       const { storage } = await site.start();
       await world.until('no early part is left behind', async () => {

@@ -49,9 +49,11 @@ test('the task of a slow node goes to another one, but a slow link moves none', 
   expect((await deal({ a: hourMs, b: 2 * hourMs, c: hourMs })).called).toBe('abc');
 });
 
-test('a block that a node cannot store goes to another one, unless it is the source that lacks it', async () => {
+test('a block that a node cannot store goes to another one, unless the source lacks it or the site is full', async () => {
   const inThisSite = new CopysetError('block.unavailable', 'its disks are gone');
   expect(await deal({ a: 1, b: inThisSite, c: 1 })).toMatchObject({ called: 'abca', code: undefined });
+  const full = new CopysetError('disk.full', 'there is no room');
+  expect(await deal({ a: 1, b: full, c: 1 })).toMatchObject({ called: 'abc', code: 'disk.full' });
   const inSource = new CopysetError('block.unavailable', 'it is lost', { details: { isInSource: true } });
   expect(await deal({ a: 1, b: inSource, c: 1 })).toMatchObject({ called: 'abc', code: 'block.unavailable' });
 });

@@ -3,7 +3,7 @@ import { type CallOptions, LinkedAbort, throwIfAborted } from '../../../base/asy
 import { allDone } from '../../../base/async/promises.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { isCodedClass } from '../../../base/erasure-code.ts';
-import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
 import type { SiteNodes } from '../replication.ts';
 import type { Task, TaskReport, Whole } from './carrier.ts';
@@ -30,6 +30,7 @@ type NodeLoad = {
   /** Of two nodes with the same load, the one with the lower number has waited longer for work. */
   chosenAs: number;
   avoidUntilMs: number;
+  nextAvoidMs: number;
   windowBytes?: number;
 };
 
@@ -43,8 +44,9 @@ type RunningTask = {
 };
 
 const maxTries = 3;
-/** A node that has failed gets no work for this long, unless all others have failed too. */
-const avoidMs = 30_000;
+/** A node that has failed gets no work for a while, unless all others have failed too. Each relapse doubles that. */
+const avoidMs = { first: 15_000, max: 8 * 60_000 };
+const trusted = { avoidUntilMs: Number.NEGATIVE_INFINITY, nextAvoidMs: avoidMs.first };
 /** A task is overdue after this time plus a multiple of what another node has needed meanwhile. */
 const overdue = { afterMs: 10_000, factor: 4 };
 
@@ -110,8 +112,9 @@ export class CarrierPool {
       } catch (error) {
         throwIfAborted(signal);
         throwIfBug(error);
-        if (isUnavailableInSource(error)) throw error;
-        node.avoidUntilMs = this.#options.clock.monotonicMs() + avoidMs;
+        // Every node would write to the same volumes.
+        if (isUnavailableInSource(error) || isCopysetError(error, 'disk.full')) throw error;
+        this.#avoid(node);
         if (isLast || untried().length === 0) throw error;
       }
     }
@@ -129,6 +132,7 @@ export class CarrierPool {
       node.windowBytes = report.windowBytes;
       this.#wantsDifferences = report.wantsDifferences;
       if (report.plainBytes > 0) this.#limitOthers(node, clock.monotonicMs() - running.beganMs, report.plainBytes);
+      if (report.plainBytes + report.rebuiltBytes > 0) Object.assign(node, trusted);
       return report;
     } finally {
       node.bytes -= running.bytes;
@@ -153,6 +157,13 @@ export class CarrierPool {
     }
   }
 
+  #avoid(node: NodeLoad): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    if (node.avoidUntilMs > nowMs) return;
+    node.avoidUntilMs = nowMs + node.nextAvoidMs;
+    node.nextAvoidMs = Math.min(avoidMs.max, 2 * node.nextAvoidMs);
+  }
+
   #leastBusy(nodes: readonly NodeLoad[]): NodeLoad {
     const node = nodes.reduce((best, each) =>
       (each.bytes - best.bytes || each.chosenAs - best.chosenAs) < 0 ? each : best,
@@ -171,7 +182,7 @@ export class CarrierPool {
   #live(): NodeLoad[] {
     const { name: self = '', nodes = [] } = this.#options.cluster ?? {};
     const names = new Set([self, ...nodes.filter(({ isLive }) => isLive).map(({ name }) => name)]);
-    const idle = { bytes: 0, chosenAs: 0, avoidUntilMs: Number.NEGATIVE_INFINITY };
+    const idle = { bytes: 0, chosenAs: 0, ...trusted };
     return Array.from(names, (name) => getOrCreate(this.#loads, name, () => ({ name, ...idle })));
   }
 }

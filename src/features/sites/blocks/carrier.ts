@@ -34,6 +34,8 @@ export type Delivery = {
   readonly quorum: number;
   /** No client waits for the blocks, so they must not take the space that is kept for clients. */
   readonly isBackground: boolean;
+  /** The source has committed the version, so the early parts are kept for longer. */
+  readonly isOfVersion?: true | undefined;
 };
 
 /** The base of a difference, as ranges of this site's blocks in one placement class. */
@@ -149,8 +151,8 @@ export class Carrier {
     return { fetch, isBackground, signal: options.signal, memory: options.isSmall ? undefined : this.#readMemory };
   }
 
-  #partFields({ bucketId, key, classId }: Delivery) {
-    return { bucketId, key, classId, modifiedAtMs: this.#context.stamps.next().modifiedAtMs };
+  #partFields({ bucketId, key, classId, isOfVersion }: Delivery) {
+    return { bucketId, key, classId, isOfVersion, modifiedAtMs: this.#context.stamps.next().modifiedAtMs };
   }
 
   async #inSession<T>({ classId, quorum }: Delivery, work: (session: WriteSession) => Promise<T>): Promise<T> {

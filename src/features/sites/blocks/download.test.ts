@@ -91,6 +91,17 @@ test.each([
   expect([Math.max(...sizes()), (await smallOne) < 150]).toEqual([MiB / 2, true]);
 });
 
+test('requests that wait under a limit do not keep the price of a lower one', async () => {
+  const { link, fetch, time, clock } = connect({ ownLimit: 8 * MiB });
+  for (const [atMs, ownLimit] of [
+    [3_000, MiB / 16],
+    [6_000, undefined],
+  ] as const)
+    clock.timer(atMs, () => Object.assign(link, { ownLimit }));
+  await fetch(12);
+  expect(time.nowMs).toBeLessThan(15_000);
+});
+
 test('small blocks share a request, which one caller cannot cancel for the others', async () => {
   const { fetchOne, time, clock, requests } = connect({});
   const impatient = new AbortController();

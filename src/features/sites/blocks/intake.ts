@@ -46,7 +46,7 @@ export type ReceiveOptions = CallOptions & {
 type Job = Order & ReceiveOptions & { readonly isAnnounced?: boolean };
 
 /** Stands for the early parts of the tasks for one key. It is open for as long as they should exist. */
-type Arrival = { isOpen: boolean; lastTaskMs: number };
+type Arrival = { isOpen: boolean };
 
 export const partNumbers = 2 ** 16;
 
@@ -76,7 +76,7 @@ export class Intake {
   /** The blocks that are on their way. A second order for such a block waits for it. */
   readonly #running = new Map<string, Promise<unknown>>();
   /** The blocks that carriers have verified. */
-  readonly #verified = new BoundedMap<string, Arrival>(maxVerifiedBlocks);
+  readonly #verified = new BoundedMap<string, { readonly arrival: Arrival; readonly atMs: number }>(maxVerifiedBlocks);
   /** The buckets whose last large version came mostly as differences. */
   readonly #similar = new BoundedMap<BucketId, true>(maxArrivals);
   readonly #arrivals = new BoundedMap<UploadId, Arrival>(maxArrivals);
@@ -184,8 +184,8 @@ export class Intake {
   }
 
   #deal(job: Job, blocks: readonly PlacedRef[]): Promise<void> {
-    const { source, classInSource, bucketId, key, classId, quorum, isBackground, findBase, signal } = job;
-    const delivery = { source, classInSource, bucketId, key, classId, quorum, isBackground };
+    const { source, classInSource, bucketId, key, classId, quorum, isBackground, isOfVersion, findBase, signal } = job;
+    const delivery = { source, classInSource, bucketId, key, classId, quorum, isBackground, isOfVersion };
     const withBase = async (block: PlacedRef) => ({ ...block.ref, base: await findBase?.(block) });
     const onDone = (task: Task, report: TaskReport) => {
       this.#noteVerified(task);
@@ -206,9 +206,9 @@ export class Intake {
   }
 
   #noteVerified(task: Task): void {
-    const arrival = getOrCreate(this.#arrivals, idOfTasks(task), () => ({ isOpen: true, lastTaskMs: 0 }));
-    arrival.lastTaskMs = this.#context.clock.monotonicMs();
-    for (const block of task.blocks) this.#verified.set(idIn(task, block), arrival);
+    const arrival = getOrCreate(this.#arrivals, idOfTasks(task), () => ({ isOpen: true }));
+    const verified = { arrival, atMs: this.#context.clock.monotonicMs() };
+    for (const block of task.blocks) this.#verified.set(idIn(task, block), verified);
   }
 
   /**
@@ -216,10 +216,10 @@ export class Intake {
    * damaged or deleted since. An announcement of such a block is merely late.
    */
   #isHere(job: Job, { ref }: PlacedRef): boolean {
-    const arrival = this.#verified.get(idIn(job, ref));
-    if (arrival === undefined || this.#context.clock.monotonicMs() - arrival.lastTaskMs > earlyPartsMs.usual)
-      return false;
-    return arrival.isOpen || job.isAnnounced === true;
+    const verified = this.#verified.get(idIn(job, ref));
+    if (verified === undefined) return false;
+    const isRecent = this.#context.clock.monotonicMs() - verified.atMs < earlyPartsMs.ofOpenWrite;
+    return isRecent && (verified.arrival.isOpen || job.isAnnounced === true);
   }
 }
 

@@ -103,7 +103,8 @@ export class Intakes {
 
   /** A part that fails to arrive now is fetched with its version, which then reports the cause. */
   #queue({ orders, mayWait }: Announcement): void {
-    const { stopping: signal, log } = this.#parts;
+    const { stopping: signal, log, isSpaceNeeded } = this.#parts;
+    if (isSpaceNeeded()) return;
     for (const order of orders) {
       const intake = this.of(order.source);
       if (mayWait && (this.#differences === 'always' || intake.expectsDifferences(order.bucketId))) continue;

@@ -9,7 +9,12 @@ export type Payment = { readonly bytes: number; readonly bytesPerSecond: number;
 /** Resolves when the bytes may cross the link. */
 export type Pay = (payment: Payment, options: CallOptions) => Promise<void>;
 
-/** The token bucket for the blocks from one site. The rate of the latest payment applies to all that wait. */
+const microsecondsPerSecond = 1e6;
+
+/**
+ * The token bucket for the blocks from one site. Its tokens are the link's time, and each payment has the price of the
+ * limit for which its request was sized. So no payment takes long, however the limit changes while it waits.
+ */
 export class LinkBucket {
   readonly #tokens: TokenBucket;
   /** Large payments end one after the other, so their answers do too. The windows bound this queue. */
@@ -17,13 +22,14 @@ export class LinkBucket {
 
   constructor(clock: Clock) {
     this.#tokens = new TokenBucket(clock);
+    this.#tokens.setRate(microsecondsPerSecond);
   }
 
   /** A large payment is made in slices, which small payments overtake. Rejects only if the signal aborts. */
   readonly pay: Pay = async ({ bytes, bytesPerSecond, isSmall }, options) => {
-    this.#tokens.setRate(bytesPerSecond);
-    if (isSmall) return void (await this.#tokens.take(bytes, options));
+    const price = Math.ceil((microsecondsPerSecond * bytes) / bytesPerSecond);
+    if (isSmall) return void (await this.#tokens.take(price, options));
     using _ = await this.#turn.acquire(1, options);
-    for (let left = bytes; left > 0; ) left -= (await this.#tokens.takeSlice(left, options)).amount;
+    for (let left = price; left > 0; ) left -= (await this.#tokens.takeSlice(left, options)).amount;
   };
 }

@@ -9,6 +9,7 @@ import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { BlockStore } from '../../../store/replica/block-store.ts';
 import { readResident } from '../../../store/replica/read-resident.ts';
+import { blockChunkBytes } from '../../../store/rpc/rpc.ts';
 import { type BlockMethod, decodeMessage, type Peer } from '../peers.ts';
 import { type BaseRange, readBlocks, type WantedBlock } from '../protocol/messages.ts';
 import {
@@ -63,7 +64,10 @@ export function serveBlocks(
         return { ...block, maxBytes, encode: base && differences.encoderFor(base, options) };
       };
       const outgoing = await mapBounded(wanted, maxBlocksAtOnce, prepare);
-      await reserve(maxAnswerBytes(outgoing.filter((block) => block !== undefined)));
+      const admitted = outgoing.filter((block) => block !== undefined);
+      const ranges = admitted.filter((block) => maxContentBytes(block) !== block.bytes).length;
+      // A range is read in whole chunks, so it needs memory beyond both its ends.
+      await reserve(maxAnswerBytes(admitted) + 2 * blockChunkBytes * Math.min(ranges, maxBlocksAtOnce));
       const isBundle = wanted.length > 1;
       const pieces = await mapBounded(outgoing, maxBlocksAtOnce, async (block) => {
         const piece = block === undefined ? unavailable : await readPiece({ blocks, checks }, block, options);

@@ -40,3 +40,10 @@ test('an aborted wait gives its turn to the next, even if it has just been grant
   );
   await expect(next).resolves.toBeTypeOf('function');
 });
+
+test('a bucket does not wait for work without a bucket that is running', async () => {
+  const turns = new Turns(() => 1);
+  for (const _ of [1, 2]) await turns.take(undefined, 1, {});
+  const first = await Promise.race([turns.take('bucket' as BucketId, 1, {}), nextTurn('it waits')]);
+  expect(first).toBeTypeOf('function');
+});

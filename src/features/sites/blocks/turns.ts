@@ -19,8 +19,9 @@ export class Turns {
   /** Where each bucket's last turn ends, on a scale of bytes that all buckets share. */
   readonly #ends = new BoundedMap<BucketId, number>(maxBuckets);
   #position = 0;
-  #running = 0;
-  #runningBytes = 0;
+  readonly #all = { turns: 0, bytes: 0 };
+  /** A bucket counts only these, so it never waits for the end of work that was begun in idle time. */
+  readonly #ofBuckets = { turns: 0, bytes: 0 };
 
   constructor(capacityBytes: () => number) {
     this.#capacityBytes = capacityBytes;
@@ -34,8 +35,7 @@ export class Turns {
     const granted = Promise.withResolvers<void>();
     const waiter = { start, bytes, grant: granted.resolve };
     const end = () => {
-      this.#running -= 1;
-      this.#runningBytes -= bytes;
+      this.#count(waiter, -1);
       this.#grant();
     };
     this.#waiters.add(waiter);
@@ -50,13 +50,21 @@ export class Turns {
   }
 
   #grant(): void {
-    while (this.#waiters.size > 0 && (this.#running < minTurns || this.#runningBytes < this.#capacityBytes())) {
+    while (this.#waiters.size > 0) {
       const next = this.#waiters.values().reduce((first, each) => (each.start < first.start ? each : first));
+      const running = next.start === Infinity ? this.#all : this.#ofBuckets;
+      if (running.turns >= minTurns && running.bytes >= this.#capacityBytes()) return;
       this.#waiters.delete(next);
       if (next.start !== Infinity) this.#position = next.start;
-      this.#running += 1;
-      this.#runningBytes += next.bytes;
+      this.#count(next, 1);
       next.grant();
+    }
+  }
+
+  #count({ start, bytes }: Waiter, sign: 1 | -1): void {
+    for (const running of start === Infinity ? [this.#all] : [this.#all, this.#ofBuckets]) {
+      running.turns += sign;
+      running.bytes += sign * bytes;
     }
   }
 }

@@ -83,7 +83,7 @@ export class ContentFetcher {
       onProgress();
     };
     await this.intake
-      .receive({ ...order, isBackground: true }, { ...this.#call, findBase, onDealt, onTask })
+      .receive({ ...order, isBackground: true, isOfVersion: true }, { ...this.#call, findBase, onDealt, onTask })
       .catch((error: unknown) => blame(version, error));
   }
 }

@@ -29,6 +29,8 @@ const fields = {
   checksum: optional(12, checksumField),
   /** The part has data of another site, and belongs to no upload; see early-parts.ts. */
   isEarly: optional(13, flagField),
+  /** The early part belongs to a version that its source has committed. */
+  isOfVersion: optional(14, flagField),
   /** The CRC64NVME from which the default checksum of the object is computed. Clients do not see it. */
   crc64: optional(20, bytesField),
 };

@@ -21,7 +21,7 @@ import type { BucketId, UploadId, VolumeId } from '../../../base/ids.ts';
 import { once } from '../../../base/memoize.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import { absenceCheck, beginReads } from '../../catalog/confirm-reads.ts';
-import { earlyPartsMs } from '../../catalog/early-parts.ts';
+import { lifetimeOfEarlyPart } from '../../catalog/early-parts.ts';
 import { abortStrandedUploads } from '../../catalog/parts.ts';
 import { allParts, type PartRecord, partCodec } from '../../catalog/records/part.ts';
 import { type RepairRecord, repairCodec } from '../../catalog/records/repair-entry.ts';
@@ -286,30 +286,27 @@ export class Collector {
   async #removeOrphanParts(isSpaceNeeded: boolean, call: CallOptions): Promise<void> {
     const { kv, clock, graceMs } = this.#options;
     const confirm = await beginReads(kv, call);
-    const earlyMs = isSpaceNeeded ? earlyPartsMs.ifSpaceIsNeeded : earlyPartsMs.usual;
-    const isOld = ({ modifiedAtMs, isEarly }: PartRecord) =>
-      clock.wallMs() - modifiedAtMs >= (isEarly === true ? earlyMs : graceMs) || isMisdated(modifiedAtMs, clock);
+    const isOlder = ({ modifiedAtMs }: PartRecord, ms: number) =>
+      clock.wallMs() - modifiedAtMs >= ms || isMisdated(modifiedAtMs, clock);
     const orphans: UploadId[] = [];
-    for await (const { bucketId, key, uploadId } of uploadsWithOnly(kv, isOld, call)) {
-      if ((await kv.get(uploadKey(bucketId, key, uploadId), call)) !== undefined) continue;
-      if (orphans.push(uploadId) === maxOrphansPerPass) break;
+    const expired: Uint8Array[] = [];
+    // Parts are sorted by upload, so each upload needs to be checked only once.
+    let checked: UploadId | undefined;
+    for await (const { key, record } of scanRecords(kv, partCodec, allParts, call)) {
+      if (record.isEarly === true) {
+        if (isOlder(record, lifetimeOfEarlyPart(record, isSpaceNeeded))) expired.push(key);
+        if (expired.length === kv.limits.maxOpsPerCommit) await kv.commit({ delete: expired.splice(0) }, call);
+        continue;
+      }
+      if (record.uploadId === checked || !isOlder(record, graceMs)) continue;
+      checked = record.uploadId;
+      if ((await kv.get(uploadKey(record.bucketId, record.key, record.uploadId), call)) !== undefined) continue;
+      if (orphans.push(record.uploadId) === maxOrphansPerPass) break;
     }
+    if (expired.length > 0) await kv.commit({ delete: expired }, call);
     if (orphans.length > 0) await confirm();
     for (const id of orphans) await removeParts(kv, id, call);
   }
-}
-
-/** Yields one part of each upload whose parts all pass the test. Parts are sorted by their uploads. */
-async function* uploadsWithOnly(kv: Kv, test: (part: PartRecord) => boolean, call: CallOptions) {
-  let current: { readonly first: PartRecord; passes: boolean } | undefined;
-  for await (const { record } of scanRecords(kv, partCodec, allParts, call)) {
-    if (current?.first.uploadId !== record.uploadId) {
-      if (current?.passes === true) yield current.first;
-      current = { first: record, passes: true };
-    }
-    current.passes &&= test(record);
-  }
-  if (current?.passes === true) yield current.first;
 }
 
 /** Deletes the uploads of deleted buckets. Such uploads remain only if the deletion of the bucket was interrupted. */

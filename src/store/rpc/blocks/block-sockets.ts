@@ -7,6 +7,7 @@ import type { MessagePort } from 'node:worker_threads';
 import { nameOfDigest } from '../../../base/block-name.ts';
 import { type Clock, systemClock } from '../../../base/clock.ts';
 import { CopysetError, toWire } from '../../../base/errors.ts';
+import { Handshakes } from '../../../base/handshakes.ts';
 import { blake3, crc32 } from '../../../base/hash.ts';
 import { onTlsError } from '../../../base/tls-errors.ts';
 import { FramedSocket, type SocketTiming } from '../framed-socket.ts';
@@ -24,6 +25,7 @@ export function serveBlockSockets(port: MessagePort): void {
 /** Returns the function that carries out commands. */
 export function blockSockets(clock: Clock, post: (report: Numbered<Report>) => void) {
   const sockets = new Map<number, BlockSocket>();
+  const handshakes = new Handshakes();
   return ([number, command]: Numbered<Command>): void => {
     if (command.kind !== 'open') {
       sockets.get(number)?.obey(command);
@@ -35,7 +37,7 @@ export function blockSockets(clock: Clock, post: (report: Numbered<Report>) => v
     };
     const socket = socketOf(command);
     if (socket instanceof Error) report({ kind: 'closed', reason: toWire(closedBy(socket)) });
-    else sockets.set(number, new BlockSocket(socket, { ...command, clock }, report));
+    else sockets.set(number, new BlockSocket(socket, { ...command, clock, handshakes }, report));
   };
 }
 
@@ -65,7 +67,11 @@ class BlockSocket {
    * The callee is the client of TLS. So the caller is silent after its ticket, and the callee's main thread cannot read
    * bytes that belong to the handshake.
    */
-  constructor(socket: Socket, options: Opening & SocketTiming, report: (report: Report) => void) {
+  constructor(
+    socket: Socket,
+    options: Opening & SocketTiming & { readonly handshakes: Handshakes },
+    report: (report: Report) => void,
+  ) {
     const { origin, secret } = options;
     this.#socket = socket;
     this.#options = options;
@@ -77,11 +83,22 @@ class BlockSocket {
     });
     if ('ticket' in origin) this.#attach(origin.ticket, secret);
     else if (secret === undefined) this.#welcome(this.#frame(socket));
-    else {
-      const onSecure = (hasSecret: boolean) =>
-        hasSecret ? this.#welcome(framed) : this.#close(violation('a block connection lacks its secret'));
-      const framed: FramedSocket = this.#frame(tlsClient(secret)(socket, onSecure));
-    }
+    else this.#acceptSecurely(secret, options.handshakes);
+  }
+
+  /** A caller from another site has proven nothing yet, so the handshakes are paced like those of any listener. */
+  #acceptSecurely(secret: Uint8Array, handshakes: Handshakes): void {
+    const socket = this.#socket;
+    const onSecure = (hasSecret: boolean) => {
+      handshakes.end(socket);
+      if (hasSecret) this.#welcome(framed);
+      else this.#close(violation('a block connection lacks its secret'));
+    };
+    const secure = tlsClient(secret)(socket, onSecure);
+    const framed = this.#frame(secure);
+    handshakes.begin(socket);
+    handshakes.noteWork(socket);
+    secure.on('keylog', () => handshakes.noteWork(socket));
   }
 
   obey(command: Exclude<Command, { kind: 'open' }>): void {

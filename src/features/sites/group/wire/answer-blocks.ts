@@ -249,12 +249,14 @@ export class BlockCallers {
     refuseIfUnfit(whyUnfit?.());
     if (body.byteLength > maxEdgeRequestBytes)
       throw new CopysetError('request.too_large', `A request for blocks has at most ${maxEdgeRequestBytes} bytes`);
+    using running = await share.run({ signal, isSmall });
     const answer = await findMethod(method, caller, this.#methods).answer(caller.peer, body, {
       signal,
       limitBytesPerSecond: limitOf(caller.peer.name),
       reserve: (bytes) => held.reserve(bytes, (sum) => share.reserve(sum, { signal, isSmall })),
       afterResponse: (release) => held.defer(release),
     });
+    running.release();
     await share.pay(totalBytes(answer), { signal, isSmall });
     this.#check(proof);
     return answer;

@@ -16,6 +16,9 @@ const unreadBytes = 128 * MiB;
 /** The memory for the requests of running calls. A shorter request counts as `least`, which limits their number. */
 const requestBytes = { base: 16 * MiB, perMachine: 128 * KiB, least: 4 * KiB };
 
+/** A method uses memory for its checks before it knows the size of its answer. */
+const maxRunningCalls = 32;
+
 type AnswerOptions = CallOptions & { readonly isSmall?: boolean | undefined };
 
 export class BlockShare {
@@ -44,6 +47,11 @@ export class BlockShare {
     };
   }
 
+  /** Waits until the method of a call may run. */
+  run(options: AnswerOptions): Promise<Permit> {
+    return (options.isSmall ? this.#small : this.#large).running.acquire(1, options);
+  }
+
   /** Waits for memory. A call that holds a permit must not wait for another one. */
   async reserve(bytes: number, options: AnswerOptions): Promise<Permit> {
     const { memory } = options.isSmall ? this.#small : this.#large;
@@ -66,6 +74,7 @@ export class BlockShare {
 function queuesWith(memoryBytes: number) {
   return {
     memory: new Semaphore('memory for the blocks of one caller', memoryBytes, Number.POSITIVE_INFINITY),
+    running: new Semaphore('running calls of one caller', maxRunningCalls, Number.POSITIVE_INFINITY),
     turn: new Semaphore('bandwidth of one caller', 1, Number.POSITIVE_INFINITY),
   };
 }

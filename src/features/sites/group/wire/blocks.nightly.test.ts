@@ -146,13 +146,12 @@ describe('calls', () => {
     await clock.expiring(10 * stallMs, expect.poll(node.sockets).toBe(0));
   });
 
-  test('get up to 32 connections and then queue, but small ones pass them', async () => {
+  test('get up to 32 connections, and only as many run at once, but small ones pass them', async () => {
     const node = await startNode();
     const { call, text } = callerOf([node.address]);
     const calls = times(32 * callsPerConnection + 10, () => call('wait'));
-    await expect.poll(() => node.state.waiting).toBe(32 * callsPerConnection);
-    expect(node.sockets()).toBe(32);
-    expect(await text('node', '', { isSmall: true })).toBe('n');
+    await expect.poll(() => [node.sockets(), node.state.waiting]).toEqual([32, 32]);
+    expect([await text('node', '', { isSmall: true }), node.state.waiting]).toEqual(['n', 32]);
     node.state.proceed.resolve();
     await Promise.all(calls);
   });
@@ -262,6 +261,18 @@ describe('hostile callers', () => {
     await raw.closed;
     await expect.poll(() => node.state.waiting).toBe(0);
   });
+
+  test('are disconnected if their handshake is too long, long before it times out', async () => {
+    const node = await startNode();
+    const socket = connect({ port: node.port, host: '127.0.0.1' }).on('error', () => undefined);
+    const closed = new Promise((resolve) => socket.once('close', resolve));
+    socket.write(Buffer.concat(encodeFrame({ kind: frameKinds.attach, fields: ticketOf('e') })));
+    await once(socket, 'data');
+    // The records have one byte each, and announce a ServerHello of 19,000 bytes (RFC 8446, section 5.1).
+    const hello = [2, 0, 0x4a, 0x38, ...times(18_000, () => 0)];
+    socket.write(Buffer.from(hello.flatMap((byte) => [22, 3, 3, 0, 1, byte])));
+    await closed;
+  }, 5_000);
 
   test('hold only their share of the memory if they do not read, and are dropped', async () => {
     const node = await startNode();
