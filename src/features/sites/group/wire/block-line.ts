@@ -80,7 +80,7 @@ export class BlockLine {
     this.#stopTimer = clock.timer(handshakeMs, () =>
       this.#connection.close(new CopysetError('timeout', `nothing arrived for ${handshakeMs / 1000} s`)),
     );
-    const origin = { address: splitAddress(address), ticket: ticketOf(route.identity) };
+    const origin = { address: splitAddress(address), ticket: ticketOf(route) };
     this.#connection.open(origin, blockSecretOf(route));
   }
 

@@ -3,10 +3,11 @@
  * to no session: it proves the caller's key itself, and carries its own calls. So it may lead to any node of the other
  * site, as it does behind a load balancer.
  *
- * 1. The caller sends an `attach` frame, whose ticket is its protocol version and its identity.
+ * 1. The caller sends an `attach` frame, whose ticket has its protocol version and its identity.
  * 2. The other site passes the socket to a data thread, which begins TLS as the client and then sends `welcome`.
  * 3. The caller sends `call` frames. Each gets exactly one `response` or `error` frame, in any order.
  */
+import { timingSafeEqual } from 'node:crypto';
 import { asBuffer, concatBytes, utf8 } from '../../../../base/bytes.ts';
 import { hmacSha256 } from '../../../../base/hash.ts';
 import { protocolVersion } from './protocol.ts';
@@ -17,19 +18,26 @@ export const callsPerConnection = 8;
 export const maxUnansweredFrames = 2 * callsPerConnection;
 
 const ticketPrefix = `${protocolVersion} `;
+const tagBytes = 16;
 
-export function ticketOf(identity: string): Uint8Array {
-  return utf8(ticketPrefix + identity);
+type Credentials = { readonly identity: string; readonly key: Uint8Array };
+
+/** The tag only keeps strangers from costing a data thread a handshake. It can be replayed, so TLS proves the key. */
+export function ticketOf({ identity, key }: Credentials): Uint8Array {
+  const tag = hmacSha256(key, utf8(`copyset block ticket v1 ${identity}`)).subarray(0, tagBytes);
+  return concatBytes(utf8(ticketPrefix + identity), tag);
 }
 
-/** Returns undefined if the caller uses another protocol version. */
-export function identityInTicket(ticket: Uint8Array): string | undefined {
-  const text = asBuffer(ticket).toString();
-  return text.startsWith(ticketPrefix) ? text.slice(ticketPrefix.length) : undefined;
+/** Returns undefined if the caller uses another protocol version, or if the tag is not from the identity's key. */
+export function identityInTicket(ticket: Uint8Array, findKey: (identity: string) => Uint8Array | undefined) {
+  const identity = asBuffer(ticket.subarray(ticketPrefix.length, -tagBytes)).toString();
+  const key = findKey(identity);
+  const expected = key && ticketOf({ identity, key });
+  return expected?.byteLength === ticket.byteLength && timingSafeEqual(expected, ticket) ? identity : undefined;
 }
 
 /** Two sites have one key for both directions. Without the identity, an attacker could connect a site to itself. */
-export function blockSecretOf({ identity, key }: { readonly identity: string; readonly key: Uint8Array }): Uint8Array {
+export function blockSecretOf({ identity, key }: Credentials): Uint8Array {
   return hmacSha256(key, utf8(`copyset block connection v1 ${identity}`));
 }
 

@@ -115,7 +115,9 @@ async function openRaw(port: number, identity: string) {
   const socket = connect({ port, host: '127.0.0.1', noDelay: true }).on('error', () => undefined);
   onTestFinished(() => void socket.destroy());
   const bytesOf = (frame: Frame) => Buffer.concat(encodeFrame(frame));
-  await new Promise((sent) => socket.write(bytesOf({ kind: frameKinds.attach, fields: ticketOf(identity) }), sent));
+  await new Promise((sent) =>
+    socket.write(bytesOf({ kind: frameKinds.attach, fields: ticketOf({ identity, key }) }), sent),
+  );
   const secret = blockSecretOf({ identity, key });
   const secure = await new Promise<Socket>((resolve) => tlsServer(() => ({ secret }))(socket, resolve));
   const closed = new Promise((resolve) => secure.once('close', resolve));
@@ -262,11 +264,19 @@ describe('hostile callers', () => {
     await expect.poll(() => node.state.waiting).toBe(0);
   });
 
+  test('get no handshake if they know only an identity', async () => {
+    const node = await startNode();
+    const socket = connect({ port: node.port, host: '127.0.0.1' }).on('error', () => undefined);
+    const fields = ticketOf({ identity: 'e', key: new Uint8Array(32) });
+    socket.write(Buffer.concat(encodeFrame({ kind: frameKinds.attach, fields })));
+    expect((await once(socket, 'data'))[0]).toEqual(Buffer.concat(encodeFrame({ kind: frameKinds.error })));
+  });
+
   test('are disconnected if their handshake is too long, long before it times out', async () => {
     const node = await startNode();
     const socket = connect({ port: node.port, host: '127.0.0.1' }).on('error', () => undefined);
     const closed = new Promise((resolve) => socket.once('close', resolve));
-    socket.write(Buffer.concat(encodeFrame({ kind: frameKinds.attach, fields: ticketOf('e') })));
+    socket.write(Buffer.concat(encodeFrame({ kind: frameKinds.attach, fields: ticketOf({ identity: 'e', key }) })));
     await once(socket, 'data');
     // The records have one byte each, and announce a ServerHello of 19,000 bytes (RFC 8446, section 5.1).
     const hello = [2, 0, 0x4a, 0x38, ...times(18_000, () => 0)];

@@ -74,7 +74,7 @@ export class Gate {
       return;
     }
     this.#handshakes.end(socket);
-    this.#options.onAttach(socket, identityInTicket(bytes.subarray(fixedBytes)), newcomer);
+    this.#options.onAttach(socket, identityInTicket(bytes.subarray(fixedBytes), this.#options.findKey), newcomer);
   }
 
   /** The listener has no certificate, so the handshake succeeds only with a known key. */
