@@ -44,7 +44,7 @@ export const inputs = {
   serverWrite: { unit: 'rate', usual: '1GB/s', text: "what a server's main thread can write", positive: true },
   serverReplication: {
     unit: 'rate',
-    usual: '1.25GB/s',
+    usual: '1.4GB/s',
     text: "what a server's main thread can replicate to or from other sites",
     positive: true,
   },

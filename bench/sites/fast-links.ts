@@ -187,7 +187,7 @@ async function throughput({ scaled }: Setup): Promise<Row[]> {
 async function window({ scaled, congestion }: Setup): Promise<Row[]> {
   const roundTripMs = 800;
   const shape = { count: 1, roundTripMs, congestion, flags: ['--memory-bytes', '2GiB'] };
-  const bytesPerSecond = await onPair(shape, (pair) => measureSteadyRate(pair, scaled(105) * roundTripMs));
+  const bytesPerSecond = await onPair(shape, (pair) => measureSteadyRate(pair, scaled(165) * roundTripMs));
   const what = `data in each round trip, from one server to another, with ${congestion.toUpperCase()}`;
   return [{ what, ours: (bytesPerSecond * roundTripMs) / 1000, unit: 'bytes', goal: ['>=', 48 * MiB] }];
 }

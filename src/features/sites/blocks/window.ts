@@ -5,6 +5,7 @@ import type { LinkMeter } from './link-meter.ts';
 
 /** A window has room for this many blocks, or bundles of smaller ones, if the memory allows it. */
 const minBlocks = 4;
+const leastWindowMs = 3_000;
 
 /** The memory that all windows of a process share. It is separate from that for clients and for other nodes. */
 export class WindowMemory {
@@ -43,8 +44,9 @@ export class Window {
     return Math.min(this.#shareBytes, Math.max(this.#measuredBytes, minBlocks * this.#lastBlockBytes));
   }
 
+  /** Works like `bytes`, but has the least number of blocks only if they cross the link in a few seconds. */
   get measuredBytes(): number {
-    return Math.min(this.#shareBytes, this.#measuredBytes);
+    return Math.min(this.bytes, Math.max(this.#measuredBytes, this.#meter.delivered.bytesWithin(leastWindowMs)));
   }
 
   get #measuredBytes(): number {
