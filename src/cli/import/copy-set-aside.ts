@@ -44,7 +44,7 @@ export async function copySetAside(call: EndpointCall, context: CommandContext, 
   if (to.bucket === heldIn || (to.bucket === bucket && to.key === ''))
     throw new CopysetError(
       'request.invalid',
-      `the copies need a prefix of their own, such as s3://${bucket}/set-aside/`,
+      `the copies need a bucket or a prefix of their own; \`copyset status\` suggests a new bucket`,
     );
   // Only this store has the writes, so an endpoint in the variables of the shell must not count.
   const atStore = { ...call, origins: { ...call.origins, dir: '--dir' } };
