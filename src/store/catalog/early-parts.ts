@@ -25,8 +25,10 @@ import { unchanged } from './stored.ts';
  */
 export const earlyPartsMs = { ofOpenWrite: dayMs, ofVersion: 7 * dayMs, ifSpaceIsNeeded: hourMs } as const;
 
-export function lifetimeOfEarlyPart({ isOfVersion }: PartRecord, isSpaceNeeded: boolean): number {
-  return earlyPartsMs[isSpaceNeeded ? 'ifSpaceIsNeeded' : isOfVersion === true ? 'ofVersion' : 'ofOpenWrite'];
+/** `isReplicated` is false if the part's bucket is gone or independent, so that no link will use the part. */
+export function lifetimeOfEarlyPart(part: PartRecord, site: { isSpaceNeeded: boolean; isReplicated: boolean }): number {
+  if (part.isOfVersion === true && site.isReplicated) return earlyPartsMs.ofVersion;
+  return site.isSpaceNeeded || !site.isReplicated ? earlyPartsMs.ifSpaceIsNeeded : earlyPartsMs.ofOpenWrite;
 }
 
 /** The content of a version, with the placement class that it has in the replica. */

@@ -103,3 +103,18 @@ test('new uploads of a key do not keep the data of its earlier ones', () =>
     await collect(sites, { isSpaceNeeded: true });
     expect(earlyBytes(sites.site('b'))).toBeLessThan(1.2 * large.byteLength);
   }));
+
+test('the data of a committed version outlasts a lack of space, but not the replication of its bucket', () =>
+  tell(async (sites) => {
+    await sites.put('large', 10 * large.byteLength);
+    await untilArrived(sites, large.byteLength / 2);
+    for (const site of sites.sites.values()) site.crash();
+    const bytes = earlyBytes(sites.site('b'));
+    await sites.clock.sleep(2 * hourMs);
+    await sites.site('b').start();
+    await collect(sites, { isSpaceNeeded: true });
+    expect(earlyBytes(sites.site('b'))).toBe(bytes);
+    await sites.replication('b').stopReplicating(bucket, { force: true });
+    await collect(sites, { isSpaceNeeded: false });
+    expect([earlyBytes(sites.site('b')), countBlocks(sites.site('b'))]).toEqual([0, 0]);
+  }));

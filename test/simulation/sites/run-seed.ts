@@ -125,18 +125,18 @@ class Story {
     }
   }
 
-  /** Replicas keep the data of unfinished writes for at least an hour. They are down meanwhile, which is faster. */
+  /** Replicas keep the data of unfinished writes for up to a week. They are down meanwhile, which is faster. */
   async #expireEarlyParts(): Promise<void> {
     const world = this.#world;
     const sites = [...world.sites.values()];
     const keeping = sites.filter((site) => site !== world.home && countRecords(site, 'part') > 0);
     if (keeping.length === 0) return;
     for (const site of sites) site.crash();
-    await world.clock.sleep(earlyPartsMs.ifSpaceIsNeeded);
+    await world.clock.sleep(earlyPartsMs.ofVersion);
     for (const site of keeping) {
       const { storage } = await site.start();
       await world.until('no early part is left behind', async () => {
-        await storage.collector.collect({ isSpaceNeeded: () => true });
+        await storage.collector.collect();
         return countRecords(site, 'part') === 0 && (countRecords(site, 'object') > 0 || countBlocks(site) === 0);
       });
     }

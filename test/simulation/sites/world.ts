@@ -97,7 +97,7 @@ export class World {
   /** Runs a story to its end, and then throws if any commit has broken a rule. */
   async run(story: () => Promise<void>): Promise<void> {
     try {
-      await this.time.run(story(), 100 * 3_600_000, 'the story');
+      await this.time.run(story(), 200 * 3_600_000, 'the story');
     } finally {
       for (const site of this.sites.values()) site.crash();
       this.history.violations.push(...this.network.strayBugs.map(String));

@@ -11,7 +11,11 @@ const delivery = { source: 'a', classInSource: 3, bucketId: '' as BucketId, key:
 const blocks = [1, 2, 3].map((byte) => ({ name: nameBlock([Uint8Array.of(byte)]), bytes: 8 * MiB }));
 
 /** Deals three blocks to nodes that need these times for a task, or fail with these errors. Returns who was called. */
-async function deal(nodes: Readonly<Record<string, number | CopysetError>>, holders = Object.keys(nodes)) {
+function deal(nodes: Record<string, number | CopysetError>, holders = Object.keys(nodes)) {
+  return poolOf(nodes, holders)(blocks);
+}
+
+function poolOf(nodes: Record<string, number | CopysetError>, holders = Object.keys(nodes)) {
   const time = new SimTime();
   const clock = time.clock();
   const called: string[] = [];
@@ -30,13 +34,13 @@ async function deal(nodes: Readonly<Record<string, number | CopysetError>>, hold
       return { plainBytes, rebuiltBytes: 0, savedBytes: 0, windowBytes: MiB, wantsDifferences: false };
     },
   });
-  const dealing = pool.deal({ ...delivery, isBackground: true, blocks }, () => undefined, {});
-  const code = await time.run(
-    dealing.catch((error: CopysetError) => error.code),
-    10 * hourMs,
-    'the tasks',
-  );
-  return { called: called.join(''), tookMs: time.nowMs, code };
+  return async (dealt: typeof blocks) => {
+    const beganMs = time.nowMs;
+    const dealing = pool.deal({ ...delivery, isBackground: true, blocks: dealt }, () => undefined, {});
+    const ending = dealing.catch((error: CopysetError) => error.code);
+    const code = await time.run(ending, time.nowMs + 10 * hourMs, 'the tasks');
+    return { called: called.splice(0).join(''), tookMs: time.nowMs - beganMs, code };
+  };
 }
 
 test('blocks go to the nodes that will hold them', async () => {
@@ -56,4 +60,13 @@ test('a block that a node cannot store goes to another one, unless the source la
   expect(await deal({ a: 1, b: full, c: 1 })).toMatchObject({ called: 'abc', code: 'disk.full' });
   const inSource = new CopysetError('block.unavailable', 'it is lost', { details: { isInSource: true } });
   expect(await deal({ a: 1, b: inSource, c: 1 })).toMatchObject({ called: 'abc', code: 'block.unavailable' });
+});
+
+test('a lone task is judged by earlier ones, which costs one attempt if the link has become slow', async () => {
+  const nodes = { a: 1_000, b: hourMs, c: 1_000 };
+  const dealMore = poolOf(nodes);
+  const dealOne = async () => (await dealMore(blocks.slice(0, 1))).called;
+  expect([await dealOne(), await dealOne()]).toEqual(['a', 'bc']);
+  Object.assign(nodes, { a: hourMs, c: hourMs });
+  expect(await dealOne()).toHaveLength(2);
 });

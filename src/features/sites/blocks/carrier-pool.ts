@@ -39,15 +39,16 @@ type RunningTask = {
   readonly bytes: number;
   readonly beganMs: number;
   readonly abort: LinkedAbort;
-  limitMs?: number;
-  stopTimer?: () => void;
+  limit?: { readonly ms: number; readonly stop: () => void } | undefined;
 };
+
+type FinishedTask = { readonly node: NodeLoad; readonly tookMs: number; readonly bytes: number };
 
 const maxTries = 3;
 /** A node that has failed gets no work for a while, unless all others have failed too. Each relapse doubles that. */
 const avoidMs = { first: 15_000, max: 8 * 60_000 };
 const trusted = { avoidUntilMs: Number.NEGATIVE_INFINITY, nextAvoidMs: avoidMs.first };
-/** A task is overdue after this time plus a multiple of what another node has needed meanwhile. */
+/** A task is overdue after this time plus a multiple of what the other nodes have needed for theirs. */
 const overdue = { afterMs: 10_000, factor: 4 };
 
 export class CarrierPool {
@@ -55,6 +56,8 @@ export class CarrierPool {
   readonly #loads = new Map<string, NodeLoad>();
   /** The running tasks that another node could take over. */
   readonly #limitable = new Set<RunningTask>();
+  /** The last task for which each node has fetched plain blocks. */
+  readonly #finished = new Map<NodeLoad, FinishedTask>();
   #choices = 0;
   #wantsDifferences: boolean | undefined;
 
@@ -127,34 +130,43 @@ export class CarrierPool {
     const running: RunningTask = { node, bytes: bytesOf(task.blocks), beganMs: clock.monotonicMs(), abort };
     node.bytes += running.bytes;
     if (!isLast) this.#limitable.add(running);
+    for (const finished of isLast ? [] : this.#finished.values()) this.#limit(running, finished);
     try {
       const report = await carry(node.name, { ...task, isPatient: isLast }, { signal: abort.signal });
       node.windowBytes = report.windowBytes;
       this.#wantsDifferences = report.wantsDifferences;
-      if (report.plainBytes > 0) this.#limitOthers(node, clock.monotonicMs() - running.beganMs, report.plainBytes);
+      if (report.plainBytes > 0)
+        this.#noteFinished({ node, tookMs: clock.monotonicMs() - running.beganMs, bytes: report.plainBytes });
       if (report.plainBytes + report.rebuiltBytes > 0) Object.assign(node, trusted);
       return report;
     } finally {
       node.bytes -= running.bytes;
       this.#limitable.delete(running);
-      running.stopTimer?.();
+      removeLimit(running);
     }
   }
 
   /**
-   * Gives the running tasks of the other nodes a time limit, or extends it. A fixed limit could not tell a slow node
-   * from a slow link, but a node that has just finished a task shows how fast the link is now.
+   * Gives a task a time limit from one that another node has finished, or extends its limit. A fixed limit could not
+   * tell a slow node from a slow link.
    */
-  #limitOthers(finisher: NodeLoad, tookMs: number, bytes: number): void {
+  #limit(task: RunningTask, { node, tookMs, bytes }: FinishedTask): void {
     const { clock } = this.#options;
-    for (const other of this.#limitable) {
-      const limitMs = overdue.afterMs + overdue.factor * tookMs * Math.max(1, other.bytes / bytes);
-      if (other.node === finisher || limitMs <= (other.limitMs ?? 0)) continue;
-      const giveUp = () => other.abort.abort(new CopysetError('timeout', `node ${other.node.name} is too slow`));
-      other.stopTimer?.();
-      other.limitMs = limitMs;
-      other.stopTimer = clock.timer(Math.max(0, other.beganMs + limitMs - clock.monotonicMs()), giveUp);
-    }
+    const limitMs = overdue.afterMs + overdue.factor * tookMs * Math.max(1, task.bytes / bytes);
+    if (task.node === node || limitMs <= (task.limit?.ms ?? 0)) return;
+    const giveUp = () => {
+      // The link may have become slow, so nothing else is overdue until another task shows its speed.
+      this.#finished.clear();
+      for (const each of this.#limitable) removeLimit(each);
+      task.abort.abort(new CopysetError('timeout', `node ${task.node.name} is too slow`));
+    };
+    removeLimit(task);
+    task.limit = { ms: limitMs, stop: clock.timer(Math.max(0, task.beganMs + limitMs - clock.monotonicMs()), giveUp) };
+  }
+
+  #noteFinished(finished: FinishedTask): void {
+    this.#finished.set(finished.node, finished);
+    for (const task of this.#limitable) this.#limit(task, finished);
   }
 
   #avoid(node: NodeLoad): void {
@@ -185,6 +197,11 @@ export class CarrierPool {
     const idle = { bytes: 0, chosenAs: 0, ...trusted };
     return Array.from(names, (name) => getOrCreate(this.#loads, name, () => ({ name, ...idle })));
   }
+}
+
+function removeLimit(task: RunningTask): void {
+  task.limit?.stop();
+  task.limit = undefined;
 }
 
 function bytesOf(blocks: readonly { readonly bytes: number }[]): number {

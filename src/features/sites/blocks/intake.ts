@@ -112,8 +112,9 @@ export class Intake {
   }
 
   /** Works like `receive` for an announced part, while the link is idle. Rejects with `busy` if too many wait. */
-  async receiveAnnounced(order: Order, { signal }: CallOptions): Promise<void> {
+  async receiveAnnounced(order: Order, isWanted: () => boolean, { signal }: CallOptions): Promise<void> {
     using first = await this.#announcements.acquire(1, { signal });
+    if (!isWanted()) return;
     await this.#carryAll({ ...order, signal, isAnnounced: true, onDealt: first.release });
   }
 
@@ -213,12 +214,13 @@ export class Intake {
 
   /**
    * A block of a version that was committed is read again for the next version that needs it, because it may have been
-   * damaged or deleted since. An announcement of such a block is merely late.
+   * damaged or deleted since. An announcement of such a block is merely late. No block is trusted for longer
+   * than its early part is sure to last.
    */
   #isHere(job: Job, { ref }: PlacedRef): boolean {
     const verified = this.#verified.get(idIn(job, ref));
     if (verified === undefined) return false;
-    const isRecent = this.#context.clock.monotonicMs() - verified.atMs < earlyPartsMs.ofOpenWrite;
+    const isRecent = this.#context.clock.monotonicMs() - verified.atMs < earlyPartsMs.ifSpaceIsNeeded;
     return isRecent && (verified.arrival.isOpen || job.isAnnounced === true);
   }
 }

@@ -104,11 +104,11 @@ export class Intakes {
   /** A part that fails to arrive now is fetched with its version, which then reports the cause. */
   #queue({ orders, mayWait }: Announcement): void {
     const { stopping: signal, log, isSpaceNeeded } = this.#parts;
-    if (isSpaceNeeded()) return;
     for (const order of orders) {
       const intake = this.of(order.source);
-      if (mayWait && (this.#differences === 'always' || intake.expectsDifferences(order.bucketId))) continue;
-      const ended = intake.receiveAnnounced(order, { signal }).catch(throwIfBug);
+      const waits = () => mayWait && (this.#differences === 'always' || intake.expectsDifferences(order.bucketId));
+      const isWanted = () => !isSpaceNeeded() && !waits();
+      const ended = intake.receiveAnnounced(order, isWanted, { signal }).catch(throwIfBug);
       this.#running.track(ended).catch((error: unknown) => log.error('Cannot fetch an announced part.', { error }));
     }
   }

@@ -27,6 +27,7 @@ import { allParts, type PartRecord, partCodec } from '../../catalog/records/part
 import { type RepairRecord, repairCodec } from '../../catalog/records/repair-entry.ts';
 import { allUploads, uploadCodec, uploadKey } from '../../catalog/records/upload.ts';
 import { dequeueRepair } from '../../catalog/repair-queue.ts';
+import { isReplicated } from '../../catalog/replicated.ts';
 import { Stamps } from '../../catalog/stamps.ts';
 import { type Stored, scanRecords } from '../../catalog/stored.ts';
 import { type ConfirmCatalog, readTrash, type TrashEntry } from '../../catalog/trash.ts';
@@ -288,13 +289,17 @@ export class Collector {
     const confirm = await beginReads(kv, call);
     const isOlder = ({ modifiedAtMs }: PartRecord, ms: number) =>
       clock.wallMs() - modifiedAtMs >= ms || isMisdated(modifiedAtMs, clock);
+    const replicatedIds = once(
+      async () => new Set((await listBuckets(kv, call)).filter(isReplicated).map(({ id }) => id)),
+    );
     const orphans: UploadId[] = [];
     const expired: Uint8Array[] = [];
     // Parts are sorted by upload, so each upload needs to be checked only once.
     let checked: UploadId | undefined;
     for await (const { key, record } of scanRecords(kv, partCodec, allParts, call)) {
       if (record.isEarly === true) {
-        if (isOlder(record, lifetimeOfEarlyPart(record, isSpaceNeeded))) expired.push(key);
+        const site = { isSpaceNeeded, isReplicated: (await replicatedIds()).has(record.bucketId) };
+        if (isOlder(record, lifetimeOfEarlyPart(record, site))) expired.push(key);
         if (expired.length === kv.limits.maxOpsPerCommit) await kv.commit({ delete: expired.splice(0) }, call);
         continue;
       }
