@@ -118,6 +118,8 @@ test('a random file costs under 101 %, and with `off` a step costs its full size
 test('a replica with `off` takes no samples, whose number would reveal similar files', async () => {
   const extraBytes = async (seed: number) =>
     ((await costOf('random', { [`${seed}/data`]: seededBytes(seed, fileBytes) })) - 1) * fileBytes;
+  await sites.a.stop();
+  await sites.a.start({ differences: 'auto' });
   await extraBytes(7);
   expect(await extraBytes(8)).toBeGreaterThan(2048);
   await sites.b.stop();
