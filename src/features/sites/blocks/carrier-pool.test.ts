@@ -53,7 +53,7 @@ test('the task of a slow node goes to another one, but a slow link moves none', 
   expect((await deal({ a: hourMs, b: 2 * hourMs, c: hourMs })).called).toBe('abc');
 });
 
-test('a block that a node cannot store goes to another one, unless the source lacks it or the site is full', async () => {
+test('a failed task goes to another node, unless the source lacks a block or the site is full', async () => {
   const inThisSite = new CopysetError('block.unavailable', 'its disks are gone');
   expect(await deal({ a: 1, b: inThisSite, c: 1 })).toMatchObject({ called: 'abca', code: undefined });
   const full = new CopysetError('disk.full', 'there is no room');
