@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { expect, test } from 'vitest';
 import { TcpProxy } from '../../../../test/support/tcp-proxy.ts';
 import { startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
@@ -31,5 +33,33 @@ test.skipIf(missing !== undefined)(
 
     proxy.blackhole();
     await expect(history.next()).rejects.toMatchObject({ code: 'timeout' });
+  },
+);
+
+test.skipIf(missing !== undefined)(
+  `an attempt to connect that gets no answer is given up${missing ? `: ${missing}` : ''}`,
+  { timeout: 60_000 },
+  async () => {
+    await using stack = new AsyncDisposableStack();
+    const etcd = stack.adopt(await startEtcd(), (each) => each.stop());
+    const [host = '', port] = etcd.endpoint.split(':');
+    const sockets: Socket[] = [];
+    const relay = createServer((front) => {
+      if (sockets.push(front.on('error', () => undefined)) === 1) return;
+      const back = connect(Number(port), host).on('error', () => undefined);
+      sockets.push(back);
+      front.pipe(back).pipe(front);
+    });
+    await once(relay.listen(0, '127.0.0.1'), 'listening');
+    stack.defer(() => {
+      for (const socket of sockets) socket.destroy();
+      relay.close();
+    });
+    const address = `127.0.0.1:${(relay.address() as AddressInfo).port}`;
+    const endpoint = new Endpoint(address, { clock: systemClock, callTimeoutMs });
+    stack.defer(() => endpoint.close());
+    const read = () => endpoint.call(generated(KV.method.range), { key: utf8('key') });
+    await expect(read()).rejects.toMatchObject({ code: 'timeout' });
+    await expect.poll(read, { timeout: 40_000 }).toBeDefined();
   },
 );

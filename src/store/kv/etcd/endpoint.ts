@@ -94,6 +94,8 @@ const channelOptions = {
   'grpc.keepalive_timeout_ms': 5_000,
   // An unused connection stays open, because it shows that its member has not restarted.
   'grpc.client_idle_timeout_ms': 2 ** 31 - 1,
+  // A channel that is opened again must not inherit the attempt to connect in which the previous one was stuck.
+  'grpc.use_local_subchannel_pool': 1,
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 2_000,
   // A pod keeps its name but gets a new address. By default, gRPC would not look it up again for 30 s.
@@ -103,6 +105,7 @@ const channelOptions = {
 /** This limit ends a watch that is stuck although its member answers. */
 const maxHistoryMs = 120_000;
 const rereadPauseMs = 1_000;
+const reopenAfterMs = 10_000;
 
 export class Endpoint {
   /** `host:port` */
@@ -113,6 +116,8 @@ export class Endpoint {
   #rereadAtMs = 0;
   #connections = 0;
   #connectedAtMs = 0;
+  /** Since when calls have failed for want of a connection. */
+  #failsSinceMs: number | undefined;
   #token: Promise<string> | undefined;
 
   constructor(address: string, options: EndpointOptions) {
@@ -205,11 +210,8 @@ export class Endpoint {
     try {
       const tls = await first.reread();
       if (this.isConnected || this.#isClosed || isDeepStrictEqual(tls, this.#tls)) return;
-      const previous = this.#channel;
-      this.#channel = openChannel(this.address, tls);
       this.#tls = tls;
-      previous.close();
-      this.#countConnections();
+      this.#reopen();
     } catch {
       // The files may be only half replaced. The previous ones stay in use until the next failed call.
     } finally {
@@ -217,11 +219,30 @@ export class Endpoint {
     }
   }
 
+  /**
+   * gRPC has no time limit for connecting, and looks a name up again only when an attempt has failed. The old address
+   * of a pod drops all packets, so the kernel would keep that attempt alive for two minutes.
+   */
+  #reopenIfStuck(): void {
+    if (this.isConnected || this.#isClosed) return;
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#failsSinceMs ??= nowMs;
+    if (nowMs - this.#failsSinceMs >= reopenAfterMs) this.#reopen();
+  }
+
+  #reopen(): void {
+    this.#channel.close();
+    this.#channel = openChannel(this.address, this.#tls);
+    this.#failsSinceMs = undefined;
+    this.#countConnections();
+  }
+
   #countConnections(channel = this.#channel.getChannel()): void {
     const state = channel.getConnectivityState(false);
     if (state === connectivityState.SHUTDOWN) return;
     if (state === connectivityState.READY) {
       this.#connections++;
+      this.#failsSinceMs = undefined;
       this.#connectedAtMs = this.#options.clock.monotonicMs();
     }
     channel.watchConnectivityState(state, Number.POSITIVE_INFINITY, () => this.#countConnections(channel));
@@ -263,6 +284,7 @@ export class Endpoint {
       return decode(plainBytes(await unary(this.#channel, pathOf(method), { message, metadata, signal })));
     } catch (error) {
       void this.#renewCredentials();
+      this.#reopenIfStuck();
       throw this.#failure(error, signal);
     }
   }
