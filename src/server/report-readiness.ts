@@ -12,6 +12,7 @@ type Parts = {
   readonly cluster: Cluster | undefined;
   readonly managed: ServerOptions['managed'];
   readonly group: Pick<Sites['group'], 'removal'>;
+  readonly replication: Pick<Sites['replication'], 'whyUnwritable'>;
   readonly catalog: { readOnlyReason(): string | undefined };
   readonly storage: Storage;
   readonly writeQuorum: number;
@@ -22,6 +23,7 @@ export function reportReadiness(parts: Parts): void {
   const { readiness, cluster, managed, group, catalog, storage, writeQuorum, s3 } = parts;
   const ofWrites = () => writeProblem(storage, writeQuorum);
   const canWrite = () => ofWrites() === undefined;
+  readiness.checkBucket = parts.replication.whyUnwritable;
   readiness.serve(
     () => [
       s3.problem(),

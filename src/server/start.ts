@@ -269,6 +269,7 @@ async function startInto(
     cluster,
     managed: options.managed,
     group: sites.group,
+    replication: sites.replication,
     catalog,
     storage,
     writeQuorum,

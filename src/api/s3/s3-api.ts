@@ -1,6 +1,7 @@
 /** Processes a request independently of the HTTP server: authorizes it, opens its body and runs the operation. */
 
 import { assert } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
 import type { Permit } from '../../base/async/semaphore.ts';
 import type { ByteSource } from '../../base/byte-source.ts';
 import type { Clock } from '../../base/clock.ts';
@@ -161,6 +162,11 @@ export class S3Api {
       return hub;
     });
     return this.#hub;
+  }
+
+  /** Waits while the bucket fails over. Resolves with the name of its home, unless that is this site. */
+  async awaitHome(bucket: string, { signal }: CallOptions): Promise<string | undefined> {
+    return (await this.#store.headBucket(bucket, { signal, awaitsHome: true })).replicaOf?.home;
   }
 
   /** Sends the request to another site. `head` must be exactly what the client sent. */

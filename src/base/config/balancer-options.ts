@@ -30,6 +30,13 @@ const interfaceName: ValueType<string> = {
   print: String,
 };
 
+/** The name goes into a URL in a file that root reads. */
+const checkedBucket: ValueType<string> = {
+  form: 'BUCKET',
+  read: (text) => (/^[a-z0-9.-]{3,63}$/.test(text) ? text : undefined),
+  print: String,
+};
+
 export const balancerOptions = {
   trustedProxies: option(
     list(addressRange),
@@ -68,6 +75,15 @@ export const balancerOptions = {
     '/etc/ssl/certs/ca-certificates.crt',
     'authorities (PEM) that sign the certificates of the nodes',
   ),
+  secondSite: option(
+    list(anyText('URL')),
+    [],
+    'admin API of nodes of another site, which HAProxy uses when the site of --admin-url cannot serve --bucket',
+  ),
+  checkedBucket: {
+    ...optional(checkedBucket, 'with --second-site, clients go to a site that can serve the writes to this bucket'),
+    flag: 'bucket',
+  },
   interface: optional(interfaceName, 'network interface of the LVS directors'),
   routerId: optional(
     integer(1, 255),

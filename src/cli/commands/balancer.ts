@@ -4,7 +4,7 @@ import { haproxy } from '../../clients/balancer/haproxy.ts';
 import { install } from '../../clients/balancer/install.ts';
 import { lvs } from '../../clients/balancer/lvs.ts';
 import { nginx } from '../../clients/balancer/nginx.ts';
-import { describePool, poolOf } from '../../clients/balancer/pool.ts';
+import { describePool, joinPools, poolOf } from '../../clients/balancer/pool.ts';
 import { type WatchEvent, watch } from '../../clients/balancer/watch.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import type { Output } from '../../clients/terminal/print.ts';
@@ -23,15 +23,22 @@ export const balancerCommand = defineCommand({
     const { file, reload = `systemctl reload-or-restart ${balancer.service}` } = options;
     if (file === undefined && (options.watch || options.reload !== undefined))
       refuse('--watch and --reload need --file with the path of the configuration');
-    const admin = connect(options.dir);
+    const { dir, secondSite } = options;
+    if (secondSite.length > 0 && adminUrls.length === 0)
+      refuse('--second-site needs --admin-url with the admin API of the first site');
+    const admin = connect(dir);
+    const secondAdmin = secondSite.length === 0 ? undefined : connect(dir, secondSite);
     if (file !== undefined && options.watch) {
-      const beginningAt = (at: number) => connect(options.dir, [...adminUrls.slice(at), ...adminUrls.slice(0, at)]);
-      const admins = [admin, ...adminUrls.slice(1).map((_, at) => beginningAt(at + 1))];
-      const watching = { balancer, file, reload, settings: options, admins, clock: systemClock };
+      const beginningAtOthers = (urls: readonly string[]) =>
+        urls.slice(1).map((_, at) => connect(dir, [...urls.slice(at + 1), ...urls.slice(0, at + 1)]));
+      const admins = [admin, ...beginningAtOthers(adminUrls)];
+      const secondAdmins = secondAdmin && [secondAdmin, ...beginningAtOthers(secondSite)];
+      const watching = { balancer, file, reload, settings: options, admins, secondAdmins, clock: systemClock };
       for await (const event of watch(watching, { signal: stopSignal() })) report(event, output);
       return exitCodes.ok;
     }
-    const pool = await poolOf(await admin.listBackends({}));
+    const first = await poolOf(await admin.listBackends({}));
+    const pool = secondAdmin === undefined ? first : joinPools(first, await poolOf(await secondAdmin.listBackends({})));
     const configuration = balancer.render(pool, options);
     if (file !== undefined) {
       await install({ balancer, settings: options, file, reload }, pool, configuration);

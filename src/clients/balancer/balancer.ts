@@ -13,6 +13,8 @@ export const settingNames = [
   'balancerKey',
   'nodeCertName',
   'nodeCa',
+  'secondSite',
+  'checkedBucket',
   'interface',
   'routerId',
 ] as const;
@@ -76,6 +78,12 @@ export function checkProxySettings(settings: Settings): void {
     refuse('--interface and --router-id are only for `copyset balancer lvs`');
   const { host } = proxyAddress(settings);
   if (!isIPv6(host) && !/^[\w.*-]+$/.test(host)) refuse(`--listen needs an address or a host name, not ${host}`);
+}
+
+/** The check of the load balancers that serve only one site. */
+export function refuseSecondSite({ secondSite, checkedBucket }: Settings): void {
+  if (secondSite.length > 0 || checkedBucket !== undefined)
+    refuse('--second-site and --bucket are only for `copyset balancer haproxy`');
 }
 
 /** Returns how a proxy verifies nodes that use TLS, or undefined if they use plain HTTP. */

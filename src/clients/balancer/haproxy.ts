@@ -29,9 +29,13 @@ export const haproxy: Balancer = {
     const { balancerCert: cert = '', balancerKey: key } = settings;
     if (key !== undefined && ![resolve(cert), resolve(`${cert}.key`)].includes(resolve(key)))
       refuse(`HAProxy reads the key from ${cert} or ${cert}.key. Link it there, and leave out --tls-key`);
+    if (settings.secondSite.length > 0 !== (settings.checkedBucket !== undefined))
+      refuse('--second-site and --bucket need each other: HAProxy chooses the site that can serve that bucket');
   },
-  render: (pool, settings) =>
-    [heading('haproxy', pool, trustedProxiesAdvice), defaults, frontend(settings), backend(pool, settings)].join('\n'),
+  render: (pool, settings) => {
+    const routes = settings.checkedBucket === undefined ? oneSite(pool, settings) : twoSites(pool, settings);
+    return [heading('haproxy', pool, trustedProxiesAdvice), defaults, frontend(settings) + routes].join('\n');
+  },
   checkCommand: async (file) => ['haproxy', '-c', '-f', file],
 };
 
@@ -63,7 +67,6 @@ function frontend(settings: Settings): string {
     # These replace whatever the client sent, so that it cannot claim another address.
     http-request set-header X-Forwarded-For %[src]
     http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)]
-    default_backend copyset
 `;
 }
 
@@ -74,31 +77,100 @@ const methods = {
   'object-hash': ['balance uri path-only', 'hash-type consistent'],
 } as const;
 
-function backend(pool: Pool, settings: Settings): string {
-  const tls = nodeTls(pool, settings);
-  const verify = tls === undefined ? '' : ` ssl verify required ca-file ${tls.ca} verifyhost ${tls.name}`;
-  const ids = new Set<number>();
-  const main = pool.nodes.map((node) => {
-    const weight = node.isDrained ? 0 : weightOf(node, settings);
-    const id = takeId(node, ids);
-    return `server ${node.name} ${address.print(node.address)} id ${id} weight ${weight}${checkOf(node)}`;
-  });
+const checkAdvice = indented(4, [
+  '# Only the check on the metrics port decides whether a node is up. Do not add "observe layer7" or "retry-on 503",',
+  '# because a healthy node answers 503 SlowDown to a client that sends too much. When a node is down, its open',
+  '# requests end, so that clients can repeat them.',
+]);
+
+const readyCheck = { path: '/readyz', timeout: '5s', timing: 'inter 2s fastinter 1s fall 2 rise 1' };
+
+/** Returns the end of the frontend, and the backend. */
+function oneSite(pool: Pool, settings: Settings): string {
   // The name of a node cannot contain a colon, so these names are free.
   const backups = pool.nodes.map((node) => `server ${node.name}:unready ${address.print(node.address)} backup`);
-  return `backend copyset
+  return `    default_backend copyset
+
+backend copyset
 ${indented(4, methods[settings.balancerPolicy])}
-    # Only the check on the metrics port decides whether a node is up. Do not add "observe layer7" or "retry-on 503",
-    # because a healthy node answers 503 SlowDown to a client that sends too much. When a node is down, its open
-    # requests end, so that clients can repeat them.
-    timeout check 5s
-    option httpchk
-    http-check send meth GET uri /readyz ver HTTP/1.1 hdr Host localhost
-    default-server inter 2s fastinter 1s fall 2 rise 1 on-marked-down shutdown-sessions${verify}
-${indented(4, main)}
+${checkAdvice}
+${checking(readyCheck, pool, settings)}
+${indented(4, servers(pool.nodes, settings))}
     # The same nodes again, for the time when none is ready. A store that rejects writes can still serve reads.
     option allbackups
 ${indented(4, backups)}
 `;
+}
+
+/** Returns the end of the frontend, and the backends. */
+function twoSites(pool: Pool, settings: Settings): string {
+  const first = pool.nodes.filter(({ isInSecondSite }) => isInSecondSite !== true);
+  const second = pool.nodes.filter(({ isInSecondSite }) => isInSecondSite === true);
+  const method = indented(4, methods[settings.balancerPolicy]);
+  // A node may wait 3 s for the other site. One failed check may only mean that a node of that site has died.
+  const timing = 'inter 1s fastinter 500ms downinter 1s fall 3 rise 2';
+  const path = `/readyz?bucket=${settings.checkedBucket}`;
+  const bucketCheck = checking({ path, timeout: '4s', timing }, pool, settings);
+  const ready = servers(pool.nodes, settings).map((line, at) =>
+    pool.nodes[at]?.isInSecondSite ? line : `${line} backup`,
+  );
+  const unready = pool.nodes.map(
+    (node) => `server ${node.name} ${address.print(node.address)}${tlsOf(pool, settings)}`,
+  );
+  return `    # Each request is routed by itself, so the clients move even if they keep their connections open.
+    use_backend first_site if { nbsrv(first_site) gt 0 }
+    use_backend second_site if { nbsrv(second_site) gt 0 }
+    use_backend ready if { nbsrv(ready) gt 0 }
+    default_backend unready
+
+# The nodes of the first site that can acknowledge or forward the writes to bucket ${settings.checkedBucket}.
+backend first_site
+${method}
+${checkAdvice}
+${bucketCheck}
+${indented(4, servers(first, settings))}
+
+# The same for the second site.
+backend second_site
+${method}
+${bucketCheck}
+${indented(4, servers(second, settings))}
+
+# During a failover, no site passes that check. The second site is usually the standby, where requests can wait.
+backend ready
+${method}
+${checking({ ...readyCheck, timing }, pool, settings)}
+    option allbackups
+${indented(4, ready)}
+
+# All nodes again, for the time when none is ready. A store that rejects writes can still serve reads.
+backend unready
+    balance roundrobin
+${indented(4, unready)}
+`;
+}
+
+function checking({ path, timeout, timing }: typeof readyCheck, pool: Pool, settings: Settings): string {
+  return indented(4, [
+    `timeout check ${timeout}`,
+    'option httpchk',
+    `http-check send meth GET uri ${path} ver HTTP/1.1 hdr Host localhost`,
+    `default-server ${timing} on-marked-down shutdown-sessions${tlsOf(pool, settings)}`,
+  ]);
+}
+
+function tlsOf(pool: Pool, settings: Settings): string {
+  const tls = nodeTls(pool, settings);
+  return tls === undefined ? '' : ` ssl verify required ca-file ${tls.ca} verifyhost ${tls.name}`;
+}
+
+function servers(nodes: readonly PoolNode[], settings: Settings): string[] {
+  const ids = new Set<number>();
+  return nodes.map((node) => {
+    const weight = node.isDrained ? 0 : weightOf(node, settings);
+    const id = takeId(node, ids);
+    return `server ${node.name} ${address.print(node.address)} id ${id} weight ${weight}${checkOf(node)}`;
+  });
 }
 
 /** With a port of its own, the check uses plain HTTP even if the S3 API uses TLS. */

@@ -5,7 +5,7 @@
  */
 import { isIP } from 'node:net';
 import type { Address } from '../../base/config/value.ts';
-import { type Balancer, heading, indented, refuse, type Settings, weightOf } from './balancer.ts';
+import { type Balancer, heading, indented, refuse, refuseSecondSite, type Settings, weightOf } from './balancer.ts';
 import type { Pool, PoolNode } from './pool.ts';
 
 export const lvs: Balancer = {
@@ -13,7 +13,10 @@ export const lvs: Balancer = {
   keepsDeadNodesMs: 0,
   checksHealth: true,
   isProxy: false,
-  checkSettings: (settings) => void directorOf(settings),
+  checkSettings: (settings) => {
+    directorOf(settings);
+    refuseSecondSite(settings);
+  },
   render,
   checkCommand: async (file) => ['keepalived', '--config-test', '--use-file', file],
 };

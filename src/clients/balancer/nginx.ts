@@ -12,6 +12,7 @@ import {
   nodeTls,
   proxyAddress,
   quoted,
+  refuseSecondSite,
   type Settings,
   trustedProxiesAdvice,
   weightOf,
@@ -23,7 +24,10 @@ export const nginx: Balancer = {
   keepsDeadNodesMs: 0,
   checksHealth: false,
   isProxy: true,
-  checkSettings: checkProxySettings,
+  checkSettings: (settings) => {
+    checkProxySettings(settings);
+    refuseSecondSite(settings);
+  },
   render: (pool, settings) =>
     [heading('nginx', pool, trustedProxiesAdvice), upstream(pool, settings), server(pool, settings)].join('\n'),
   // nginx can check only a whole configuration, so the file gets a small one around it.

@@ -6,7 +6,7 @@ import { settingNames } from './balancer.ts';
 import { haproxy } from './haproxy.ts';
 import { lvs } from './lvs.ts';
 import { nginx } from './nginx.ts';
-import { describePool, poolOf } from './pool.ts';
+import { describePool, joinPools, poolOf } from './pool.ts';
 
 function node(number: number, changes: Partial<BalancedNode> = {}, backendChanges = {}) {
   const host = `10.0.0.${number}`;
@@ -49,6 +49,14 @@ test('a node cannot put lines of its own into a configuration', async () => {
   await expect(poolOf([node(1, {}, { weight: '1\nb' })])).rejects.toThrow('the weight of a node');
 });
 
+test('joins two sites only if one load balancer can check and use both', async () => {
+  const join = async (second: BalancedNode) => joinPools(await poolOf([node(1)]), await poolOf([second]));
+  expect(describePool(await join(node(2, { name: 'node1' })))).toBe('node1, second:node1');
+  await expect(join(node(1))).rejects.toThrow('the same nodes');
+  await expect(join(node(2, {}, { endpoint: 'https://10.0.0.2:9000' }))).rejects.toThrow('only one of the two sites');
+  await expect(join(node(2, {}, { metrics: 'http://127.0.0.1:9101' }))).rejects.toThrow('metrics-listen');
+});
+
 test('a server replaces only wildcards in its addresses', () => {
   const listeners = { endpoint: 'https://[::]:9000', metrics: 'http://127.0.0.1:9101', nodeAddress: '[fd00::1]:7000' };
   const backend = { endpoint: 'https://[fd00::1]:9000', metrics: listeners.metrics, weight: 100 };
@@ -64,6 +72,9 @@ test.each([
   [lvs, { ...director, balancerCert: 'a.pem' }, 'passes TLS through'],
   [lvs, { ...director, balancerListen: '10.0.0.100:443' }, 'cannot change ports'],
   [haproxy, { balancerCert: 'a.pem', balancerKey: 'b.pem' }, 'a.pem.key'],
+  [haproxy, { checkedBucket: 'runs' }, 'need each other'],
+  [haproxy, { secondSite: 'https://west:9003', checkedBucket: 'runs\nevil' }, '--bucket'],
+  [nginx, { secondSite: 'https://west:9003', checkedBucket: 'runs' }, 'only for `copyset balancer haproxy`'],
   [nginx, {}, '--node-cert-name'],
   [nginx, { balancerCert: '/a"; evil', nodeCertName: 'nodes' }, 'cannot read the path'],
 ])('refuses settings that cannot work (%#)', async (balancer, given, message) => {

@@ -2,7 +2,7 @@
 
 import { lookup } from 'node:dns/promises';
 import { balancerWeight } from '../../base/config/balancer-options.ts';
-import { type Address, nodeName, readValue } from '../../base/config/value.ts';
+import { type Address, address as addressType, nodeName, readValue } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BalancedNode } from '../admin/node-service.ts';
 import type { Backend } from '../admin/site-status.ts';
@@ -17,6 +17,7 @@ export type PoolNode = {
   readonly weight: number;
   /** A drained node completes its requests, and gets no new ones. */
   readonly isDrained: boolean;
+  readonly isInSecondSite?: boolean;
 };
 
 export type Pool = {
@@ -62,6 +63,22 @@ export async function poolOf(members: readonly BalancedNode[]): Promise<Pool> {
         'For that, set `listen: 0.0.0.0:9000` and `balancer-host` there.',
     );
   return { nodes: found, usesTls, notes };
+}
+
+/** Joins the pools of two sites. Throws `precondition_failed` if one load balancer cannot choose between them. */
+export function joinPools(first: Pool, second: Pool): Pool {
+  // The name of a node cannot contain a colon, so both sites may have nodes of the same name.
+  const added = second.nodes.map((node) => ({ ...node, name: `second:${node.name}`, isInSecondSite: true }));
+  const nodes = [...first.nodes, ...added];
+  const fail = (message: string) => new CopysetError('precondition_failed', message);
+  if (first.usesTls !== second.usesTls) throw fail('only one of the two sites uses TLS; turn it on in both');
+  const unchecked = nodes.find(({ health }) => health === undefined);
+  if (unchecked !== undefined)
+    throw fail(`the readiness of ${unchecked.name} cannot be checked; set \`metrics-listen: 0.0.0.0:9101\` there`);
+  if (new Set(nodes.map((node) => addressType.print(node.address))).size < nodes.length)
+    throw fail('--admin-url and --second-site lead to the same nodes; name one site in each');
+  const notes = [...first.notes, ...second.notes.map((note) => `In the second site: ${note}`)];
+  return { nodes, usesTls: first.usesTls, notes };
 }
 
 async function locate({ endpoint, metrics, weight }: Backend): Promise<Omit<PoolNode, 'name' | 'isDrained'>> {

@@ -6,7 +6,7 @@ import { type Clock, deadline } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { AdminService } from '../admin/contract.ts';
 import { install, type Target } from './install.ts';
-import { type Pool, poolOf } from './pool.ts';
+import { joinPools, type Pool, poolOf } from './pool.ts';
 
 export type WatchEvent =
   | { readonly event: 'reloaded'; readonly pool: Pool }
@@ -15,12 +15,16 @@ export type WatchEvent =
   /** The problem has ended, and the configuration needed no change. */
   | { readonly event: 'recovered' };
 
+type Admins = readonly Pick<AdminService, 'listBackends'>[];
+
 export type WatchOptions = Target & {
   /**
    * One client for each node that can be asked. After a failure the next one is used, because a node that is cut off
    * from the catalog still accepts calls.
    */
-  readonly admins: readonly Pick<AdminService, 'listBackends'>[];
+  readonly admins: Admins;
+  /** The same for the second site, if there is one. */
+  readonly secondAdmins?: Admins | undefined;
   readonly clock: Clock;
 };
 
@@ -59,7 +63,7 @@ class Follower {
   #installed: { readonly pool: Pool; readonly text: string | undefined } | undefined;
   /** The time since which a node of the installed configuration has been missing. */
   #missingSinceMs: number | undefined;
-  #failedCalls = 0;
+  readonly #failedCalls = new Map<Admins, number>();
 
   constructor(options: WatchOptions) {
     this.#options = options;
@@ -67,8 +71,9 @@ class Follower {
 
   /** Returns the pool if the balancer was reloaded. */
   async round(call: CallOptions): Promise<Pool | undefined> {
-    const { balancer, settings } = this.#options;
-    const pool = await this.#askForPool(call);
+    const { balancer, settings, admins, secondAdmins } = this.#options;
+    const first = await this.#askForPool(admins, call);
+    const pool = secondAdmins === undefined ? first : joinPools(first, await this.#askForPool(secondAdmins, call));
     const text = balancer.render(pool, settings);
     if (this.#waitsForHealthCheck(pool) || text === this.#installed?.text) return undefined;
     // A reload that fails may still have taken effect, so afterwards not even the old text counts as loaded.
@@ -79,15 +84,16 @@ class Follower {
     return pool;
   }
 
-  async #askForPool(call: CallOptions): Promise<Pool> {
-    const { admins, clock } = this.#options;
-    const admin = admins[this.#failedCalls % admins.length];
+  async #askForPool(admins: Admins, call: CallOptions): Promise<Pool> {
+    const { clock } = this.#options;
+    const failedCalls = this.#failedCalls.get(admins) ?? 0;
+    const admin = admins[failedCalls % admins.length];
     assert(admin !== undefined, 'there is a node to ask');
     using limit = deadline(clock, askMs, 'asking for the nodes', call);
     try {
       return await poolOf(await admin.listBackends({}, { signal: limit.signal }));
     } catch (error) {
-      this.#failedCalls++;
+      this.#failedCalls.set(admins, failedCalls + 1);
       throw error;
     }
   }

@@ -24,8 +24,8 @@ export type CommandContext = {
   /** The URLs with which the user has named a server on the network. Empty if the data directory names the store. */
   readonly adminUrls: readonly string[];
   /**
-   * Connects to the server at `adminUrls`, or else to the running server of the data directory. `urls` puts
-   * `adminUrls` into another order.
+   * Connects to the server at `adminUrls`, or else to the running server of the data directory. If there
+   * are `adminUrls`, `urls` replaces them.
    */
   readonly connect: (directory: string, urls?: readonly string[]) => AdminService;
   /** Reads the root key from the server's configuration file. Returns undefined if there is no such file or key. */

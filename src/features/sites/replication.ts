@@ -190,6 +190,11 @@ export type Replication = {
   /** In a writer, resolves when the home has every change that this site committed before the call. */
   readonly flush: (bucket: string, options?: PartnerOptions) => Promise<void>;
   /**
+   * Says why this site can neither acknowledge nor forward the bucket's writes, or resolves with undefined if it can.
+   * It may wait three seconds for another site. Rejects with `not_found` if there is no such bucket.
+   */
+  readonly whyUnwritable: (bucket: string, options?: CallOptions) => Promise<string | undefined>;
+  /**
    * Returns a store whose calls wait for other sites as guard.ts describes. If those do not answer, a call rejects with
    * `site.unreachable`; a write may then have taken effect.
    */

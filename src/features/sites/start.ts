@@ -55,6 +55,7 @@ import { LogWriter } from './protocol/log/log-writer.ts';
 import { offerBucket } from './protocol/messages.ts';
 import type { SiteParts } from './protocol/parts.ts';
 import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
+import { Availability } from './requests/availability.ts';
 import { answerForwarded, forwardToHomes, refuseWhileStarting } from './requests/forward.ts';
 import { type GuardParts, guardStore } from './requests/guard.ts';
 import { Announcer } from './requests/standby/announcer.ts';
@@ -321,6 +322,7 @@ export function startReplication(options: ReplicationParts): Replication {
     },
     awaitForwarded: (write, call = {}) => unseenWrites.awaitOrRecord(write, call),
     flush: (name, call = {}) => flush(parts, name, call),
+    whyUnwritable: (name, call = {}) => parts.availability.whyUnwritable(name, call),
     guard: (store) => guardStore(parts, sendDataFirst(parts, store)),
     status: async (call = {}) => {
       // The pending changes should include the latest writes. If the catalog refuses commits, the status has older
@@ -344,6 +346,7 @@ function withComponents(site: SiteParts, { memoryBytes, differences }: Replicati
   return {
     ...parts,
     ...senders,
+    availability: new Availability(site),
     catchUp: new CatchUp(site),
     exchange: new RoleExchange(site),
     links: new Links(parts),

@@ -11,6 +11,7 @@ import {
   stopListening,
   urlOf,
 } from '../../api/admin/http/listener.ts';
+import { throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { Storage } from '../../store/startup/storage.ts';
@@ -67,9 +68,12 @@ function handlerOf({ readiness, scrape, log, listen: { host } }: ObservabilityOp
 /**
  * Builds the response to /readyz. A server that is not ready returns 503. For a server that can serve reads but not
  * writes, `?readonlycode=CODE` selects another status, because with 503 Kubernetes would stop sending it reads as well.
+ * With `?bucket=NAME`, a server is ready only if it can acknowledge or forward the writes to that bucket.
  */
-function readyPage(readiness: Readiness, query: URLSearchParams): Page {
-  const reasons = readiness.reasons();
+async function readyPage(readiness: Readiness, query: URLSearchParams): Promise<Page> {
+  const bucket = query.get('bucket');
+  const own = readiness.reasons();
+  const reasons = own.length > 0 || bucket === null ? own : await readiness.reasonsOf(bucket);
   if (reasons.length === 0) return { status: 200, text: 'ok\n' };
   const chosen = readiness.servesReads ? query.get('readonlycode') : undefined;
   const status = Number(/^[2-5]\d\d$/.exec(chosen ?? '')?.[0] ?? 503);
@@ -85,6 +89,8 @@ function send(response: ServerResponse, { status, text }: Page): void {
 type Readiness = {
   /** Why clients cannot be served; empty if they can. */
   reasons(): readonly string[];
+  /** Why a server that is ready cannot serve the writes to this bucket; empty if it can. */
+  reasonsOf(bucket: string): Promise<readonly string[]>;
   /** Whether clients should be sent here at all. If only writes fail, they fail on the other nodes too. */
   readonly servesReads: boolean;
 };
@@ -98,6 +104,8 @@ export class StoreReadiness implements Readiness {
   #stage: Stage = 'starting';
   #check: Check = () => [];
   #checkWrites: Check = () => [];
+  /** Resolves with the reason for which the writes to a bucket fail, or with undefined. */
+  checkBucket: (bucket: string) => Promise<string | undefined> = async () => undefined;
   /** The problem that delays the start; undefined if there is none. */
   startProblem: string | undefined;
   /** Whether the start waits for a process that has locked the catalog. */
@@ -120,6 +128,14 @@ export class StoreReadiness implements Readiness {
 
   get isDraining(): boolean {
     return this.#stage === 'draining';
+  }
+
+  async reasonsOf(bucket: string): Promise<readonly string[]> {
+    const reason = await this.checkBucket(bucket).catch((error: unknown) => {
+      throwIfBug(error);
+      return toCopysetError(error).message;
+    });
+    return reason === undefined ? [] : [reason];
   }
 
   reasons(): readonly string[] {

@@ -407,6 +407,14 @@ export type CopySource = ObjectPath &
 /** Checks the source; if it throws or rejects, the copy fails with that error. */
 export type ReadCondition = (source: ObjectInfo) => void | Promise<void>;
 
+type HeadBucketOptions = CallOptions & {
+  readonly withRules?: boolean;
+  /**
+   * If the bucket's home does not answer, the call first waits for an automatic failover, and rejects if none comes.
+   */
+  readonly awaitsHome?: boolean;
+};
+
 export type ObjectStore = AppLocks & CheckpointCalls<CallOptions & Charged> & LimitCalls & ServerCalls & ObjectCalls;
 
 /** No call of a store may depend on `this`, because wrappers pass the calls on as plain functions. */
@@ -419,7 +427,7 @@ type ObjectCalls = {
   readonly changeBucket: (name: string, change: BucketChange, options?: BucketChangeOptions) => Promise<BucketInfo>;
   readonly deleteBucket: (name: string, options?: CallOptions) => Promise<void>;
   /** Nearly every request makes this call, so the lifecycle and notification rules come only `withRules`. */
-  readonly headBucket: (name: string, options?: CallOptions & { readonly withRules?: boolean }) => Promise<BucketInfo>;
+  readonly headBucket: (name: string, options?: HeadBucketOptions) => Promise<BucketInfo>;
   /** Resolves with the bytes that the bucket's quota has left, or with undefined if there is no quota. */
   readonly freeQuota: (name: string, options?: CallOptions) => Promise<number | undefined>;
   readonly listBuckets: (

@@ -41,9 +41,11 @@ import type { CatchUp } from '../roles/catch-up.ts';
 import { enableObjectLock } from '../roles/enable-object-lock.ts';
 import { mayAnswer } from '../roles/link-reports.ts';
 import type { RoleExchange } from '../roles/role-exchange.ts';
+import type { Availability } from './availability.ts';
 import type { DataSender } from './standby/data-sender.ts';
 
 export type GuardParts = BlockParts & {
+  readonly availability: Availability;
   readonly catchUp: CatchUp;
   readonly exchange: RoleExchange;
   readonly sender: DataSender;
@@ -72,6 +74,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
   return {
     // Requests begin with this call, so they are guarded even on a node that has not read its new group yet.
     headBucket: async (bucket, options) => {
+      if (options?.awaitsHome === true) await parts.availability.awaitHome(bucket, options);
       const info = await store.headBucket(bucket, options);
       if (info.sites !== undefined) parts.exchange.noteReplicatedBucket();
       return info;
@@ -212,7 +215,12 @@ async function readCopy<T>(
     await parts.catchUp.withSources(bucket, options);
     return bucket;
   };
-  const before = await withCurrentRoles(parts, name, catchUp, options);
+  const attempt = () => withCurrentRoles(parts, name, catchUp, options);
+  const before = await attempt().catch(async (error: unknown) => {
+    if (!isCopysetError(error, 'site.unreachable') || found.sites.failsOverAutomatically !== true) throw error;
+    await parts.availability.awaitHome(name, { ...options, hasFailed: true });
+    return await attempt();
+  });
   return await settled(parts, { name, before }, work, options);
 }
 

@@ -285,6 +285,14 @@ export async function findSuccessor(parts: SiteParts, bucket: ReplicatedBucket, 
   return record !== undefined && record.epoch > epoch ? { site: record.home, epoch: record.epoch } : undefined;
 }
 
+/** At the home, resolves with whether the arbiter answers, and would let the home go on without its standby. */
+export async function couldReleaseStandby(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+  const { failsOverAutomatically, epoch } = bucket.sites;
+  if (failsOverAutomatically !== true) return false;
+  const entry = await readEntry(parts, bucket, options).catch(throwIfBug);
+  return entry !== undefined && (entry.record?.epoch ?? 0) <= epoch;
+}
+
 function takenOverBy(bucket: string, site: string): Issue {
   return issue(
     'arbiter.disagrees',

@@ -4,7 +4,7 @@ import { assignRequestTo } from '../../../../base/async/current-team.ts';
 import type { ByteSource } from '../../../../base/byte-source.ts';
 import { isCopysetError } from '../../../../base/errors.ts';
 import { anonymousTeam } from '../../../../base/team.ts';
-import type { AuthorizedRequest } from '../../authorizer.ts';
+import type { AuthorizedRequest, RequestToForward } from '../../authorizer.ts';
 import { type Destination, hasMoved } from '../../forwarding.ts';
 import type { Reply } from '../../operation.ts';
 import { RepeatableBody } from '../../repeatable-body.ts';
@@ -23,6 +23,20 @@ export function forward(request: RunningRequest, destination: Destination, body:
   const origin = { requestId: request.id, clientAddress, isSecure, tlsVersion, team: outcome.team };
   const asking = outcome.team === undefined ? askForTeam(request) : {};
   return context.s3Api.forward(head, { ...destination, ...origin, ...asking, source, signal });
+}
+
+/**
+ * Holds a request back while its bucket fails over, and routes it again if the home has changed. Call this before the
+ * body is read. The old home has then seen nothing of the request, so it cannot take effect twice.
+ */
+export async function followFailover(request: RunningRequest, routed: RequestToForward) {
+  const { context, head, client, form } = request;
+  const { signal } = request.transport;
+  const { target, destination } = routed;
+  if (!destination.isHome || target.level === 'service') return routed;
+  request.admission.stopCountingAsLoad();
+  if ((await context.s3Api.awaitHome(target.bucket, { signal })) === destination.site) return routed;
+  return await context.s3Api.authorizer.authorize(head, { signal, client, form });
 }
 
 /**

@@ -6,21 +6,22 @@ import type { AuthorizedRequest } from '../../authorizer.ts';
 import { actionOf, type Reply } from '../../operation.ts';
 import type { IncomingBody } from '../../s3-api.ts';
 import type { RunningRequest } from '../running-request.ts';
-import { forward, serveOrForward } from './forward.ts';
+import { followFailover, forward, serveOrForward } from './forward.ts';
 
 export async function serveS3Request(request: RunningRequest): Promise<Reply> {
   const { context, admission, client, form, outcome } = request;
   const { signal } = request.transport;
-  const authorized = await context.s3Api.authorizer.authorize(request.head, {
+  const routed = await context.s3Api.authorizer.authorize(request.head, {
     signal,
     client,
     form,
     admit: (identity, isUrgent) => request.admit(identity, isUrgent),
   });
-  outcome.target = authorized.target;
-  outcome.versionId = authorized.query.get('versionId');
-  outcome.operation = authorized.operation.name;
-  outcome.action = actionOf(authorized.operation, authorized.query);
+  outcome.target = routed.target;
+  outcome.versionId = routed.query.get('versionId');
+  outcome.operation = routed.operation.name;
+  outcome.action = actionOf(routed.operation, routed.query);
+  const authorized = 'destination' in routed ? await followFailover(request, routed) : routed;
   // Only the other site authorizes a request that is forwarded.
   const readsBody = !('destination' in authorized) && authorized.operation.body !== 'none';
   const entering = admission.enterAuthorized({ readsBody });

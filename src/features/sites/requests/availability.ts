@@ -1,0 +1,164 @@
+/**
+ * Finds out whether this site can serve a bucket's writes at the moment. Load balancers ask that, and a request that
+ * needs the home waits for it during an automatic failover.
+ *
+ * The answer comes from a *probe*, a call to the site on which the writes depend. It guarantees nothing, because that
+ * site may fail a moment later. So a request waits only before it is sent, and one that fails later is not repeated.
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { currentTeam, runForTeam, serverTeam } from '../../../base/async/current-team.ts';
+import { TeamPlaces } from '../../../base/async/team-places.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
+import { settlesWithin } from '../../../base/clock.ts';
+import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { getOrCreate } from '../../../base/memoize.ts';
+import { findBucket } from '../../../store/catalog/buckets.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { acceptsWrites, isReplica, isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import { haveSameEpoch } from '../protocol/core/roles.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { couldReleaseStandby } from '../roles/arbiter.ts';
+import { reachMs } from '../roles/catch-up.ts';
+import { askForCopies } from '../roles/copies.ts';
+import { adoptNewerRoles } from '../roles/store-roles.ts';
+
+/** An automatic failover takes 9 to 12 seconds. */
+const maxWaitMs = 20_000;
+/** The number of requests that may wait in one process. One team can use only half of these places. */
+const maxWaiters = 1024;
+/** The result of a probe is used for this long. */
+const trustMs = 1_000;
+/** The shortest pause between two probes, and between two looks at the roles while requests wait. */
+const pauseMs = 250;
+
+/** What the probes of one bucket have found. */
+type Contact = { last?: { readonly isGood: boolean; readonly atMs: number }; running?: Promise<void> | undefined };
+
+/** The requests that wait for one bucket. They share one loop, which ends when `count` is 0. */
+type Waiters = { count: number; readonly ended: Promise<void> };
+
+export class Availability {
+  readonly #parts: SiteParts;
+  readonly #contacts: BoundedMap<string, Contact>;
+  readonly #waiters = new Map<string, Waiters>();
+  readonly #places = new TeamPlaces('requests that wait for a failover', maxWaiters);
+
+  constructor(parts: SiteParts) {
+    this.#parts = parts;
+    this.#contacts = new BoundedMap(2 * parts.limits.maxBuckets);
+  }
+
+  /** See `Replication.whyUnwritable`. */
+  async whyUnwritable(name: string, options: CallOptions): Promise<string | undefined> {
+    const { record: bucket } = await findBucket(this.#parts.context.kv, name, options);
+    if (bucket.sites?.dropped !== undefined) return `bucket ${name} is read-only in this site`;
+    if (bucket.sites?.hold === 'restored') return `bucket ${name} was restored from an old copy in this site`;
+    if (!isReplicated(bucket)) return undefined;
+    const site = neededSite(bucket);
+    if (site === undefined) return undefined;
+    // A site that has failed gets little time, so that a load balancer soon has enough failed checks.
+    const waitMs = this.#contactOf(bucket, site).last?.isGood === false ? 2 * pauseMs : reachMs;
+    if (await this.#reaches(bucket, { site, waitMs }, options)) return undefined;
+    const role = site === bucket.sites.home ? 'home' : 'standby';
+    return `writes to bucket ${name} need its ${role} site ${site}, which cannot serve them`;
+  }
+
+  /**
+   * If the bucket can fail over by itself, waits until its home answers or this site has become the home. Rejects with
+   * `site.unreachable` after `maxWaitMs`, and with `busy` if too many requests wait. `hasFailed` says that the caller
+   * has just failed to reach the home.
+   */
+  async awaitHome(name: string, options: CallOptions & { readonly hasFailed?: boolean }): Promise<void> {
+    const { kv, clock } = this.#parts.context;
+    const { signal, hasFailed } = options;
+    const { record: bucket } = await findBucket(kv, name, { signal });
+    if (!mayFailOver(bucket)) return;
+    const { home } = bucket.sites;
+    if (hasFailed === true) this.#contactOf(bucket, home).last = { isGood: false, atMs: clock.monotonicMs() };
+    if (await this.#reaches(bucket, { site: home, waitMs: 0 }, { signal })) return;
+    using _place = this.#places.take(currentTeam());
+    const waiters = getOrCreate(this.#waiters, name, () => ({
+      count: 0,
+      ended: runForTeam(serverTeam, () => this.#watch(name)),
+    }));
+    waiters.count += 1;
+    try {
+      if (await settlesWithin(waiters.ended, maxWaitMs, { clock, signal })) return await waiters.ended;
+    } finally {
+      waiters.count -= 1;
+    }
+    const problem = `This request needs the bucket's home site ${home}, which cannot be reached`;
+    const message = `${problem}, and no site has taken over within ${maxWaitMs / 1000} s; try again`;
+    throw new CopysetError('site.unreachable', message, { details: { s3: 'ServiceUnavailable' } });
+  }
+
+  async #watch(name: string): Promise<void> {
+    const { context, stopping: signal } = this.#parts;
+    try {
+      do {
+        const { record: bucket } = await findBucket(context.kv, name, { signal });
+        if (!mayFailOver(bucket)) return;
+        const pauseEndMs = context.clock.monotonicMs() + pauseMs;
+        if (await this.#reaches(bucket, { site: bucket.sites.home, waitMs: pauseMs }, { signal })) return;
+        await context.clock.sleep(Math.max(0, pauseEndMs - context.clock.monotonicMs()), { signal });
+      } while (this.#waiters.get(name)?.count !== 0);
+    } finally {
+      this.#waiters.delete(name);
+    }
+  }
+
+  /** Whether a recent probe was good. If none was, it waits up to `waitMs` for the next one. */
+  async #reaches(bucket: ReplicatedBucket, { site, waitMs }: { site: string; waitMs: number }, options: CallOptions) {
+    const { clock } = this.#parts.context;
+    const contact = this.#contactOf(bucket, site);
+    const ageMs = () => clock.monotonicMs() - (contact.last?.atMs ?? Number.NEGATIVE_INFINITY);
+    const isGood = () => contact.last?.isGood === true && ageMs() < trustMs;
+    // The probe begins before the last one is outdated, so that a steady stream of requests never waits for one.
+    if (ageMs() >= pauseMs)
+      contact.running ??= runForTeam(serverTeam, async () => {
+        const outcome = await probe(this.#parts, bucket, site).catch((error: unknown) => {
+          if (toCopysetError(error).code === 'bug') this.#parts.log.error('A probe of a site failed.', { site, error });
+          return false;
+        });
+        contact.last = { isGood: outcome, atMs: clock.monotonicMs() };
+        contact.running = undefined;
+      });
+    if (!isGood() && contact.running !== undefined && waitMs > 0)
+      await settlesWithin(contact.running, waitMs, { clock, ...options });
+    return isGood();
+  }
+
+  #contactOf({ id, sites }: ReplicatedBucket, site: string): Contact {
+    return getOrCreate(this.#contacts, `${id} ${sites.epoch} ${sites.home} ${site}`, (): Contact => ({}));
+  }
+}
+
+function mayFailOver(bucket: BucketRecord): bucket is ReplicatedBucket {
+  if (!isReplicated(bucket) || !isReplica(bucket)) return false;
+  return bucket.sites.failsOverAutomatically === true && bucket.sites.standby?.state === 'ready';
+}
+
+/** Returns the site without which this one cannot acknowledge an ordinary write. */
+function neededSite({ sites }: ReplicatedBucket): string | undefined {
+  if (sites.home !== sites.self) return acceptsWrites(sites) ? undefined : sites.home;
+  return sites.standby?.state === 'behind' ? undefined : sites.standby?.site;
+}
+
+/**
+ * Resolves with whether the site can do its part. A home that could release its standby does not depend on it. Its
+ * writes only wait, and a load balancer that took its clients away would end them.
+ */
+async function probe(parts: SiteParts, bucket: ReplicatedBucket, site: string): Promise<boolean> {
+  const call = { signal: parts.stopping };
+  const isOfHome = site === bucket.sites.home;
+  const askSite = async () => {
+    const [copy] = (await askForCopies(parts, { site, buckets: [bucket], isForFailover: true }, call)) ?? [];
+    if (copy === undefined) return false;
+    await adoptNewerRoles(parts, bucket, copy.roles, call).catch(throwIfBug);
+    return isOfHome ? copy.state === 'writing' : haveSameEpoch(copy.roles, bucket.sites);
+  };
+  // The first good answer counts, because either the standby or the arbiter may be down.
+  const answers = [askSite(), ...(isOfHome ? [] : [couldReleaseStandby(parts, bucket, call)])];
+  return (await Promise.race(answers)) || (await Promise.all(answers)).includes(true);
+}
