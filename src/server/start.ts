@@ -41,6 +41,7 @@ import { DiskErrors } from '../store/maintenance/disk-errors.ts';
 import { allDuties, type Duties } from '../store/maintenance/duties.ts';
 import { type EarlyWarningJobs, startEarlyWarnings } from '../store/maintenance/early-warnings.ts';
 import { startLifecycle } from '../store/maintenance/lifecycle.ts';
+import { LossSearch } from '../store/maintenance/loss-search.ts';
 import type { StoreDate } from '../store/maintenance/store-date.ts';
 import { refreshSiteFile } from '../store/managed-etcd/follow-site.ts';
 import { withFormerSettings } from '../store/managed-etcd/former-node.ts';
@@ -163,8 +164,10 @@ async function startInto(
   const isCatalogReadOnly = () => catalog.readOnlyIssue()?.code === 'catalog.read_only';
   const writeQuorum = defaultQuorum(store.copies);
   const canWrite = () => writeProblem(storage, writeQuorum) === undefined;
+  const losses = new LossSearch(storage, jobs, cluster?.findGarbage);
   const sitesHost = {
     ...host,
+    losses,
     isSpaceNeeded,
     isCatalogReadOnly,
     canWrite,
@@ -218,6 +221,7 @@ async function startInto(
     catalog,
     cluster,
     ...maintenanceParts(background),
+    losses,
     observations: () => warnings.observations(),
     failingJobs: monitoring.failingJobs,
     systemDisk: monitoring.systemDisk,

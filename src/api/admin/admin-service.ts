@@ -16,7 +16,7 @@ import { allParts, partCodec } from '../../store/catalog/records/part.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
 import { currentRelabeling } from '../../store/cluster/topology.ts';
 import type { DatabaseMembers } from '../../store/kv/members.ts';
-import { countLost, findLostObjects, LossSearch } from '../../store/maintenance/loss-search.ts';
+import { countLost, findLostObjects } from '../../store/maintenance/loss-search.ts';
 import { countUnderReplicated, isShort, repairAll } from '../../store/maintenance/repair.ts';
 import { scrub } from '../../store/maintenance/scrubber.ts';
 import type { Holdings } from '../../store/replica/core/may-fail.ts';
@@ -80,7 +80,6 @@ export function createAdminService(parts: ServiceParts) {
   const { storage, jobs } = parts;
   const follow = (request: JobRequest, work: (job: JobControl) => Promise<void>, options: CallOptions = {}) =>
     jobs.follow(jobs.start(request, work), options);
-  const losses = new LossSearch(storage, jobs, parts.cluster?.findGarbage);
   const space = new StoredSpace(storage.repair);
   const summaries = { passes: summaryOfPasses(storage.context), uploads: summaryOfParts(storage.context) };
   parts.cluster?.answerReports(async () => ({
@@ -92,7 +91,7 @@ export function createAdminService(parts: ServiceParts) {
     status: async (_, options = {}) => {
       const reading = withOldCatalog(
         parts,
-        async () => withJoinedNodes(await storeStatus(parts, { losses, space, ...summaries }, options), parts, options),
+        async () => withJoinedNodes(await storeStatus(parts, { space, ...summaries }, options), parts, options),
         options,
       );
       return withClocks(await withCatalogDamage(parts, reading, options), parts);
@@ -142,7 +141,6 @@ export function createAdminService(parts: ServiceParts) {
 
 /** These measurements are expensive, so they keep their results from one status to the next. */
 type Surveys = {
-  readonly losses: LossSearch;
   readonly space: StoredSpace;
   readonly passes: PassSummary;
   readonly uploads: PartSummary;
@@ -226,7 +224,8 @@ type DataSources = Pick<SiteFacts, 'volumes' | 'members'> & {
 };
 
 /** Reads the part of `status` about the stored blocks, and the failures that they survive. */
-async function dataHealth(parts: ServiceParts, { losses, space }: Surveys, sources: DataSources, options: CallOptions) {
+async function dataHealth(parts: ServiceParts, { space }: Surveys, sources: DataSources, options: CallOptions) {
+  const { losses } = parts;
   const { storage } = parts;
   const { volumes, members, byNode } = sources;
   const question = currentQuestion(parts, byNode, await summarizeHoldings(storage, options));

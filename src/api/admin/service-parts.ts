@@ -16,6 +16,7 @@ import type { Cluster } from '../../store/cluster/cluster.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import type { BackgroundJobs } from '../../store/maintenance/background-jobs.ts';
 import type { CatalogHistory } from '../../store/maintenance/catalog-history.ts';
+import type { LossSearch } from '../../store/maintenance/loss-search.ts';
 import type { StoreDate } from '../../store/maintenance/store-date.ts';
 import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../../store/maintenance/volume-positions.ts';
@@ -33,6 +34,7 @@ export type ServiceParts = {
   /** `admittedNodes` is up to a second old unless this is called. */
   readonly refreshAdmittedNodes?: (call: CallOptions) => Promise<void>;
   readonly storage: Storage;
+  readonly losses: LossSearch;
   /** The object store with the guards that the S3 API has. */
   readonly store: ObjectStore;
   readonly directory: Pick<StoreDirectory, 'catalog' | 'path' | 'opening' | 'knownAtStart' | 'identifyVolume'>;

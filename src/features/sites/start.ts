@@ -18,6 +18,7 @@ import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplicated, isWriter } from '../../store/catalog/replicated.ts';
 import { isWildcard, ownHost } from '../../store/cluster/node-address.ts';
 import { findDoubtful } from '../../store/maintenance/check-contents.ts';
+import type { LossSearch } from '../../store/maintenance/loss-search.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
 import type { BlockThreads } from '../../store/rpc/blocks/block-threads.ts';
 import { Arbiter } from '../../store/startup/catalog/arbiter.ts';
@@ -102,6 +103,7 @@ type SitesHost = Host<SiteSettings> & {
   /** Whether the volumes are so full that garbage collection must free space. */
   readonly isSpaceNeeded: () => boolean;
   readonly isCatalogReadOnly: () => boolean;
+  readonly losses: Pick<LossSearch, 'current'>;
   /** Whether this node reaches enough volumes for a write. */
   readonly canWrite: () => boolean;
   readonly blockThreads: BlockThreads;
@@ -186,6 +188,7 @@ function optionsOf(host: SitesHost, arbiter: Arbiter | undefined): SitesOptions 
     whyUnfit: () => cluster?.clockProblem?.message ?? cluster?.isolation(host.canWrite),
     isSpaceNeeded: host.isSpaceNeeded,
     isCatalogReadOnly: host.isCatalogReadOnly,
+    mayHaveLostObjects: async (each) => (await host.losses.current(each))?.objects !== 0,
     findAddresses: () => findAddresses(options),
   };
 }

@@ -128,6 +128,11 @@ export type BlockStore = {
    * nothing, so a caller may write these blocks at once, but must still `confirm` the others before it relies on them.
    */
   findAbsent(names: readonly BlockName[], options: CallOptions & { readonly classId: number }): Promise<Set<BlockName>>;
+  /**
+   * Whether every copyset of the class has enough working volumes for a write with this quorum. Full volumes count as
+   * working. The answer follows from the last checks of the volumes, so the call asks none of them.
+   */
+  canWrite(classId: number, options: CallOptions & { readonly quorum: number }): Promise<boolean>;
   /** Returns the precondition that makes a commit fail if the layout of this class has changed. */
   guard(classId: number, options?: GuardOptions): Promise<PlacementGuard>;
   /** Whether the block's copyset is still the one that it was written to. */

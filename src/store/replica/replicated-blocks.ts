@@ -12,6 +12,7 @@ import { deadline } from '../../base/clock.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { getOrCreate } from '../../base/memoize.ts';
 import type { FilePiece, FragmentsPiece } from '../../base/piece.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
@@ -73,7 +74,9 @@ export class ReplicatedBlocks implements BlockStore {
   readonly #layouts: Layouts;
   readonly #write: WriteContext;
   readonly #read: ReadContext;
-  readonly #volumeCounts = new WeakMap<ClassLayout, number>();
+  readonly #volumes = new WeakMap<ClassLayout, readonly VolumeId[]>();
+  /** The answers of `canWrite` by quorum. They hold while the same volumes are away. */
+  readonly #writable = new WeakMap<ClassLayout, { readonly away: string; readonly byQuorum: Map<number, boolean> }>();
 
   constructor(options: ReplicatedBlocksOptions) {
     this.#layouts = options.layouts;
@@ -94,10 +97,27 @@ export class ReplicatedBlocks implements BlockStore {
 
   volumeCount(classId: number): number {
     const layout = this.#layouts.known(classId);
-    if (layout === undefined) return 1;
-    const count = this.#volumeCounts.get(layout) ?? Math.max(1, new Set(layout.copysets.flat()).size);
-    this.#volumeCounts.set(layout, count);
-    return count;
+    return layout === undefined ? 1 : Math.max(1, this.#volumesOf(layout).length);
+  }
+
+  #volumesOf(layout: ClassLayout): readonly VolumeId[] {
+    const volumes = this.#volumes.get(layout) ?? [...new Set(layout.copysets.flat())];
+    this.#volumes.set(layout, volumes);
+    return volumes;
+  }
+
+  async canWrite(classId: number, { quorum, signal }: CallOptions & { readonly quorum: number }): Promise<boolean> {
+    const { registry } = this.#write;
+    const layout = await this.#layouts.find(classId, { signal });
+    if (layout === undefined) return false;
+    const isWorking = (id: VolumeId) => registry.isAvailable(id);
+    const describe = (id: VolumeId) => (isWorking(id) ? '' : `${id} ${registry.hasFailed(id)},`);
+    const away = this.#volumesOf(layout).map(describe).join('');
+    const known = this.#writable.get(layout);
+    const byQuorum = known?.away === away ? known.byQuorum : new Map<number, boolean>();
+    this.#writable.set(layout, { away, byQuorum });
+    const hasQuorum = (copyset: Copyset) => this.#isQuorum(layout, copyset, quorum, copyset.filter(isWorking));
+    return getOrCreate(byQuorum, quorum, () => layout.copysets.every(hasQuorum));
   }
 
   async write(block: BlockToWrite, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock> {

@@ -22,7 +22,9 @@ import type { Peer } from '../peers.ts';
 import { reportProgress } from '../protocol/messages.ts';
 import { remedyOf } from '../protocol/problems.ts';
 import { askAbout } from '../roles/agree.ts';
+import { whyUnfitFor } from '../roles/fitness.ts';
 import { changeReport } from '../roles/link-reports.ts';
+import { findSame } from '../roles/store-roles.ts';
 import { replicate } from './follow-log.ts';
 import { type LinkParts, LinkRun } from './link-run.ts';
 
@@ -134,11 +136,14 @@ export class Link {
     const isScanning = link?.applied === undefined || link.scan !== undefined;
     const newlySavedBytes = this.#newlySavedBytes;
     const savedBytes = (before?.savedBytes ?? 0) + newlySavedBytes || undefined;
-    const own = { applied: link?.applied, isScanning, periodMs: periodMs(), ...this.#problem, savedBytes };
+    const current = await findSame(context.kv, bucket, { signal });
+    const unfit = await whyUnfitFor(this.#options, { ...bucket, ...current?.record, sites: bucket.sites }, { signal });
+    const trouble = unfit === undefined ? this.#problem : { problem: `${unfit}.` };
+    const own = { applied: link?.applied, isScanning, periodMs: periodMs(), ...trouble, savedBytes };
     const { leftVersions = 0, leftBytes = 0 } = link?.scan ?? {};
     // A copy that needs a rejoin has diverged from the home, so its earlier watermark no longer holds.
     const watermarkMs = link?.rejoin?.isRunning === true ? undefined : before?.watermarkMs;
-    const progress = { ...own, watermarkMs, leftVersions, leftBytes };
+    const progress = { ...own, watermarkMs, leftVersions, leftBytes, isUnfit: unfit !== undefined || undefined };
     try {
       const partner = { parts: this.#options, bucket, site: source };
       const answer = await askAbout(partner, reportProgress, progress, { signal }).catch((error: unknown) => {

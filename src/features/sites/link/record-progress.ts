@@ -65,15 +65,17 @@ export async function recordProgress(
 }
 
 /**
- * A standby that scans or whose position has moved back was rebuilt or restored, and lacks acknowledged writes. It must
- * not count as ready until it has confirmed them again. Writes go on waiting for it.
+ * A standby that scans or whose position has moved back was rebuilt or restored, and lacks acknowledged writes. An
+ * unfit one may have lost their data. It must not count as ready until it has confirmed them again. Writes go on
+ * waiting for it.
  */
 async function demoteForgetfulStandby(parts: SiteParts, report: Link & { progress: Progress }, options: CallOptions) {
   const { bucket, peer, progress } = report;
   const { home, self, standby } = bucket.sites;
   if (home !== self || standby?.site !== peer.name || standby.state !== 'ready') return;
   const before = (await readLinkReports(parts.context.kv, bucket, options)).get(peer.name)?.record;
-  if (!progress.isScanning && (progress.applied?.sequence ?? 0) >= (before?.applied?.sequence ?? 0)) return;
+  const hasMovedBack = (progress.applied?.sequence ?? 0) < (before?.applied?.sequence ?? 0);
+  if (!progress.isScanning && !hasMovedBack && progress.isUnfit !== true) return;
   const demoted = { site: peer.name, state: 'arming' } as const;
   const demote = (own: BucketSites) => ({ sites: { ...own, standby: demoted, changeCount: own.changeCount + 1 } });
   await changeSites(parts, bucket, demote, options);

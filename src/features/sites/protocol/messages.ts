@@ -77,11 +77,12 @@ export const readCopies = question(
 /**
  * Waits a few seconds until the other site has applied the caller's log up to `sequence`. The answer has that site's
  * position if it has come that far, and is empty if the caller should ask again. The call fails if the site's link has
- * stopped, has lost contact or is scanning.
+ * stopped, has lost contact or is scanning, and if the site is unfit. With `needsAllData`, it also fails if the site may
+ * have lost objects.
  */
 export const awaitPosition = question(
   'await',
-  { ...bucketFields, sequence: required(3, uintField) },
+  { ...bucketFields, sequence: required(3, uintField), needsAllData: optional(4, flagField) },
   { applied: optional(1, logPositionField) },
 );
 
@@ -162,6 +163,8 @@ const progressFields = {
   problem: optional(9, textField),
   savedBytes: optional(10, uintField),
   remedy: optional(11, textField),
+  /** The reader cannot store the bucket; see roles/fitness.ts. */
+  isUnfit: optional(12, flagField),
 };
 
 export type Progress = RecordOf<typeof progressFields>;

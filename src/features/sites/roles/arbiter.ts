@@ -29,6 +29,7 @@ import { compareRoles, haveSameEpoch } from '../protocol/core/roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import type { ForcedOptions } from '../replication.ts';
 import { askForCopies } from './copies.ts';
+import { isFit } from './fitness.ts';
 import { changeSites, findUnchanged } from './store-roles.ts';
 
 const fields = {
@@ -165,8 +166,9 @@ export class ArbiterWatch {
       const successor =
         sites.home === sites.self && (entry.record?.epoch ?? 0) > sites.epoch ? entry.record : undefined;
       this.problem = isUnknownStandby ? unknownToArbiter(name, sites) : successor && takenOverBy(name, successor.home);
-      // A site that cannot commit is as good as down, so it neither sends heartbeats nor takes over.
-      if (!this.#parts.isCoordinator() || this.#parts.isCatalogReadOnly?.() === true) return;
+      if (!this.#parts.isCoordinator()) return;
+      const { record: current } = await findUnchanged(this.#parts.context.kv, this.#bucket, options);
+      if (!(await isFit(this.#parts, current, options))) return;
       if (sites.home === sites.self) await this.#beat(entry, options);
       else await this.#watch(entry, isQuiet, options);
     } catch (error) {
@@ -209,7 +211,6 @@ export class ArbiterWatch {
         await changeSites(parts, bucket, renew, options);
       return;
     }
-    await findUnchanged(parts.context.kv, bucket, options);
     const standby = sites.standby?.state === 'ready' ? sites.standby.site : undefined;
     const report = (await readLinkReports(parts.context.kv, bucket, options)).get(standby ?? '')?.record;
     const reported = report?.isScanning === false ? (report.applied?.sequence ?? 0) : 0;

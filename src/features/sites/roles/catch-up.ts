@@ -28,6 +28,7 @@ import { awaitPosition, readHead } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { askAbout, findAgreed, type Partner } from './agree.ts';
 import { checkPosition } from './detect-restore.ts';
+import { requireFit } from './fitness.ts';
 import { isSilent } from './link-reports.ts';
 import { findUnchanged } from './store-roles.ts';
 
@@ -57,16 +58,19 @@ export async function catchUpWith(partner: Partner, options: CallOptions & { rea
 
 /**
  * Resolves when the partner has everything that this site committed before the call. The result is a position in this
- * site's log that covers those commits.
+ * site's log that covers those commits. With `needsAllData`, a partner that may have lost objects refuses.
  */
-export async function confirmAt(partner: Partner, options: CallOptions): Promise<LogPosition> {
+export async function confirmAt(
+  partner: Partner,
+  { needsAllData, ...options }: CallOptions & { readonly needsAllData?: true },
+): Promise<LogPosition> {
   const { parts, bucket, site } = partner;
   const { writer, context } = parts;
   const { end } = (await writer.open(bucket.id, options)).head.record;
   for (;;) {
     using limit = deadline(context.clock, roundMs + reachMs, `the answer of site ${site}`, options);
     const call = { signal: limit.signal, reachMs };
-    const { applied } = await askAbout(partner, awaitPosition, { sequence: end.sequence }, call);
+    const { applied } = await askAbout(partner, awaitPosition, { sequence: end.sequence, needsAllData }, call);
     if (applied === undefined) continue;
     if (applied.nonce === end.nonce) return end;
     // The partner is at another position. Either the log has grown meanwhile, or this site was restored.
@@ -81,6 +85,9 @@ export function serveConfirmations(parts: SiteParts): PeerMethod {
   return answering(awaitPosition, async (request, peer, options) => {
     const bucket = await findAgreed(parts, request, peer, options);
     const { name, id, sites } = bucket;
+    await requireFit(parts, bucket, options);
+    if (request.needsAllData === true && (await parts.mayHaveLostObjects?.(options)) === true)
+      throw new CopysetError('site.refused', `Site ${sites.self} may have lost objects`);
     const applied = await waitForLink({ parts, bucket, site: peer.name }, request.sequence, options);
     if (applied !== undefined) return { applied };
     const link = await readLink(parts.context.kv, id, peer.name, options);

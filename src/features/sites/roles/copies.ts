@@ -18,6 +18,7 @@ import { type Copy, readCopies } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { ignorePassing } from './agree.ts';
 import { reachMs } from './catch-up.ts';
+import { isFit } from './fitness.ts';
 import { adoptNewerRoles, findSame } from './store-roles.ts';
 
 const maxCallMs = 10_000;
@@ -29,7 +30,7 @@ type CopyQuery = {
   readonly listsAll?: boolean;
   readonly listsUnshared?: boolean;
   readonly source?: string;
-  /** A site whose catalog is read-only then counts as silent, because it can neither hand over nor take over. */
+  /** The answer then leaves out the buckets for which the site is unfit, so that it counts as silent for them. */
   readonly isForFailover?: boolean;
 };
 
@@ -49,6 +50,7 @@ export async function askForCopies({ peers, context }: SiteParts, query: CopyQue
 export function serveCopies(parts: SiteParts): PeerMethod {
   const { kv } = parts.context;
   return answering(readCopies, async ({ buckets, listsAll, listsUnshared, source, isForFailover }, peer, options) => {
+    // A site whose catalog is read-only could not even adopt the caller's roles.
     if (isForFailover === true && parts.isCatalogReadOnly?.() === true)
       throw new CopysetError('read_only', 'the catalog is read-only');
     const found = new Map<string, BucketRecord>();
@@ -63,8 +65,11 @@ export function serveCopies(parts: SiteParts): PeerMethod {
         found.set(request.name, await adoptNewerRoles(parts, stored.record, request.roles, options));
     }
     const shared = [...found.values()].flatMap(({ sites, ...bucket }) => (sites ? { ...bucket, sites } : []));
-    const describe = (bucket: ReplicatedBucket) => describeCopy(parts, bucket, source ?? peer.name, options);
-    return { copies: await mapBounded(shared, copiesAtOnce, describe) };
+    const describe = async (bucket: ReplicatedBucket) =>
+      isForFailover === true && !(await isFit(parts, bucket, options))
+        ? undefined
+        : await describeCopy(parts, bucket, source ?? peer.name, options);
+    return { copies: (await mapBounded(shared, copiesAtOnce, describe)).filter((copy) => copy !== undefined) };
   });
 }
 

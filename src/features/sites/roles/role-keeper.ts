@@ -89,7 +89,8 @@ async function advance(parts: SiteParts, known: ReplicatedBucket, options: CallO
 
 /**
  * Moves the standby from `behind` to `arming`, or from `arming` to `ready`. In the state `arming`, every new write
- * waits for the standby. One more confirmation then covers all earlier writes, so the standby is ready.
+ * waits for the standby. One more confirmation then covers all earlier writes, so the standby is ready. A standby whose
+ * disks were replaced still has the records of those writes, so it must also know that it has lost no objects.
  */
 async function armStandby(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   const { kv, clock } = parts.context;
@@ -101,7 +102,7 @@ async function armStandby(parts: SiteParts, bucket: ReplicatedBucket, options: C
     if (report?.isScanning !== false || !mayAnswer(report, parts.wallMs())) return;
     using limit = deadline(clock, maxStandbyLagMs, 'catching up', options);
     await confirmAt({ parts, bucket, site }, { signal: limit.signal });
-  } else await confirmAt({ parts, bucket, site }, options);
+  } else await confirmAt({ parts, bucket, site }, { ...options, needsAllData: true });
   const state = standby.state === 'behind' ? 'arming' : 'ready';
   const plan = (own: BucketSites) =>
     own.hold === undefined

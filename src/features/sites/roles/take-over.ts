@@ -39,6 +39,7 @@ import { askAbout, findAgreed, type Partner, withCurrentRoles } from './agree.ts
 import { findSuccessor, isStandbyOutdated } from './arbiter.ts';
 import { catchUpWith } from './catch-up.ts';
 import { askForCopies, describeCopy } from './copies.ts';
+import { requireFit } from './fitness.ts';
 import { type MoveOptions, moveHere } from './move-home.ts';
 import { adoptNewerRoles, changeSites, findUnchanged } from './store-roles.ts';
 
@@ -140,6 +141,7 @@ async function survey(parts: SiteParts, bucket: BucketRecord, options: CallOptio
 async function describe(parts: SiteParts, found: Survey, options: CallOptions): Promise<TakeOver> {
   const { bucket, copies } = found;
   const { home, self, replicas } = bucket.sites;
+  if (home !== self) await requireFit(parts, bucket, options);
   const silentSites = replicas.filter((site) => !copies.has(site));
   const ends = { bucket: bucket.name, from: home, to: self, silentSites, pendingChanges: 0, pendingBytes: 0 };
   // A writer that fails during step 3 would hold up the new home forever, so the failover can be forced again.
@@ -180,7 +182,8 @@ function requireReturningStandby({ bucket: { name, sites }, copies }: Survey): v
   if (standby === undefined || copies.has(standby) || sites.standby?.state === 'behind') return;
   throw new CopysetError(
     'precondition_failed',
-    `Writes to bucket ${name} would fail, because site ${standby} would be its standby again, and does not answer. ` +
+    `Writes to bucket ${name} would fail, because site ${standby} would be its standby again, and is down or cannot ` +
+      'store it. ' +
       `Try again when it is back, or run \`copyset failback --stay\` and then \`copyset failover ${name}\``,
   );
 }
@@ -236,6 +239,7 @@ function incomplete({ name, sites: { home, self } }: ReplicatedBucket, isRestore
 async function forceHere(parts: SiteParts, found: Survey, options: CallOptions): Promise<BucketSites> {
   const { bucket, copies } = found;
   const { self, home, hold } = bucket.sites;
+  await requireFit(parts, bucket, options);
   const isSurvivor = (site: string) => site !== self && site !== home && copies.get(site)?.state === 'writing';
   // An operator who forces a failover in a restored home wants its old copy to win. The other writers have the changes
   // that it has forgotten, so they must start over instead of sending them.

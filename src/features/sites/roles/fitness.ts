@@ -1,0 +1,32 @@
+/**
+ * A site is *fit* for a bucket if it can commit, and has enough working volumes for that bucket's placement class. An
+ * unfit site still answers, but is as good as down: it sends no heartbeat, counts as silent in a failover, confirms
+ * nothing, and neither takes over nor releases a standby.
+ *
+ * Full volumes do not make a site unfit. The standby of a full home holds the same data, so a failover would not help.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { classOf } from '../../../store/catalog/records/bucket.ts';
+import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+
+/** Returns a sentence without its period that says why this site is unfit for the bucket, or undefined if it is fit. */
+export async function whyUnfitFor(parts: SiteParts, bucket: ReplicatedBucket, { signal }: CallOptions) {
+  const { name, sites, writeQuorum: quorum } = bucket;
+  const because = (reason: string) =>
+    `Site ${sites.self} cannot store bucket ${name}, because ${reason}. \`copyset status\` there says what to repair`;
+  if (parts.isCatalogReadOnly?.() === true) return because('its catalog is read-only');
+  const canWrite = await parts.context.blocks.canWrite(classOf(bucket), { quorum, signal });
+  return canWrite ? undefined : because('too few of its volumes work');
+}
+
+export async function isFit(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<boolean> {
+  return (await whyUnfitFor(parts, bucket, options)) === undefined;
+}
+
+/** Rejects with `site.refused` unless this site is fit for the bucket. */
+export async function requireFit(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const problem = await whyUnfitFor(parts, bucket, options);
+  if (problem !== undefined) throw new CopysetError('site.refused', problem);
+}
