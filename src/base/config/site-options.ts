@@ -69,6 +69,10 @@ export const siteOptions = {
     oneOf('automatic', 'manual'),
     'whether the standby takes over by itself when the home is down; `automatic` needs an arbiter',
   ),
+  standbyLoss: optional(
+    oneOf('release', 'wait'),
+    'with automatic failover, whether writes go on without a standby that has failed; `release` is the default',
+  ),
   noWait: option(switchValue, false, 'do not wait for a lock, for the standby, or until all sites accept writes'),
   fromSite: {
     ...optional(

@@ -38,6 +38,7 @@ export function describeRoles(status: BucketReplicationStatus): string {
     others.length > 0 && `no writes yet in ${others.join(' and ')}`,
     standby !== undefined && `standby ${standby.site} (${standbyTexts[standby.state]})`,
     failsOverAutomatically && 'automatic failover',
+    status.keepsLostStandby === true && 'waits for a lost standby',
     readsLatest && 'reads latest',
     hold !== undefined && holdTexts[hold],
   ]

@@ -14,7 +14,7 @@ import { describeRoles } from './links.ts';
 
 const bucketArgument = { name: 'bucket', text: 'name of the bucket' } as const;
 
-const roleOptionNames = ['siteNames', 'multiPrimary', 'noMultiPrimary', 'standby', 'reads', 'failover'] as const;
+const roleOptionNames = ['siteNames', 'multiPrimary', 'noMultiPrimary', 'standby', 'reads', 'failover', 'standbyLoss'] as const;
 
 const bucketReplicate = defineCommand({
   name: 'bucket replicate',
@@ -49,7 +49,7 @@ const bucketReplicate = defineCommand({
 });
 
 function changeOf(options: Values<(typeof roleOptionNames)[number]>): Omit<ReplicationChange, 'bucket'> {
-  const { siteNames, multiPrimary, noMultiPrimary, standby, reads, failover } = options;
+  const { siteNames, multiPrimary, noMultiPrimary, standby, reads, failover, standbyLoss } = options;
   if (multiPrimary && noMultiPrimary)
     throw new CopysetError('request.invalid', 'give either --multi-primary or --no-multi-primary');
   return {
@@ -58,6 +58,7 @@ function changeOf(options: Values<(typeof roleOptionNames)[number]>): Omit<Repli
     standby: standby === 'none' ? '' : standby,
     readsLatest: reads && reads === 'latest',
     failsOverAutomatically: failover && failover === 'automatic',
+    keepsLostStandby: standbyLoss && standbyLoss === 'wait',
   };
 }
 

@@ -229,6 +229,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
       standby: maybeText,
       readsLatest: flag,
       failsOverAutomatically: flag,
+      keepsLostStandby: flag,
       force: flag,
     },
   },

@@ -19,9 +19,12 @@ export type ReplicationChange = {
   readonly standby?: string | undefined;
   readonly readsLatest?: boolean | undefined;
   readonly failsOverAutomatically?: boolean | undefined;
+  /** Whether writes fail while the standby is lost. By default, a home with automatic failover goes on without it. */
+  readonly keepsLostStandby?: boolean | undefined;
   /**
-   * Accepts that the change weakens a guarantee: it drops a site, the standby, automatic failover or `readsLatest`, or
-   * makes an independent copy with objects a replica again. The refusal lists the losses in `details.losses`.
+   * Accepts that the change weakens a guarantee: it drops a site, the standby, automatic failover or `readsLatest`,
+   * lets the home release a standby for which it has always waited, or makes an independent copy with objects a replica
+   * again. The refusal lists the losses in `details.losses`.
    */
   readonly force?: boolean | undefined;
 };

@@ -59,6 +59,8 @@ export type BucketReplicationStatus = {
   /** Only a standby that is `ready` has every acknowledged write. Writes wait for it unless it is `behind`. */
   readonly standby?: { readonly site: string; readonly state: 'behind' | 'arming' | 'ready' } | undefined;
   readonly failsOverAutomatically: boolean;
+  /** Set if writes fail while the standby is lost, although the bucket fails over automatically. */
+  readonly keepsLostStandby?: boolean | undefined;
   /** Why the reporting site accepts no writes, although it is the home. */
   readonly hold?: 'moving' | 'taking-over' | 'restored' | undefined;
   /** Full sentences that say what is wrong with the home or the arbiter, and what to do. */

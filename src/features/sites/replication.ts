@@ -8,7 +8,8 @@
  *   scan, it is marked as incomplete instead. It sends no changes, so its loss costs the other sites nothing.
  * - Writers that have received the same changes are equal, and a version that was removed never returns.
  * - Only the home decides conditions, tags, ACLs and settings. A home that was replaced cannot change another site.
- * - With a standby that is ready, a write through `guard` succeeds only when the standby has it.
+ * - With a standby that is ready, a write through `guard` succeeds only when the standby has it. A standby that the
+ *   home has released is not ready, and does not take over by itself.
  * - A version appears in a replica only when its blocks are verified and durable there.
  * - A watermark never claims more than the replica has committed.
  * - A link that cannot continue stops and says why. It never skips a change.
@@ -106,6 +107,8 @@ export type RoleChange = {
   readonly standby?: string | null | undefined;
   readonly readsLatest?: boolean | undefined;
   readonly failsOverAutomatically?: boolean | undefined;
+  /** Whether writes fail while the standby is lost. By default, a home with automatic failover releases it. */
+  readonly keepsLostStandby?: boolean | undefined;
   /** Writes stop waiting for the standby until it has caught up again. */
   readonly suspendsStandby?: boolean | undefined;
   /** The bucket stays in this site, instead of waiting for `copyset failback`. */

@@ -22,6 +22,7 @@ export const carelessTopics = {
         `--standby ${choose.site()} ${choose.force()}`,
         `--standby none ${choose.force()}`,
         `--failover ${choose.oneOf('automatic', 'manual')}`,
+        `--standby-loss ${choose.oneOf('release', 'wait')}`,
         `--reads ${choose.oneOf('latest', 'local')}`,
         '--multi-primary',
         '--no-multi-primary',

@@ -74,6 +74,7 @@ function lostReplication(before: Settings, after: Settings): string[] {
       'a site': old.sites.some(isDropped),
       'its standby': old.standby !== undefined && current?.standby === undefined,
       'automatic failover': old.failsOverAutomatically && !current?.failsOverAutomatically,
+      'the wait for a lost standby': old.keepsLostStandby === true && current?.keepsLostStandby !== true,
       'latest reads': old.readsLatest && current?.readsLatest === false,
     });
   });

@@ -141,7 +141,7 @@ test('a rebuilt writer does not take itself for restored', () =>
   }));
 
 test('a home that answers but cannot hand over must be stopped first', () =>
-  tellRoles({ roles: automatic }, async (sites) => {
+  tellRoles({ roles: { ...automatic, keepsLostStandby: true } }, async (sites) => {
     sites.network.blockedCalls.add('a>b');
     expect(await outcome(sites.write('a', 'key'))).not.toBe('ok');
     await sites.clock.sleep(30_000);

@@ -60,6 +60,7 @@ export async function readStatus(
       ...(verifications.length > 0 && { verifications }),
       readsLatest: sites.readsLatest === true,
       failsOverAutomatically: sites.failsOverAutomatically === true,
+      keepsLostStandby: sites.keepsLostStandby,
       issues: [...issues, ...(warnings.get(bucket.name) ?? [])],
       problem: issues.map(({ message }) => message).join(' ') || undefined,
     };

@@ -21,6 +21,7 @@ import type { SiteParts } from '../protocol/parts.ts';
 import { couldReleaseStandby } from '../roles/arbiter.ts';
 import { reachMs } from '../roles/catch-up.ts';
 import { askForCopies } from '../roles/copies.ts';
+import { whyUnfitFor } from '../roles/fitness.ts';
 import { adoptNewerRoles } from '../roles/store-roles.ts';
 
 /** An automatic failover takes 9 to 12 seconds. */
@@ -55,6 +56,8 @@ export class Availability {
     if (bucket.sites?.dropped !== undefined) return `bucket ${name} is read-only in this site`;
     if (bucket.sites?.hold === 'restored') return `bucket ${name} was restored from an old copy in this site`;
     if (!isReplicated(bucket)) return undefined;
+    const unfit = isReplica(bucket) ? undefined : await whyUnfitFor(this.#parts, bucket, options);
+    if (unfit !== undefined) return unfit;
     const site = neededSite(bucket);
     if (site === undefined) return undefined;
     // A site that has failed gets little time, so that a load balancer soon has enough failed checks.

@@ -3,34 +3,34 @@
  * *arbiter*, a database in a third place, tells the two cases apart. It has one record for each bucket:
  *
  * 1. The home rewrites the record every second. The record names the standby if that site may take over.
- * 2. If the record has not changed for six seconds and the home does not answer, the standby records itself as the
- *    home.
- * 3. The standby then forces a failover to itself.
+ * 2. If the record has not changed for six seconds and the home does not answer, the standby replaces it with a *claim*.
+ * 3. The standby then forces a failover to itself, if it still has the roles under which it wrote the claim.
  *
  * A wrong guess loses nothing, because the home acknowledges only what the standby has confirmed, and the standby
  * confirms nothing after step 3. So the home needs no lease, and keeps working while the arbiter is down. The home
- * needs the arbiter only when it stops waiting for a standby, because it must first erase that site from the record.
+ * needs the arbiter only when it stops waiting for a standby, because it must first erase that site from the record. It
+ * cannot do that while the record is a claim.
+ *
+ * This file has the record, and arbiter-watch.ts runs the steps. test/simulation/failover/roles.pml is their model.
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { equalBytes, utf8 } from '../../../base/bytes.ts';
+import { utf8 } from '../../../base/bytes.ts';
 import { deadline } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError, needsForce, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { CopysetError, needsForce, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
-import { idField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
+import { flagField, idField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
-import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
-import { isReplicated, type ReplicatedBucket, readLinkReports } from '../../../store/catalog/replicated.ts';
-import { isReadyStandby, needsArbiter } from '../protocol/core/change-roles.ts';
-import { compareRoles, haveSameEpoch } from '../protocol/core/roles.ts';
+import { type LogPosition, logPositionField } from '../../../store/catalog/records/log-position.ts';
+import { isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import { needsArbiter, releasesLostStandby } from '../protocol/core/change-roles.ts';
+import { compareRoles, haveSameEpoch, isAwaitedStandby } from '../protocol/core/roles.ts';
+import { judgePosition } from '../protocol/log/read-log.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import type { ForcedOptions } from '../replication.ts';
-import { askForCopies } from './copies.ts';
-import { isFit } from './fitness.ts';
-import { changeSites, findUnchanged } from './store-roles.ts';
 
 const fields = {
   /** The next three fields are the rank of the roles under which the record was written. */
@@ -40,26 +40,39 @@ const fields = {
   home: required(4, textField),
   /** The site that may take over. The home names only a standby that is ready. */
   standby: optional(5, textField),
-  /** The highest sequence number that the standby has reported. A standby that is behind it was restored. */
-  sequence: required(6, uintField),
+  /**
+   * The highest position that the standby has reported. A standby that is behind it was restored, and so was a home
+   * whose log does not have it.
+   */
+  applied: optional(6, logPositionField),
   /** A random id, so that every heartbeat changes the record. */
   nonce: required(7, idField<string>()),
+  /**
+   * The site in `home` is about to take over. The record has the next epoch, but the `changeCount` of that site's
+   * current roles. The claim is void once the site has other roles.
+   */
+  isClaim: optional(8, flagField),
 };
 
-type ArbiterRecord = RecordOf<typeof fields>;
+export type ArbiterRecord = RecordOf<typeof fields>;
 const recordCodec = defineRecord('record in the arbiter', 1, fields);
 
 /** How often the home writes the record, and the standby reads it. */
 export const heartbeatMs = 1_000;
-const maxSilenceMs = 6_000;
+/** After this time, a standby gives up a silent home, and a home gives up a standby that fails. */
+export const maxSilenceMs = 6_000;
 const maxCallMs = 2_000;
 
 /** The record of one bucket, as it was read. */
-type Entry = { readonly record: ArbiterRecord | undefined; readonly value: Uint8Array | undefined; replace: Replace };
-/** Resolves with false if the record has changed since it was read. */
-type Replace = (record: Omit<ArbiterRecord, 'nonce'>) => Promise<boolean>;
+export type Entry = {
+  readonly record: ArbiterRecord | undefined;
+  readonly value: Uint8Array | undefined;
+  /** Resolves with false if the record has changed since it was read. */
+  readonly replace: (record: Omit<ArbiterRecord, 'nonce'>) => Promise<boolean>;
+};
 
-async function readEntry({ arbiter, context }: SiteParts, { id, sites }: ReplicatedBucket, options: CallOptions) {
+export async function readEntry(parts: SiteParts, { id, sites }: ReplicatedBucket, options: CallOptions): Promise<Entry> {
+  const { arbiter, context } = parts;
   if (arbiter === undefined) throw new CopysetError('precondition_failed', needsArbiter);
   const call = async <T>(work: (call: CallOptions) => Promise<T>) => {
     using limit = deadline(context.clock, maxCallMs, 'a call to the arbiter', options);
@@ -67,20 +80,39 @@ async function readEntry({ arbiter, context }: SiteParts, { id, sites }: Replica
   };
   const key = utf8(`home/${id}/${sites.lineage}`);
   const value = (await call((each) => arbiter.get(key, each)))?.value;
-  const replace: Replace = async ({ epoch, epochSite, changeCount, home, standby, sequence }) => {
-    const next = { epoch, epochSite, changeCount, home, standby, sequence, nonce: newId<string>(context.random) };
+  const replace: Entry['replace'] = async ({ epoch, epochSite, changeCount, home, standby, applied, isClaim }) => {
+    const nonce = newId<string>(context.random);
+    const next = { epoch, epochSite, changeCount, home, standby, applied, isClaim, nonce };
     const expect = [
       value === undefined ? ({ kind: 'absent', key } as const) : ({ kind: 'value', key, value } as const),
     ];
     const put = [{ key, value: recordCodec.encode(next) }];
     return (await call((each) => arbiter.commit({ expect, put }, each))).committed;
   };
-  return { record: value && recordCodec.decode(value), value, replace } satisfies Entry;
+  return { record: value && recordCodec.decode(value), value, replace };
+}
+
+/** Whether the record is a claim that was made in the epoch of `sites`, under those roles or earlier ones. */
+export function isClaimUnder(record: ArbiterRecord, sites: BucketSites): boolean {
+  return record.isClaim === true && record.epoch === sites.epoch + 1 && record.changeCount <= sites.changeCount;
+}
+
+/** Whether the home has erased the standby of `sites` from the record, but has not stored its next roles yet. */
+export function isErasedUnder(record: ArbiterRecord, sites: BucketSites): boolean {
+  const isNext = haveSameEpoch(record, sites) && record.changeCount === sites.changeCount + 1;
+  return isNext && record.home === sites.self;
+}
+
+/** Runs step 2 in the standby. Resolves with false if the record has changed since it was read. */
+export function claim({ record, replace }: Entry, { epoch, changeCount, self, selfNumber }: BucketSites) {
+  const applied = record?.applied;
+  return replace({ epoch: epoch + 1, epochSite: selfNumber, changeCount, home: self, applied, isClaim: true });
 }
 
 /**
- * The options that overrule the arbiter. With `force`, the home goes on if the arbiter does not answer. `isGone` says
- * that the standby has left the group; the home then goes on even if the standby has taken over.
+ * The options that overrule the arbiter. With `force`, the home goes on if the arbiter does not answer, or knows roles
+ * of this epoch that the home has forgotten. `isGone` says that the standby has left the group; the home then goes on
+ * even if the standby has taken over.
  */
 type Overruling = ForcedOptions & { readonly isGone?: boolean };
 
@@ -91,15 +123,21 @@ export async function releaseStandby(
   next: BucketSites,
   { force, isGone, ...options }: Overruling,
 ): Promise<void> {
-  if (!releasesStandby(bucket.sites, next)) return;
+  const { sites } = bucket;
+  if (!releasesStandby(sites, next)) return;
   const erase = async () => {
     for (;;) {
       const { record, replace } = await readEntry(parts, bucket, options);
-      if (record !== undefined && record.epoch > bucket.sites.epoch && isGone !== true) return record.home;
+      if (record !== undefined && record.epoch > sites.epoch && isGone !== true) return record.home;
+      if (record !== undefined && force !== true) {
+        if (isErasedUnder(record, sites) && record.standby === undefined) return undefined;
+        if (await knowsMore(parts, bucket, record, options))
+          throw new CopysetError('conflict', 'it knows of changes that this site does not have');
+      }
       // The record gets the rank of the next roles, so that a heartbeat under the current roles cannot name the standby
       // again.
-      const changeCount = bucket.sites.changeCount + 1;
-      if (await replace({ ...bucket.sites, changeCount, standby: undefined, sequence: 0 })) return undefined;
+      const changeCount = sites.changeCount + 1;
+      if (await replace({ ...sites, changeCount, standby: undefined })) return undefined;
     }
   };
   const successor = await erase().catch((error: unknown) => {
@@ -110,10 +148,21 @@ export async function releaseStandby(
     throw new CopysetError('precondition_failed', takenOverBy(bucket.name, successor).message.slice(0, -1));
 }
 
-/** Whether the standby may take over by itself under the current roles, but not under `next`. */
+/** Whether the record shows that this home was restored. It must not go on alone, because the standby has more. */
+async function knowsMore(parts: SiteParts, bucket: ReplicatedBucket, record: ArbiterRecord, options: CallOptions) {
+  const order = compareRoles(record, bucket.sites);
+  if (order !== 0 || record.applied === undefined) return order > 0;
+  const head = (await parts.writer.open(bucket.id, options)).head.record;
+  return (await judgePosition({ kv: parts.context.kv, bucket: bucket.id, head }, record.applied, options)) === 'foreign';
+}
+
+/**
+ * Whether the standby may take over by itself under the current roles, but must not under `next`. A standby that is
+ * `arming` may have been ready a moment ago, and may not have heard of that change.
+ */
 function releasesStandby({ failsOverAutomatically, standby }: BucketSites, next: BucketSites): boolean {
-  if (failsOverAutomatically !== true || standby?.state !== 'ready') return false;
-  return next.failsOverAutomatically !== true || next.standby?.site !== standby.site || next.standby.state !== 'ready';
+  if (failsOverAutomatically !== true || standby === undefined || standby.state === 'behind') return false;
+  return next.failsOverAutomatically !== true || !isAwaitedStandby(next, standby.site);
 }
 
 /** Returns a sentence that describes the risk if `releaseStandby` would need `force`, and otherwise an empty list. */
@@ -135,144 +184,39 @@ function mayTakeOver({ name, sites: { standby } }: ReplicatedBucket, reason: str
   );
 }
 
-/** Runs step 3 (take-over.ts). Rejects with `precondition_failed` if this site has not reached `minSequence`. */
-type RaiseEpoch = (minSequence: number, options: CallOptions) => Promise<unknown>;
-
-/** Runs step 1 in the home of one bucket, and steps 2 and 3 in its standby. New roles need a new instance. */
-export class ArbiterWatch {
-  /** Why automatic failover does not work at the moment, as full sentences. */
-  problem: Issue | undefined;
-  readonly #parts: SiteParts;
-  readonly #bucket: ReplicatedBucket;
-  readonly #raiseEpoch: RaiseEpoch;
-  /** The value that the arbiter's record had at the last read, and since when it has had that value. */
-  #seen: { readonly value: Uint8Array | undefined; readonly sinceMs: number } | undefined;
-
-  constructor(parts: SiteParts, bucket: ReplicatedBucket, raiseEpoch: RaiseEpoch) {
-    this.#parts = parts;
-    this.#bucket = bucket;
-    this.#raiseEpoch = raiseEpoch;
-  }
-
-  /**
-   * Every node calls this once per heartbeat, so that each can report `problem`. Only the coordinator changes anything.
-   */
-  async round(options: CallOptions): Promise<void> {
-    const { name, sites } = this.#bucket;
-    try {
-      const entry = await readEntry(this.#parts, this.#bucket, options);
-      const isQuiet = this.#isQuiet(entry);
-      const isUnknownStandby = isQuiet && isReadyStandby(sites) && !this.#mayTakeOver(entry.record);
-      const successor =
-        sites.home === sites.self && (entry.record?.epoch ?? 0) > sites.epoch ? entry.record : undefined;
-      this.problem = isUnknownStandby ? unknownToArbiter(name, sites) : successor && takenOverBy(name, successor.home);
-      if (!this.#parts.isCoordinator()) return;
-      const { record: current } = await findUnchanged(this.#parts.context.kv, this.#bucket, options);
-      if (!(await isFit(this.#parts, current, options))) return;
-      if (sites.home === sites.self) await this.#beat(entry, options);
-      else await this.#watch(entry, isQuiet, options);
-    } catch (error) {
-      throwIfBug(error);
-      this.#seen = undefined;
-      const message = `Bucket ${name} cannot fail over automatically at the moment: ${toCopysetError(error).message}.`;
-      this.problem = issue('arbiter.failed', { buckets: [name] }, message);
-    }
-  }
-
-  /**
-   * Notes the record's value, and returns whether the record has been unchanged for so long that the home seems down.
-   */
-  #isQuiet({ value }: Entry): boolean {
-    const nowMs = this.#parts.context.clock.monotonicMs();
-    const empty = new Uint8Array(0);
-    if (this.#seen === undefined || !equalBytes(this.#seen.value ?? empty, value ?? empty))
-      this.#seen = { value, sinceMs: nowMs };
-    return nowMs - this.#seen.sinceMs >= maxSilenceMs;
-  }
-
-  /** Whether both the arbiter and this site's own roles say that this site is the ready standby of the same home. */
-  #mayTakeOver(record: ArbiterRecord | undefined): boolean {
-    const { sites } = this.#bucket;
-    if (record?.standby !== sites.self || record.home !== sites.home) return false;
-    return haveSameEpoch(record, sites) && isReadyStandby(sites);
-  }
-
-  /** Runs step 1. The home never overwrites a record that outranks its own roles. */
-  async #beat({ record, replace }: Entry, options: CallOptions): Promise<void> {
-    const parts = this.#parts;
-    const bucket = this.#bucket;
-    const { sites } = bucket;
-    if (record !== undefined && compareRoles(record, sites) > 0) {
-      // If the record is one change ahead and stays so, `releaseStandby` wrote it, but the new roles were never stored.
-      // Raising the count lets the heartbeats resume, and makes a late commit of the interrupted change fail.
-      const renew = (own: BucketSites) => ({ sites: { ...own, changeCount: own.changeCount + 1 } });
-      const isInterrupted = haveSameEpoch(record, sites) && record.changeCount === sites.changeCount + 1;
-      if (isInterrupted && record.home === sites.self && this.#isQuietFor(2))
-        await changeSites(parts, bucket, renew, options);
-      return;
-    }
-    const standby = sites.standby?.state === 'ready' ? sites.standby.site : undefined;
-    const report = (await readLinkReports(parts.context.kv, bucket, options)).get(standby ?? '')?.record;
-    const reported = report?.isScanning === false ? (report.applied?.sequence ?? 0) : 0;
-    // The sequence number must not fall under the same roles, or a restored standby could erase the evidence of
-    // its restore.
-    const earlier = record !== undefined && compareRoles(record, sites) === 0 ? record.sequence : 0;
-    await replace({ ...sites, standby, sequence: Math.max(reported, earlier) });
-  }
-
-  #isQuietFor(heartbeats: number): boolean {
-    const sinceMs = this.#seen?.sinceMs ?? Number.POSITIVE_INFINITY;
-    return this.#parts.context.clock.monotonicMs() - sinceMs >= heartbeats * heartbeatMs;
-  }
-
-  /** Runs steps 2 and 3 if the home is down. */
-  async #watch({ record, replace }: Entry, isQuiet: boolean, options: CallOptions): Promise<void> {
-    const parts = this.#parts;
-    const bucket = this.#bucket;
-    const { sites } = bucket;
-    if (record === undefined) return;
-    const hasBegun = record.home === sites.self && record.epoch === sites.epoch + 1;
-    const mayBegin = isQuiet && this.#mayTakeOver(record);
-    if (!hasBegun && !mayBegin) return;
-    // The home is asked even if the record already names this site. The record may date from before a crash, and the
-    // home may have returned since.
-    const query = { site: sites.home, buckets: [bucket], isForFailover: true };
-    const [copy] = (await askForCopies(parts, query, options)) ?? [];
-    const giveBack = (entry: Pick<Entry, 'replace'>) =>
-      entry.replace({ ...sites, standby: undefined, sequence: record.sequence });
-    if (copy?.state === 'writing') return hasBegun ? void (await giveBack({ replace })) : undefined;
-    const next = { ...record, epoch: sites.epoch + 1, epochSite: sites.selfNumber, home: sites.self };
-    if (!hasBegun && !(await replace({ ...next, standby: undefined }))) return;
-    try {
-      await this.#raiseEpoch(record.sequence, options);
-    } catch (error) {
-      // This site cannot take over after all, so the home must get its record back.
-      const entry = await readEntry(parts, bucket, options);
-      if (isCopysetError(error, 'precondition_failed') && entry.record?.home === sites.self) await giveBack(entry);
-      throw error;
-    }
-  }
-}
+type Standing = {
+  readonly bucket: ReplicatedBucket;
+  /** The standby's position in the home's log. */
+  readonly applied: LogPosition | undefined;
+  /** This site is the standby and takes over now, so the home must not be able to release it any more. */
+  readonly claims: boolean;
+};
 
 /**
- * Whether the arbiter shows that a standby which calls itself ready lacks acknowledged writes. The home may have
- * dismissed the standby while it was cut off, and the standby may have been restored from an old copy. `applied` is
- * the standby's position in the home's log.
+ * Whether a standby that calls itself ready may lack acknowledged writes. The home may have released the standby while
+ * it was cut off, and the standby may have been restored from an old copy. If the home releases a lost standby by
+ * itself, only the arbiter's answer rules that out.
  */
-export async function isStandbyOutdated(
-  parts: SiteParts,
-  { bucket, applied }: { readonly bucket: ReplicatedBucket; readonly applied: LogPosition | undefined },
-  options: CallOptions,
-): Promise<boolean> {
+export async function mayBeOutdated(parts: SiteParts, standing: Standing, options: CallOptions): Promise<boolean> {
+  const { bucket, applied, claims } = standing;
   const { sites } = bucket;
-  if (parts.arbiter === undefined) return false;
-  const record = (await readEntry(parts, bucket, options).catch(throwIfBug))?.record;
-  if (record === undefined || compareRoles(record, sites) < 0) return false;
-  const wasRestored = (applied?.sequence ?? -1) < record.sequence;
+  const check = async () => {
+    for (;;) {
+      const entry = await readEntry(parts, bucket, options);
+      if (entry.record === undefined) return undefined;
+      if (showsOutdated(entry.record, sites, applied)) return true;
+      if (!claims || sites.failsOverAutomatically !== true || (await claim(entry, sites))) return false;
+    }
+  };
+  return (await check().catch(throwIfBug)) ?? releasesLostStandby(sites);
+}
+
+function showsOutdated(record: ArbiterRecord, sites: BucketSites, applied: LogPosition | undefined): boolean {
+  if (compareRoles(record, sites) < 0) return false;
+  const wasRestored = (applied?.sequence ?? -1) < (record.applied?.sequence ?? 0);
   if (wasRestored) return true;
-  // A record of a later epoch means that another site has taken over, unless it is the standby's own write of step 2.
-  const isOwnTakeover = record.epoch === sites.epoch + 1 && record.home === sites.standby?.site;
-  if (!haveSameEpoch(record, sites)) return !isOwnTakeover;
+  // A record of a later epoch means that a site has taken over, unless it is the standby's own claim.
+  if (!haveSameEpoch(record, sites)) return !isClaimUnder(record, sites) || record.home !== sites.standby?.site;
   const hasMissedChange = record.changeCount > sites.changeCount;
   const namesOtherSites = record.home !== sites.home || record.standby !== sites.standby?.site;
   return hasMissedChange && namesOtherSites;
@@ -280,21 +224,27 @@ export async function isStandbyOutdated(
 
 /** At the home, resolves with the site that has taken over according to the arbiter, and with its epoch. */
 export async function findSuccessor(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
-  const { home, self, epoch, failsOverAutomatically } = bucket.sites;
+  const { home, self, failsOverAutomatically } = bucket.sites;
   if (home !== self || failsOverAutomatically !== true) return undefined;
   const record = (await readEntry(parts, bucket, options).catch(throwIfBug))?.record;
-  return record !== undefined && record.epoch > epoch ? { site: record.home, epoch: record.epoch } : undefined;
+  return successorIn(record, bucket.sites);
+}
+
+/** Works like `findSuccessor` for a record that was read. A home may find a void claim from its time as the standby. */
+export function successorIn(record: ArbiterRecord | undefined, sites: BucketSites) {
+  if (record === undefined || sites.home !== sites.self || record.epoch <= sites.epoch) return undefined;
+  if (isClaimUnder(record, sites) && record.home === sites.self) return undefined;
+  return { site: record.home, epoch: record.epoch };
 }
 
 /** At the home, resolves with whether the arbiter answers, and would let the home go on without its standby. */
 export async function couldReleaseStandby(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
-  const { failsOverAutomatically, epoch } = bucket.sites;
-  if (failsOverAutomatically !== true) return false;
+  if (!releasesLostStandby(bucket.sites)) return false;
   const entry = await readEntry(parts, bucket, options).catch(throwIfBug);
-  return entry !== undefined && (entry.record?.epoch ?? 0) <= epoch;
+  return entry !== undefined && successorIn(entry.record, bucket.sites) === undefined;
 }
 
-function takenOverBy(bucket: string, site: string): Issue {
+export function takenOverBy(bucket: string, site: string): Issue {
   return issue(
     'arbiter.disagrees',
     { site, buckets: [bucket] },
@@ -305,11 +255,3 @@ function takenOverBy(bucket: string, site: string): Issue {
   );
 }
 
-function unknownToArbiter(bucket: string, { home, self }: BucketSites): Issue {
-  return issue(
-    'arbiter.disagrees',
-    { site: home, buckets: [bucket] },
-    `Site ${self} will not take over bucket ${bucket} by itself, because the arbiter does not name it as a standby ` +
-      `that has every write. Check that sites ${home} and ${self} use the same arbiter.`,
-  );
-}

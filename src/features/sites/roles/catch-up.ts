@@ -30,6 +30,7 @@ import { askAbout, findAgreed, type Partner } from './agree.ts';
 import { checkPosition } from './detect-restore.ts';
 import { requireFit } from './fitness.ts';
 import { isSilent } from './link-reports.ts';
+import { untilDoneOrReleased } from './lost-standby.ts';
 import { findUnchanged } from './store-roles.ts';
 
 /** The other site must acknowledge a call within this time. */
@@ -123,6 +124,15 @@ async function waitForLink({ parts, bucket, site }: Partner, sequence: number, o
   }
 }
 
+/** Returns a handler that turns any failure of the partner into `site.unreachable`. */
+export function explainNeed({ bucket, site }: Partner): (cause: unknown) => never {
+  return (cause) => {
+    if (!isSiteFailure(cause)) throw cause;
+    const message = `This request to bucket ${bucket.name} needs site ${site}. ${cause.message}`;
+    throw new CopysetError('site.unreachable', message, { cause });
+  };
+}
+
 /** Lets client requests wait for other sites. Requests that wait for the same thing share their calls. */
 export class CatchUp {
   readonly #parts: SiteParts;
@@ -144,14 +154,20 @@ export class CatchUp {
     return this.#with(bucket, { site, coversAllWriters: false }, options);
   }
 
-  /** Has the standby confirm. It does nothing unless this site is the home and the standby is `arming` or `ready`. */
+  /**
+   * Has the standby confirm. It does nothing unless this site is the home and the standby is `arming` or `ready`.
+   * Rejects with `conflict` if the roles change, for example because the standby is released.
+   */
   async waitForStandby(bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
     const { standby, home, self } = bucket.sites;
-    if (home === self && standby !== undefined && standby.state !== 'behind')
-      await this.waitFor(bucket, standby.site, options).catch((error: unknown) => {
-        this.#unconfirmed.set(bucket.id, (this.#unconfirmed.get(bucket.id) ?? 0) + 1);
-        throw error;
-      });
+    if (home === self && standby !== undefined && standby.state !== 'behind') {
+      const confirm = (call: CallOptions) =>
+        this.waitFor(bucket, standby.site, call).catch((error: unknown) => {
+          this.#unconfirmed.set(bucket.id, (this.#unconfirmed.get(bucket.id) ?? 0) + 1);
+          throw error;
+        });
+      await untilDoneOrReleased({ parts: this.#parts, bucket, site: standby.site }, confirm, options);
+    }
     this.#unconfirmed.delete(bucket.id);
   }
 
@@ -182,11 +198,7 @@ export class CatchUp {
   ): Promise<void> {
     const { bucket, site } = partner;
     const { epoch, epochSite, changeCount, ticket } = bucket.sites;
-    const explain = (cause: unknown) => {
-      if (!isSiteFailure(cause)) throw cause;
-      const message = `This request to bucket ${bucket.name} needs site ${site}. ${cause.message}`;
-      throw new CopysetError('site.unreachable', message, { cause });
-    };
+    const explain = explainNeed(partner);
     const key = [kind, site, bucket.id, epoch, epochSite, changeCount, ticket].join(' ');
     return this.#calls.run(key, () => work(partner, { signal: this.#parts.stopping }).catch(explain), options);
   }

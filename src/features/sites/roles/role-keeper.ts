@@ -5,21 +5,25 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
+import { CopysetError } from '../../../base/errors.ts';
 import type { JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { Issue } from '../../../clients/admin/issues.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, readLinkReports, waitsToWrite } from '../../../store/catalog/replicated.ts';
+import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
-import { ignorePassing } from './agree.ts';
-import { ArbiterWatch, heartbeatMs } from './arbiter.ts';
+import { ignorePassing, type Partner } from './agree.ts';
+import { heartbeatMs } from './arbiter.ts';
+import { ArbiterWatch } from './arbiter-watch.ts';
 import { becomeWriter } from './become-writer.ts';
-import { confirmAt } from './catch-up.ts';
+import { confirmAt, explainNeed } from './catch-up.ts';
 import { askForCopies } from './copies.ts';
-import { mayAnswer } from './link-reports.ts';
+import { isSilent, mayAnswer } from './link-reports.ts';
+import { untilDoneOrReleased } from './lost-standby.ts';
 import { cancelMove, maxMoveMs } from './move-home.ts';
 import { changeSites, findUnchanged } from './store-roles.ts';
-import { finishTakeOver, raiseEpoch } from './take-over.ts';
+import { finishTakeOver } from './take-over.ts';
 
 const pauseMs = 250;
 /** Writes begin to wait for a standby only if it is less than this far behind. */
@@ -53,11 +57,15 @@ export class RoleKeeper {
       );
     }
     if (failsOverAutomatically !== true || hold === 'restored' || (home !== self && standby?.site !== self)) return;
-    const watch = new ArbiterWatch(parts, bucket, (minSequence, options) =>
-      raiseEpoch(parts, bucket, { survivors: [], isLossless: true, minSequence }, options),
-    );
+    const watch = new ArbiterWatch(parts, bucket);
     this.#watch = watch;
     start('heartbeat at the arbiter', { on: 'every-node', pauseMs: heartbeatMs }, (options) => watch.round(options));
+    if (home !== self || standby === undefined || standby.state === 'behind' || !releasesLostStandby(bucket.sites)) return;
+    const sinceMs = parts.wallMs();
+    let periodMs = heartbeatMs;
+    start('check of the standby', { on: 'coordinator', pauseMs: () => periodMs }, async (options) => {
+      periodMs = await checkStandby({ parts, bucket, site: standby.site }, sinceMs, options);
+    });
   }
 
   get problem(): Issue | undefined {
@@ -67,6 +75,29 @@ export class RoleKeeper {
   async stop(): Promise<void> {
     await this.#jobs.stop();
   }
+}
+
+/**
+ * Has the standby confirm if its report is overdue or shows trouble. A bucket without requests thus releases a lost
+ * standby, too. Resolves with the time after which the next report is due.
+ */
+async function checkStandby(standby: Partner, sinceMs: number, options: CallOptions): Promise<number> {
+  const { parts, bucket, site } = standby;
+  const readReport = async () => (await readLinkReports(parts.context.kv, bucket, options)).get(site)?.record;
+  const report = await readReport();
+  const periodMs = Math.max(heartbeatMs, report?.periodMs ?? 0);
+  const isRecent = Math.abs(parts.wallMs() - (report?.contactMs ?? 0)) < 3 * periodMs;
+  if (isRecent && report?.problem === undefined && report?.isScanning !== true) return periodMs;
+  const probe = async (call: CallOptions) => {
+    await confirmAt(standby, call).catch(explainNeed(standby));
+    // A standby that answers but cannot call this site confirms an idle log, and yet can fetch no data. Its silence
+    // counts only from `sinceMs`, because this site may have been down before.
+    const contactMs = Math.max(sinceMs, (await readReport())?.contactMs ?? 0);
+    if (contactMs < parts.wallMs() && isSilent({ contactMs, periodMs }, parts.wallMs()))
+      throw new CopysetError('site.unreachable', `Site ${site} sends no reports about bucket ${bucket.name}`);
+  };
+  await untilDoneOrReleased(standby, probe, options);
+  return periodMs;
 }
 
 function hasWork(sites: BucketSites): boolean {

@@ -36,7 +36,7 @@ import type { SiteParts } from '../protocol/parts.ts';
 import { remedyOf, rolesChanged } from '../protocol/problems.ts';
 import type { TakeOverOptions } from '../replication.ts';
 import { askAbout, findAgreed, type Partner, withCurrentRoles } from './agree.ts';
-import { findSuccessor, isStandbyOutdated } from './arbiter.ts';
+import { findSuccessor, mayBeOutdated } from './arbiter.ts';
 import { catchUpWith } from './catch-up.ts';
 import { askForCopies, describeCopy } from './copies.ts';
 import { requireFit } from './fitness.ts';
@@ -65,7 +65,10 @@ export async function takeOver(parts: SiteParts, name: string, { force, isTempor
     plans.push(plan);
     const wasForced = plans.some(({ kind }) => kind === 'forced');
     await carryOut(parts, found, plan, { ...options, isTemporary: isTemporary === true || wasForced });
-    return (await findBucket(parts.context.kv, name, options)).record.sites;
+    const { sites } = (await findBucket(parts.context.kv, name, options)).record;
+    // The home may have released the standby after the survey.
+    if (plan.kind === 'forced' && sites?.losslessAt === undefined) plans[plans.length - 1] = { ...plan, isLossless: false };
+    return sites;
   };
   for (let steps = 0; steps < maxSteps; steps++) {
     const sites = await withCurrentRoles(parts, name, step, options);
@@ -162,7 +165,7 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
   return {
     ...ends,
     kind: 'forced',
-    isLossless: await hasEveryWrite(parts, found, successor, options),
+    isLossless: await hasEveryWrite(parts, found, { site: successor, claims: false }, options),
     via: successor === self ? undefined : successor,
     watermarkMs: report?.watermarkMs,
     // A home that has lost the bucket still answers, but no longer says what this site lacks.
@@ -188,15 +191,23 @@ function requireReturningStandby({ bucket: { name, sites }, copies }: Survey): v
   );
 }
 
-/** Whether `site` is the ready standby, and neither the arbiter nor another replica knows of a write that it lacks. */
-async function hasEveryWrite(parts: SiteParts, { bucket, copies }: Survey, site: string, options: CallOptions) {
+/**
+ * Whether `site` is the ready standby, and neither the arbiter nor another replica knows of a write that it lacks. With
+ * `claims`, this site also claims the bucket at the arbiter, so that the answer stays true.
+ */
+async function hasEveryWrite(
+  parts: SiteParts,
+  { bucket, copies }: Survey,
+  { site, claims }: { readonly site: string; readonly claims: boolean },
+  options: CallOptions,
+) {
   const { standby } = bucket.sites;
   if (standby?.site !== site || standby.state !== 'ready') return false;
   const applied = copies.get(site)?.applied;
   // No replica gets a change before the standby has it, not even in a scan. So if a replica is ahead, the standby was
   // restored or dismissed.
   if (copies.values().some((copy) => (copy.applied?.sequence ?? 0) > (applied?.sequence ?? 0))) return false;
-  return !(await isStandbyOutdated(parts, { bucket, applied }, options));
+  return !(await mayBeOutdated(parts, { bucket, applied, claims }, options));
 }
 
 /**
@@ -244,7 +255,7 @@ async function forceHere(parts: SiteParts, found: Survey, options: CallOptions):
   // An operator who forces a failover in a restored home wants its old copy to win. The other writers have the changes
   // that it has forgotten, so they must start over instead of sending them.
   const survivors = hold === 'restored' ? [] : [...copies.keys()].filter(isSurvivor);
-  const isLossless = await hasEveryWrite(parts, found, self, options);
+  const isLossless = await hasEveryWrite(parts, found, { site: self, claims: true }, options);
   const lastEpoch = (await findSuccessor(parts, bucket, options))?.epoch;
   const forced = await raiseEpoch(parts, bucket, { survivors, isLossless, lastEpoch }, options);
   await withCurrentRoles(parts, bucket.name, (now) => finishTakeOver(parts, now, options), options);

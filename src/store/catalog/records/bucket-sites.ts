@@ -16,7 +16,7 @@ const writerFields = {
 const standbyFields = {
   site: required(1, textField),
   /**
-   * - `behind`: writes do not wait for the standby yet, because it is catching up or has not returned after a failover.
+   * - `behind`: writes do not wait for the standby yet, because it is catching up, or has failed and not returned.
    * - `arming`: new writes wait for the standby, but it may still lack earlier ones.
    * - `ready`: the standby has every write that was acknowledged.
    */
@@ -61,6 +61,8 @@ const roleFields = {
    * only if the bucket has a standby.
    */
   failsOverAutomatically: optional(13, flagField),
+  /** Writes fail while the standby is lost, although automatic failover would let the home release it. */
+  keepsLostStandby: optional(18, flagField),
   /**
    * The position in the previous home's log at which the current home took over. When the field changes, a replica that
    * only follows must start over, unless it is at exactly this position. The home sets the field to a made-up position

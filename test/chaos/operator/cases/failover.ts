@@ -174,13 +174,13 @@ export const moves: Topic = {
           if (standby !== undefined) await home.refused(`bucket replicate ${bucket} --multi-primary`, /standby/);
           if (!failsOverAutomatically) continue;
           await home.refused(`bucket replicate ${bucket} --failover manual`, /--force/);
-          for (const mode of ['manual --force', 'automatic']) {
+          for (const mode of ['manual --force', 'automatic --force']) {
             await home.change(`bucket replicate ${bucket} --failover ${mode}`);
             await home.until(
               'the standby',
               async () =>
                 (await rolesOf(desk.inSite(standby?.site ?? ''), bucket))?.failsOverAutomatically ===
-                (mode === 'automatic'),
+                mode.startsWith('automatic'),
             );
           }
         }

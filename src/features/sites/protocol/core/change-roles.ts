@@ -24,6 +24,7 @@ export function changedRoles(own: BucketSites | undefined, change: RoleChange, {
   const others = before.writers?.filter(({ site }) => replicas.includes(site)) ?? [];
   const writers = ticket === undefined ? undefined : [{ site: self.name, ticket }, ...others];
   const standby = changedStandby(before, change);
+  const isAutomatic = (change.failsOverAutomatically ?? (standby && before.failsOverAutomatically)) || undefined;
   const after: BucketSites = {
     ...before,
     replicas,
@@ -34,7 +35,8 @@ export function changedRoles(own: BucketSites | undefined, change: RoleChange, {
     former: change.forgetsFormer !== true && replicas.includes(before.former?.home ?? '') ? before.former : undefined,
     writers: writers?.length === before.writers?.length ? before.writers : writers,
     readsLatest: (change.readsLatest ?? before.readsLatest) || undefined,
-    failsOverAutomatically: (change.failsOverAutomatically ?? (standby && before.failsOverAutomatically)) || undefined,
+    failsOverAutomatically: isAutomatic,
+    keepsLostStandby: (isAutomatic && (change.keepsLostStandby ?? before.keepsLostStandby)) || undefined,
   };
   if (haveSameRoles(before, after)) return after;
   // The replicas must scan if replication was stopped in between, or if they were writers until now. A made-up
@@ -77,6 +79,11 @@ export function guaranteesLost(bucket: string, before: SiteRoles | undefined, af
     before.failsOverAutomatically === true &&
       after.failsOverAutomatically !== true &&
       'The bucket would no longer fail over by itself.',
+    standby !== undefined &&
+      !releasesLostStandby(before) &&
+      releasesLostStandby(after) &&
+      `If the standby fails, writes would go on without it, and could then be lost with site ${home}. To let them ` +
+        'fail instead, add --standby-loss wait.',
     before.readsLatest === true && after.readsLatest !== true && 'Reads could miss writes that were acknowledged.',
   ];
   return losses.filter((loss) => loss !== false);
@@ -107,6 +114,9 @@ export function checkRoles(sites: BucketSites, { group, change, hasArbiter }: Se
     (failsOverAutomatically === true &&
       standby === undefined &&
       'Automatic failover needs a standby, because only a standby has every acknowledged write. Add --standby SITE') ||
+    (change.keepsLostStandby === false &&
+      failsOverAutomatically !== true &&
+      'The home can release a lost standby only with automatic failover. Add --failover automatic') ||
     (change.failsOverAutomatically === true && !hasArbiter && needsArbiter);
   if (problem) throw new CopysetError('request.invalid', problem);
 }
@@ -172,6 +182,11 @@ export function forcedRoles(own: BucketSites, { inherited, survivors, ticket, is
   const others = own.writers.filter(({ site }) => survivors.includes(site));
   const hold = others.length > 0 ? 'taking-over' : undefined;
   return { ...sites, writers: [{ site: own.self, ticket }, ...others], ticket, hold };
+}
+
+/** Whether the home stops waiting for a standby that keeps failing; see roles/lost-standby.ts. */
+export function releasesLostStandby({ failsOverAutomatically, keepsLostStandby }: SiteRoles): boolean {
+  return failsOverAutomatically === true && keepsLostStandby !== true;
 }
 
 export function isReadyStandby({ standby, self }: BucketSites): boolean {

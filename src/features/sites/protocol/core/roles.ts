@@ -93,8 +93,11 @@ export function adoptRoles(own: BucketSites, heard: SiteRoles, link: LinkRecord 
   const mayContinue = isWriter(own) ? isWriter(continued) : canContinue(own, heard, link);
   if (!wasHome && mayContinue) return { sites: continued };
   // If the ready standby has taken over, the writes that only the old home has were never acknowledged. They can be set
-  // aside without an operator.
-  const wasReplacedByStandby = wasHome && heard.epoch === own.epoch + 1 && heard.losslessAt === own.changeCount;
+  // aside without an operator. That also holds if the old home has made one more change and has kept its standby, as it
+  // does when it finds the standby's claim.
+  const hasWaited = heard.losslessAt === own.changeCount - 1 && own.standby?.state === 'ready';
+  const wasReplacedByStandby =
+    wasHome && heard.epoch === own.epoch + 1 && (heard.losslessAt === own.changeCount || hasWaited);
   return { ...startOver(own, heard), rejoins: wasReplacedByStandby };
 }
 

@@ -24,6 +24,7 @@ import type { SiteParts } from '../../protocol/parts.ts';
 import { haveRolesChanged } from '../../protocol/problems.ts';
 import { type Partner, withCurrentRoles } from '../../roles/agree.ts';
 import { askLong } from '../../roles/long-calls.ts';
+import { untilDoneOrReleased } from '../../roles/lost-standby.ts';
 import { type Data, storeData } from './messages.ts';
 
 type Request = Data & { readonly wholeNumber?: number | undefined };
@@ -65,7 +66,7 @@ export class DataSender {
         hasProgress = true;
         onProgress?.();
       };
-      return this.#withStandby(bucket, (standby) => this.#ask(standby, data, onInterrupted, { signal }), { signal });
+      return this.#withStandby(bucket, (standby, call) => this.#ask(standby, data, onInterrupted, call), { signal });
     };
     try {
       await attempt();
@@ -75,15 +76,15 @@ export class DataSender {
     }
   }
 
-  #withStandby(name: string, work: (standby: Partner) => Promise<unknown>, options: CallOptions): Promise<void> {
+  #withStandby(name: string, work: (standby: Partner, call: CallOptions) => Promise<unknown>, options: CallOptions): Promise<void> {
     const ifStandby = async (bucket: BucketRecord) => {
       const standby = this.standbyOf(bucket);
       if (standby === undefined) return;
-      try {
-        await work(standby);
-      } catch (error) {
-        throw explain(standby, error, options);
-      }
+      const attempt = (call: CallOptions) =>
+        work(standby, call).catch((error: unknown) => {
+          throw explain(standby, error, call);
+        });
+      await untilDoneOrReleased(standby, attempt, options);
     };
     return withCurrentRoles(this.#parts, name, ifStandby, options);
   }
