@@ -14,7 +14,15 @@ import { describeRoles } from './links.ts';
 
 const bucketArgument = { name: 'bucket', text: 'name of the bucket' } as const;
 
-const roleOptionNames = ['siteNames', 'multiPrimary', 'noMultiPrimary', 'standby', 'reads', 'failover', 'standbyLoss'] as const;
+const roleOptionNames = [
+  'siteNames',
+  'multiPrimary',
+  'noMultiPrimary',
+  'standby',
+  'reads',
+  'failover',
+  'standbyLoss',
+] as const;
 
 const bucketReplicate = defineCommand({
   name: 'bucket replicate',

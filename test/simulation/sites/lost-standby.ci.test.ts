@@ -1,4 +1,4 @@
-/** Sites that answer but cannot store, and homes that go on without their standby. */
+/** Sites that answer but cannot store, and homes that have lost their standby. */
 import { describe, expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
@@ -216,5 +216,35 @@ describe('a claim whose site has not taken over', () => {
       sites.heal();
       await sites.settled('a', 'b');
       expect([await sites.text('a', 'commit'), await sites.unreplicated('a')]).toEqual(['b', ['commit']]);
+    }));
+});
+
+describe('a home that is cut off', () => {
+  const query = { prefix: '', delimiter: '', after: '', limit: 10 };
+  const reads: Record<string, (sites: RolesStory) => Promise<unknown>> = {
+    'a commit': (sites) => sites.text('a', 'commit'),
+    'a delete': (sites) => sites.client('a').head(bucket, 'deleted'),
+    'a listing': (sites) => sites.client('a').list(bucket, query),
+  };
+
+  test.each(Object.entries(reads))('does not show %s that its standby lacks', (_, read) =>
+    tellRoles(automatic, async (sites) => {
+      for (const key of ['old', 'deleted']) await sites.write('a', key);
+      await sites.clock.sleep(2_000);
+      sites.cutOff('a');
+      await expect(sites.write('a', 'commit', 'a', create)).rejects.toMatchObject(unreachable);
+      await expect(sites.client('a').delete(bucket, 'deleted')).rejects.toMatchObject(unreachable);
+      await expect(read(sites)).rejects.toMatchObject(unreachable);
+      expect(await sites.text('a', 'old')).toBe('old');
+    }),
+  );
+
+  test('serves all reads while its standby has every write', () =>
+    tellRoles(automatic, async (sites) => {
+      await sites.write('a', 'key');
+      sites.cutOff('a');
+      expect(await sites.text('a', 'key')).toBe('key');
+      await expect(sites.text('a', 'missing')).rejects.toMatchObject({ code: 'not_found' });
+      expect((await sites.client('a').list(bucket, query)).objects).toHaveLength(1);
     }));
 });

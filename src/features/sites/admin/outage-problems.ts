@@ -90,7 +90,8 @@ function describeOutage(site: string, facts: OutageFacts): Issue {
     stranded.length > 0 && `It has ${nameAttachments(stranded)}.`,
     undecided.length > 0 && `Conditional writes and locks in ${nameBuckets(undecided)} wait for it.`,
     unreadable.length > 0 && `Reads of ${nameBuckets(unreadable)} wait for it.`,
-    unprotected.length > 0 && `Until it is back, ${nameBuckets(unprotected)} ${unprotected.length === 1 ? 'is' : 'are'} unprotected: ` +
+    unprotected.length > 0 &&
+      `Until it is back, ${nameBuckets(unprotected)} ${unprotected.length === 1 ? 'is' : 'are'} unprotected: ` +
         'acknowledged writes can be lost with the home, and nothing fails over.',
   ].filter((sentence) => sentence !== false);
   const advise = (offer: Offer) => {

@@ -77,8 +77,8 @@ export const readCopies = question(
 /**
  * Waits a few seconds until the other site has applied the caller's log up to `sequence`. The answer has that site's
  * position if it has come that far, and is empty if the caller should ask again. The call fails if the site's link has
- * stopped, has lost contact or is scanning, and if the site is unfit. With `needsAllData`, it also fails if the site may
- * have lost objects.
+ * stopped, has lost contact or is scanning, and if the site is unfit. With `needsAllData`, it also fails if the site
+ * may have lost objects.
  */
 export const awaitPosition = question(
   'await',

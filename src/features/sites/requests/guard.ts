@@ -9,6 +9,8 @@
  *   because its answer reveals a state that the standby may lack.
  * - A standby that keeps failing must also confirm before an upload. The log keeps the data of failed writes for it, so
  *   clients that retry would otherwise fill the home's disks. A delete goes ahead, because it can mend a stopped link.
+ * - With automatic failover, the home shows only what would survive it. So a read waits if the standby may lack what
+ *   it has found.
  * - With `readsLatest`, a replica catches up before a read, and a home has the standby confirm after it.
  */
 
@@ -31,7 +33,15 @@ import {
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { findUnseenWrite, type Keys } from '../../../store/catalog/unseen-writes.ts';
 import { bucketInfo } from '../../../store/object/info.ts';
-import type { BucketChange, BucketInfo, ObjectPath, ObjectStore, WriteOptions } from '../../../store/object/store.ts';
+import type {
+  BucketChange,
+  BucketInfo,
+  ObjectInfo,
+  ObjectPath,
+  ObjectReader,
+  ObjectStore,
+  WriteOptions,
+} from '../../../store/object/store.ts';
 import type { BlockParts } from '../blocks/intakes.ts';
 import { isSiteFailure } from '../peers.ts';
 import { hasKeptHistory } from '../protocol/core/roles.ts';
@@ -206,7 +216,9 @@ async function readCopy<T>(
   options: CallOptions,
 ) {
   if (found !== undefined) requireTrustedCopy(found);
-  if (found?.sites.readsLatest !== true) return await work();
+  if (found === undefined) return await work();
+  if (found.sites.readsLatest !== true)
+    return await (mayBeReplaced(found) ? readSurviving(parts, found, work, options) : work());
   const { name } = found;
   await parts.exchange.waitForSites(found, { needsAnswers: false }, options);
   const catchUp = async (bucket: BucketRecord) => {
@@ -222,6 +234,32 @@ async function readCopy<T>(
     return await attempt();
   });
   return await settled(parts, { name, before }, work, options);
+}
+
+function mayBeReplaced({ sites }: ReplicatedBucket): boolean {
+  return sites.home === sites.self && sites.failsOverAutomatically === true;
+}
+
+/**
+ * Runs a read at a home, and holds back its result until the standby has everything that the read may have seen. Most
+ * reads find a version that the standby has reported long ago, and do not wait.
+ */
+async function readSurviving<T>(
+  parts: GuardParts,
+  before: ReplicatedBucket,
+  work: () => Promise<T>,
+  options: CallOptions,
+) {
+  const request = { name: before.name, before, isRead: true };
+  const result = await work().catch(confirmRefusal(parts, request, options));
+  if (!sitesWithVersion(result).includes(before.sites.standby?.site ?? '')) await confirm(parts, request, options);
+  return result;
+}
+
+/** Returns the sites that have the version which `get` or `head` has found. The other reads have no such version. */
+function sitesWithVersion(result: unknown): readonly string[] {
+  const found = result as Partial<ObjectInfo & Pick<ObjectReader, 'info'>> | undefined;
+  return (found?.info ?? found)?.replication?.durableIn ?? [];
 }
 
 /** Resolves with the bucket if it is replicated. A home or writer that has just started first hears from the others. */
@@ -314,24 +352,30 @@ export async function seeEarlierWrites(
   await Promise.all(sourcesOf(bucket.sites).map(catchUp));
 }
 
-type Request = { readonly name: string; readonly before: ReplicatedBucket | undefined };
+/** With `isRead`, the standby is not asked if it is known to have the whole log. It may then have taken over. */
+type Request = { readonly name: string; readonly before: ReplicatedBucket | undefined; readonly isRead?: boolean };
 
 /** Runs the work, and holds back its result until that can be trusted. */
 async function settled<T>(parts: GuardParts, request: Request, work: () => Promise<T>, options: CallOptions) {
-  const result = await work().catch(async (error: unknown) => {
+  const result = await work().catch(confirmRefusal(parts, request, options));
+  await confirm(parts, request, options);
+  return result;
+}
+
+/** Returns a handler that holds back the errors which reveal the state of the bucket. */
+function confirmRefusal(parts: GuardParts, request: Request, options: CallOptions) {
+  return async (error: unknown): Promise<never> => {
     if (isCopysetError(error, 'not_found', 'precondition_failed', 'object.locked'))
       await confirm(parts, request, options);
     throw error;
-  });
-  await confirm(parts, request, options);
-  return result;
+  };
 }
 
 /**
  * Waits until the standby has the result, and throws if this site's copy was replaced or restored during the request.
  * The roles are read after the work, because the bucket may have got a standby while a long upload was running.
  */
-async function confirm(parts: GuardParts, { name, before }: Request, options: CallOptions): Promise<void> {
+async function confirm(parts: GuardParts, { name, before, isRead }: Request, options: CallOptions): Promise<void> {
   // A site that is still in no group reads nothing more, so a failing catalog cannot fail a write that is durable.
   if (before === undefined && (parts.exchange.isAlone || !(await findReplicated(parts, name, options)))) return;
   const wait = async (bucket: BucketRecord) => {
@@ -339,7 +383,10 @@ async function confirm(parts: GuardParts, { name, before }: Request, options: Ca
     if (sites === undefined) return;
     if (sites.hold === 'restored' || (before !== undefined && !hasKeptHistory(before.sites, sites)))
       throw new CopysetError('site.unreachable', `This site stopped serving bucket ${name} during the request`);
-    if (isReplicated(bucket)) await parts.catchUp.waitForStandby(bucket, options);
+    if (!isReplicated(bucket)) return;
+    const standby = isRead === true ? parts.sender.standbyOf(bucket) : undefined;
+    if (standby === undefined || !(await parts.catchUp.hasConfirmedAll(bucket, standby.site, options)))
+      await parts.catchUp.waitForStandby(bucket, options);
   };
   await withCurrentRoles(parts, name, wait, options);
 }

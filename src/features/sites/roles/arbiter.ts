@@ -3,7 +3,8 @@
  * *arbiter*, a database in a third place, tells the two cases apart. It has one record for each bucket:
  *
  * 1. The home rewrites the record every second. The record names the standby if that site may take over.
- * 2. If the record has not changed for six seconds and the home does not answer, the standby replaces it with a *claim*.
+ * 2. If the record has not changed for six seconds and the home does not answer, the standby replaces it with a
+ *    *claim*.
  * 3. The standby then forces a failover to itself, if it still has the roles under which it wrote the claim.
  *
  * A wrong guess loses nothing, because the home acknowledges only what the standby has confirmed, and the standby
@@ -71,7 +72,11 @@ export type Entry = {
   readonly replace: (record: Omit<ArbiterRecord, 'nonce'>) => Promise<boolean>;
 };
 
-export async function readEntry(parts: SiteParts, { id, sites }: ReplicatedBucket, options: CallOptions): Promise<Entry> {
+export async function readEntry(
+  parts: SiteParts,
+  { id, sites }: ReplicatedBucket,
+  options: CallOptions,
+): Promise<Entry> {
   const { arbiter, context } = parts;
   if (arbiter === undefined) throw new CopysetError('precondition_failed', needsArbiter);
   const call = async <T>(work: (call: CallOptions) => Promise<T>) => {
@@ -153,7 +158,9 @@ async function knowsMore(parts: SiteParts, bucket: ReplicatedBucket, record: Arb
   const order = compareRoles(record, bucket.sites);
   if (order !== 0 || record.applied === undefined) return order > 0;
   const head = (await parts.writer.open(bucket.id, options)).head.record;
-  return (await judgePosition({ kv: parts.context.kv, bucket: bucket.id, head }, record.applied, options)) === 'foreign';
+  return (
+    (await judgePosition({ kv: parts.context.kv, bucket: bucket.id, head }, record.applied, options)) === 'foreign'
+  );
 }
 
 /**
@@ -254,4 +261,3 @@ export function takenOverBy(bucket: string, site: string): Issue {
       `${site} has accepted.`,
   );
 }
-

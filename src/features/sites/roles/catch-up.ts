@@ -19,6 +19,7 @@ import type { LogPosition } from '../../../store/catalog/records/log-position.ts
 import {
   type ReplicatedBucket,
   readLink,
+  readLinkReports,
   readOwnReport,
   sourcesOf,
   waitsToWrite,
@@ -140,6 +141,9 @@ export class CatchUp {
   /** For each bucket, the number of waits for its standby that have failed since the last one succeeded. */
   readonly #unconfirmed = new Map<BucketId, number>();
 
+  /** For each bucket, the site that has confirmed last, and the nonce of the position that it has confirmed. */
+  readonly #confirmed = new Map<BucketId, { readonly site: string; readonly nonce: string }>();
+
   constructor(parts: SiteParts) {
     this.#parts = parts;
   }
@@ -171,13 +175,27 @@ export class CatchUp {
     this.#unconfirmed.delete(bucket.id);
   }
 
+  /**
+   * Whether the site is known to have everything that this site has committed to the bucket. The call brings the log
+   * up to date, but asks no other site.
+   */
+  async hasConfirmedAll(bucket: ReplicatedBucket, site: string, options: CallOptions): Promise<boolean> {
+    const { writer, context } = this.#parts;
+    const { nonce } = (await writer.open(bucket.id, options)).head.record.end;
+    const last = this.#confirmed.get(bucket.id);
+    if (last?.site === site && last.nonce === nonce) return true;
+    const report = (await readLinkReports(context.kv, bucket, options)).get(site)?.record;
+    return report?.isScanning === false && report.applied?.nonce === nonce;
+  }
+
   isStandbyFailing({ id }: ReplicatedBucket): boolean {
     return (this.#unconfirmed.get(id) ?? 0) >= maxUnconfirmed;
   }
 
   /** Resolves when `site` has everything that this site has committed. Rejects with `site.unreachable`. */
   waitFor(bucket: ReplicatedBucket, site: string, options: CallOptions): Promise<void> {
-    const work = async (partner: Partner, call: CallOptions) => void (await confirmAt(partner, call));
+    const work = async (partner: Partner, call: CallOptions) =>
+      void this.#confirmed.set(bucket.id, { site, nonce: (await confirmAt(partner, call)).nonce });
     return this.#share({ parts: this.#parts, bucket, site }, 'confirm', work, options);
   }
 

@@ -14,12 +14,12 @@ import { type ReplicatedBucket, readLinkReports, waitsToWrite } from '../../../s
 import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { ignorePassing, type Partner } from './agree.ts';
-import { heartbeatMs } from './arbiter.ts';
+import { heartbeatMs, maxSilenceMs } from './arbiter.ts';
 import { ArbiterWatch } from './arbiter-watch.ts';
 import { becomeWriter } from './become-writer.ts';
 import { confirmAt, explainNeed } from './catch-up.ts';
 import { askForCopies } from './copies.ts';
-import { isSilent, mayAnswer } from './link-reports.ts';
+import { mayAnswer } from './link-reports.ts';
 import { untilDoneOrReleased } from './lost-standby.ts';
 import { cancelMove, maxMoveMs } from './move-home.ts';
 import { changeSites, findUnchanged } from './store-roles.ts';
@@ -60,7 +60,8 @@ export class RoleKeeper {
     const watch = new ArbiterWatch(parts, bucket);
     this.#watch = watch;
     start('heartbeat at the arbiter', { on: 'every-node', pauseMs: heartbeatMs }, (options) => watch.round(options));
-    if (home !== self || standby === undefined || standby.state === 'behind' || !releasesLostStandby(bucket.sites)) return;
+    if (home !== self || standby === undefined || standby.state === 'behind' || !releasesLostStandby(bucket.sites))
+      return;
     const sinceMs = parts.wallMs();
     let periodMs = heartbeatMs;
     start('check of the standby', { on: 'coordinator', pauseMs: () => periodMs }, async (options) => {
@@ -93,7 +94,7 @@ async function checkStandby(standby: Partner, sinceMs: number, options: CallOpti
     // A standby that answers but cannot call this site confirms an idle log, and yet can fetch no data. Its silence
     // counts only from `sinceMs`, because this site may have been down before.
     const contactMs = Math.max(sinceMs, (await readReport())?.contactMs ?? 0);
-    if (contactMs < parts.wallMs() && isSilent({ contactMs, periodMs }, parts.wallMs()))
+    if (parts.wallMs() - contactMs > Math.max(maxSilenceMs, 3 * periodMs))
       throw new CopysetError('site.unreachable', `Site ${site} sends no reports about bucket ${bucket.name}`);
   };
   await untilDoneOrReleased(standby, probe, options);

@@ -67,7 +67,8 @@ export async function takeOver(parts: SiteParts, name: string, { force, isTempor
     await carryOut(parts, found, plan, { ...options, isTemporary: isTemporary === true || wasForced });
     const { sites } = (await findBucket(parts.context.kv, name, options)).record;
     // The home may have released the standby after the survey.
-    if (plan.kind === 'forced' && sites?.losslessAt === undefined) plans[plans.length - 1] = { ...plan, isLossless: false };
+    if (plan.kind === 'forced' && sites?.losslessAt === undefined)
+      plans[plans.length - 1] = { ...plan, isLossless: false };
     return sites;
   };
   for (let steps = 0; steps < maxSteps; steps++) {

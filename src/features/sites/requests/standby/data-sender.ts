@@ -76,7 +76,11 @@ export class DataSender {
     }
   }
 
-  #withStandby(name: string, work: (standby: Partner, call: CallOptions) => Promise<unknown>, options: CallOptions): Promise<void> {
+  #withStandby(
+    name: string,
+    work: (standby: Partner, call: CallOptions) => Promise<unknown>,
+    options: CallOptions,
+  ): Promise<void> {
     const ifStandby = async (bucket: BucketRecord) => {
       const standby = this.standbyOf(bucket);
       if (standby === undefined) return;
