@@ -38,7 +38,7 @@ test('a site of three nodes stays linearizable as the home and as the standby', 
 
 test('the checker finds the stale reads of buckets with `reads: local`', async () => {
   await using network = new VirtualNetwork();
-  const plan = { seed, arbiter: 'etcd', sites: [a, b], faults: ['packets dropped'], reads: 'local' } as const;
+  const plan = { seed, arbiter: 'etcd', sites: [a, b], faults: ['only the link is cut'], reads: 'local' } as const;
   expect((await surviveFailovers(network, plan)).violations).not.toEqual([]);
 });
 

@@ -89,7 +89,7 @@ async function runRounds(group: Group, plan: Plan): Promise<Verdict> {
   for (const [round, fault] of plan.faults.entries()) {
     await clients.progress(writesPerStep, patiently.timeout);
     trace(`round ${round + 1}, with the home in ${group.home.name}: ${fault}`);
-    if (fault === 'only the link is cut') await cutLink(group);
+    if (fault === 'only the link is cut') await cutLink(run);
     else if (fault === 'only the arbiter is down') await stopArbiter(group);
     else outagesMs.push(await failHome(run, fault));
     trace('the fault has ended');
@@ -149,12 +149,13 @@ async function failHome(run: Run, fault: HomeFault): Promise<number> {
   return outageMs;
 }
 
-/** Both sites still reach the arbiter, so the standby must not take over, and the home must not go on without it. */
-async function cutLink(group: Group): Promise<void> {
+/** Both sites still reach the arbiter, so the home must go on without its standby, which must not take over. */
+async function cutLink({ group, clients }: Run): Promise<void> {
   await group.network.cut(machinesOf(group.home), machinesOf(group.standby));
   const cutMs = performance.now();
-  await wait(harmlessFaultMs);
-  expect(group.acknowledgedBy(group.sites, cutMs), 'writes that were acknowledged without the standby').toEqual([]);
+  await group.untilWritable([group.home]);
+  await Promise.all([wait(harmlessFaultMs), clients.progress(writesPerStep, patiently.timeout)]);
+  expect(group.acknowledgedBy([group.standby], cutMs), 'writes that the standby has acknowledged').toEqual([]);
   await group.network.heal();
 }
 
