@@ -191,7 +191,8 @@ describeOnKubernetes('The modes of the chart', (namespace) => {
     await expectDurable(site, () => updateWhileWriting('site', site));
     await namespace.expectHealthy('site', 3);
     await expectDurable(site, async () => {
-      await namespace.kubectl('delete', 'pod', 'site-0', 'site-1', 'site-2');
+      // Given several pods, kubectl 1.34 may wait forever for their successors to end (kubernetes/kubernetes#135562).
+      await Promise.all([0, 1, 2].map((at) => namespace.kubectl('delete', 'pod', `site-${at}`)));
       await namespace.kubectl('rollout', 'status', 'statefulset/site', '--timeout=3m');
     });
     await namespace.run('helm', 'uninstall', 'site', '--wait');
