@@ -8,6 +8,7 @@
  * `--congestion bbr` measures the window with BBR instead of CUBIC.
  *
  * The others use a slow link of `--mbits`. Their names are copyset, minio, rclone, steps, failover and edge.
+ * `--scale` reduces the number of protected buckets in `failover`.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -18,10 +19,18 @@ import { KiB, MiB } from '../../src/base/units.ts';
 import { SlowLink } from '../../test/support/slow-link.ts';
 import { formatFixed, formatWhole, median } from '../../test/support/statistics.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
+import { whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { loadText, machine } from '../machine.ts';
 import { type ResultSection, writeResult } from '../results-file.ts';
 import { measureEdge } from './edge.ts';
-import { type FailoverTimes, measureFailover } from './failover.ts';
+import {
+  type Cost,
+  type FailoverTimes,
+  type ManyBuckets,
+  measureFailover,
+  measureManyBuckets,
+  partBytes,
+} from './failover.ts';
 import { fastLinkParts, measureFastLinks } from './fast-links.ts';
 import { type Place, type Replicator, replicators } from './replicators.ts';
 import { type MeasuredSteps, measureSteps } from './steps.ts';
@@ -145,32 +154,51 @@ async function compareSteps(): Promise<string[]> {
 }
 
 async function timeFailover(): Promise<string[]> {
-  await using cleanUp = new AsyncDisposableStack();
-  const times = await measureFailover(await placeFor('failover', cleanUp));
-  return ['missing' in times ? `Skipped failover: ${times.missing}` : failoverTable(times)];
+  const missing = whyNoEtcd();
+  if (missing !== undefined) return [`Skipped failover: ${missing}`];
+  const inNewPlace = async <T>(measure: (place: Place) => Promise<T>) => {
+    await using cleanUp = new AsyncDisposableStack();
+    return await measure(await placeFor('failover', cleanUp));
+  };
+  const times = await inNewPlace(measureFailover);
+  const buckets = Math.min(1_000, Math.ceil(1_000 * scale));
+  const many = await inNewPlace((place) => measureManyBuckets(place, buckets));
+  return [markdownTable(['what', 'Copyset', 'accepted', ''], [...failoverRows(times), ...bucketRows(many, buckets)])];
 }
 
-function failoverTable({ localPutMs, synchronousPutMs, movePausesMs, resumeMs }: FailoverTimes): string {
-  const roundTrips = (synchronousPutMs - localPutMs) / (2 * quality.delayMs);
+function failoverRows({ costs, movePausesMs, resumeMs }: FailoverTimes): string[][] {
   const longestPauseMs = Math.max(...movePausesMs);
-  return markdownTable(
-    ['what', 'Copyset', 'accepted', ''],
+  const costRow = (what: string, { localMs, protectedMs }: Cost, accepted?: number) => {
+    const roundTrips = Math.max(0, protectedMs - localMs) / (2 * quality.delayMs);
+    const shown = `${formatFixed(roundTrips, 1)} (${formatFixed(protectedMs, 1)} ms against ${formatFixed(localMs, 1)} ms)`;
+    return [
+      what,
+      shown,
+      ...(accepted === undefined ? ['', ''] : [`<= ${accepted}`, verdictOf(roundTrips <= accepted)]),
+    ];
+  };
+  return [
+    ['writes resume after the home is killed', seconds(resumeMs), '<= 15 s', verdictOf(resumeMs <= 15_000)],
     [
-      ['writes resume after the home is killed', seconds(resumeMs), '<= 15 s', verdictOf(resumeMs <= 15_000)],
-      [
-        `pause of writes in a planned move: median (most) of ${movePausesMs.length}`,
-        `${seconds(median(movePausesMs))} (${seconds(longestPauseMs)})`,
-        '< 2 s',
-        verdictOf(longestPauseMs < 2000),
-      ],
-      [
-        `synchronous PUT of ${smallBytes / KiB} KiB: round trips more than a local one`,
-        `${formatFixed(roundTrips, 1)} (${formatWhole(synchronousPutMs)} ms against ${formatWhole(localPutMs)} ms)`,
-        '<= 3',
-        verdictOf(roundTrips <= 3),
-      ],
+      `pause of writes in a planned move: median (most) of ${movePausesMs.length}`,
+      `${seconds(median(movePausesMs))} (${seconds(longestPauseMs)})`,
+      '< 2 s',
+      verdictOf(longestPauseMs < 2000),
     ],
-  );
+    costRow(`round trips that the standby adds to a PUT of ${smallBytes / KiB} KiB`, costs.put, 3),
+    costRow(`to a part of ${partBytes / MiB} MiB, including its transfer`, costs.part),
+    costRow('to a GET', costs.get),
+    costRow('to a GET of a missing key', costs.idleMiss),
+    costRow('to the same while others write', costs.busyMiss),
+  ];
+}
+
+function bucketRows({ homeCores, standbyCores, failoverMs }: ManyBuckets, buckets: number): string[][] {
+  const cores = `${formatFixed(homeCores, 2)} and ${formatFixed(standbyCores, 2)}`;
+  return [
+    [`${formatWhole(buckets)} idle protected buckets: cores used in the home and the standby`, cores, '', ''],
+    ['all have failed over after the home is killed', seconds(failoverMs), '', ''],
+  ];
 }
 
 async function readAtEdge(): Promise<string[]> {
