@@ -87,7 +87,7 @@ export const environmentFolders: readonly string[] = [
 export const versionEncoders: readonly string[] = [
   'store/catalog/plan-versions.ts',
   'store/catalog/records',
-  'store/object/complete-upload.ts',
+  'store/catalog/uploads.ts',
   'features/edge/site/read-changes.ts',
   'features/sites/admin/undo/undo-deletes.ts',
   'features/sites/admin/verify/differences.ts',

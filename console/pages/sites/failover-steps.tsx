@@ -1,7 +1,7 @@
 /** Shows the plan and the result of a failover or failback, with the texts of the command line. */
 import { Text } from '@mantine/core';
 import { Fragment } from 'react';
-import type { FailoverStep } from '../../../src/clients/admin/failover-service.ts';
+import { type FailoverStep, needsForce } from '../../../src/clients/admin/failover-service.ts';
 import {
   describeFollowUp,
   describeRisks,
@@ -49,8 +49,9 @@ function Steps({ steps }: Props) {
   });
 }
 
-function toneOf({ what, kind, result }: FailoverStep): Tone {
+function toneOf(step: FailoverStep): Tone {
+  const { what, result } = step;
   if (result === 'failed') return 'bad';
   if (result === 'skipped') return 'neutral';
-  return kind === 'forced' || (what === 'rejoin' && result === 'previewed') ? 'warn' : 'good';
+  return needsForce(step) || (what === 'rejoin' && result === 'previewed') ? 'warn' : 'good';
 }

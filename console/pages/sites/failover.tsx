@@ -3,7 +3,7 @@ import { Checkbox, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { type ReactNode, useState } from 'react';
 import { counted } from '../../../src/base/counted.ts';
-import type { FailoverReport, FailoverStep } from '../../../src/clients/admin/failover-service.ts';
+import { type FailoverReport, type FailoverStep, needsForce } from '../../../src/clients/admin/failover-service.ts';
 import { keyOfStep } from '../../../src/clients/terminal/describe-failover.ts';
 import { callAdmin, streamAdmin } from '../../api/admin.ts';
 import { ApiError } from '../../api/request.ts';
@@ -110,7 +110,7 @@ function PlanDialog({ label, noun, command, ifEmpty, call, children, ...dialog }
   const steps = plan.data ?? [];
   // The user accepts certain steps, so a new plan with other forced steps must be accepted again.
   const forcedSteps = steps
-    .filter((step) => isOpen(step) && step.kind === 'forced')
+    .filter((step) => isOpen(step) && needsForce(step))
     .map(keyOfStep)
     .join();
   const force = forcedSteps !== '';

@@ -25,6 +25,8 @@ from ._fences import set_fence
 
 # After these shares of the TTL, a holder renews its lock, gives up one renewal, and gives up the lock.
 _RENEWAL, _REQUEST, _LOSS = 0.2, 0.25, 0.75
+# With the default TTL, a holder thus outlasts any outage of 20 seconds, such as a failover.
+_MAX_RENEWAL_PAUSE = 2
 _PAUSE_AFTER_FAILURE = 0.1
 # A request for a grant may wait 20 seconds in its team's queue.
 _GRANT_TIMEOUT = 30
@@ -73,11 +75,11 @@ class Lock:
         self._trusted_until = sent_at + _LOSS * self._ttl
 
     def _keep_renewing(self) -> None:
-        pause = _RENEWAL * self._ttl
+        pause = usual_pause = min(_RENEWAL * self._ttl, _MAX_RENEWAL_PAUSE)
         while not self._ended.wait(pause) and time.monotonic() < self._trusted_until:
             try:
                 self._renew()
-                pause = _RENEWAL * self._ttl
+                pause = usual_pause
             except Error as error:
                 self._reason = str(error)
                 pause = _PAUSE_AFTER_FAILURE
@@ -94,7 +96,7 @@ class Lock:
 
 @contextmanager
 def lock(
-    url: str, *, ttl: int = 15, timeout: float = 600, endpoint_url: str | None = None, profile: str | None = None
+    url: str, *, ttl: int = 30, timeout: float = 600, endpoint_url: str | None = None, profile: str | None = None
 ) -> Iterator[Lock]:
     """Holds the lock s3://BUCKET/NAME for the duration of a `with` block.
 

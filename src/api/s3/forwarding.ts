@@ -5,7 +5,7 @@
  * - A replica serves reads, and forwards everything else to the bucket's home.
  * - A writer of a multi-primary bucket also serves ordinary writes. Conditional writes, tags, ACLs, settings, locks
  *   and writes with a fencing token still go to the home.
- * - A multipart upload stays in the site where it began. Its id names that site.
+ * - In a multi-primary bucket, a multipart upload stays in the site where it began. Its id names that site.
  *
  * A wrong choice is harmless, because the catalog rejects with `site.not_home` whatever this site may not commit.
  */
@@ -67,7 +67,7 @@ const writerOperations: ReadonlySet<string> = new Set([
   'ListMultipartUploads',
 ]);
 
-/** Open uploads are not replicated, so these operations neither read nor change anything that another site shows. */
+/** No replica shows open uploads, so these operations neither read nor change anything that another site shows. */
 const uploadOperations: ReadonlySet<string> = new Set([
   'CreateMultipartUpload',
   'UploadPart',
@@ -137,7 +137,9 @@ function chooseForUpload({ operation, head, query, bucket, policies }: Request):
   const { replicaOf, sites: [home] = [], ownSite = replicaOf === undefined ? home : undefined } = info;
   const { site = home } = parseUploadId(query.get('uploadId') ?? '') ?? {};
   if (site === undefined || home === undefined) return undefined;
-  if (!(site === ownSite ? acceptsWrites(info) : (info.writers ?? [home]).includes(site))) {
+  // A new home may have inherited the upload.
+  if (info.writers === undefined) return replicaOf?.home;
+  if (!(site === ownSite ? acceptsWrites(info) : info.writers.includes(site))) {
     // The home may know of a writer or a move that this site has not heard of yet.
     if (site !== ownSite && replicaOf !== undefined) return home;
     const problem = `The upload began in site ${site}, which no longer accepts writes to bucket ${bucket}`;

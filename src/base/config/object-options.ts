@@ -47,7 +47,7 @@ export const objectOptions = {
     flag: 'timeout',
   },
   lockTtlMs: {
-    ...option(duration(1_000, 60_000), 15_000, 'how long the lock outlives a holder that cannot renew it'),
+    ...option(duration(1_000, 60_000), 30_000, 'how long the lock outlives a holder that cannot renew it'),
     flag: 'ttl',
   },
 };

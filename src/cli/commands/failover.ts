@@ -5,7 +5,7 @@ import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { AdminService } from '../../clients/admin/contract.ts';
-import type { FailoverReport, FailoverStep } from '../../clients/admin/failover-service.ts';
+import { type FailoverReport, type FailoverStep, needsForce } from '../../clients/admin/failover-service.ts';
 import type { TakeOver } from '../../clients/admin/replication-status.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import {
@@ -87,14 +87,18 @@ async function* moveBuckets(service: AdminService, buckets: readonly string[], {
   // A wrong key or directory is an error of the whole command, and running it again would not help.
   const [generalError] = generalErrors;
   if (generalError !== undefined && generalErrors.length === buckets.length) throw generalError;
-  const isRefused = !force && !dryRun && previews.some(({ kind }) => kind === 'forced');
+  const isRefused = !force && !dryRun && previews.some(needsForce);
   const steps = previews.map((step) =>
     isRefused && step.result === 'previewed' ? { ...step, result: 'refused' as const } : step,
   );
   yield { isPlan: true, steps };
   const open = dryRun ? [] : steps.filter(({ result }) => result === 'previewed');
   const moved = await mapBounded(open, maxParallel, (step) =>
-    attempt(step, 'done', service.takeOverBucket({ bucket: step.name, force: step.kind === 'forced' })),
+    attempt(
+      step,
+      'done',
+      service.takeOverBucket({ bucket: step.name, force: step.kind === 'forced', abortsUploads: force }),
+    ),
   );
   for (const step of moved) yield { isPlan: false, steps: [step] };
 }

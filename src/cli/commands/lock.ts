@@ -21,7 +21,7 @@ const run = defineCommand({
     const [location = '', ...command] = call.args;
     const { bucket, key: name } = parseS3Location(location);
     if (name === '') throw new CopysetError('request.invalid', `${location} names no lock; expected s3://BUCKET/NAME`);
-    if (ttlMs % 1000 !== 0) throw new CopysetError('request.invalid', '--ttl must be whole seconds, such as 15s');
+    if (ttlMs % 1000 !== 0) throw new CopysetError('request.invalid', '--ttl must be whole seconds, such as 30s');
     using locks = await connect(call, context);
     let shown = '';
     const onWait = (error: CopysetError) => {

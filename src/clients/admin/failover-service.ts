@@ -26,6 +26,11 @@ export type FailoverStep = {
   readonly rejoin?: RejoinReport | undefined;
 };
 
+/** Whether the step of a plan runs only with `force`. */
+export function needsForce({ kind, takeOver }: FailoverStep): boolean {
+  return kind === 'forced' || takeOver?.lostUploads !== undefined;
+}
+
 /** The first report is the plan, and has all steps. Each later report has one step that has ended. */
 export type FailoverReport = { readonly isPlan: boolean; readonly steps: readonly FailoverStep[] };
 

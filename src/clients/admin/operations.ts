@@ -235,7 +235,11 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   },
   listReplication: { ...read, summary: 'List the replicated buckets with their links', input: {} },
   previewTakeOver: { ...read, summary: 'Say what a failover of a bucket would do and lose', input: { bucket } },
-  takeOverBucket: { ...change, summary: 'Make this site the home of a bucket', input: { bucket, force: flag } },
+  takeOverBucket: {
+    ...change,
+    summary: 'Make this site the home of a bucket',
+    input: { bucket, force: flag, abortsUploads: flag },
+  },
   failOver: {
     ...job,
     summary: "Move a site's buckets, targets and edges and the group's home to other sites",

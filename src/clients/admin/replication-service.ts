@@ -46,10 +46,11 @@ export type ReplicationService = UndoService &
     previewTakeOver(input: { readonly bucket: string }, options?: CallOptions): Promise<TakeOver>;
     /**
      * Makes this site the bucket's home, and resolves when it accepts writes. If the home hands the bucket over,
-     * nothing is lost. Otherwise the call needs `force`, and rejects with `precondition_failed` without it.
+     * no write is lost. Otherwise the call needs `force`, and rejects with `precondition_failed` without it. It also
+     * rejects if open uploads would be lost, unless it has `abortsUploads` or `force`.
      */
     takeOverBucket(
-      input: { readonly bucket: string; readonly force?: boolean },
+      input: { readonly bucket: string; readonly force?: boolean; readonly abortsUploads?: boolean },
       options?: CallOptions,
     ): Promise<TakeOver>;
     /**

@@ -86,6 +86,10 @@ export type TakeOver = {
   /** The next two fields count what was known to be missing at the last contact. Later writes are unknown. */
   readonly pendingChanges: number;
   readonly pendingBytes: number;
+  /** In the preview of a planned move: the open uploads that it would abort, with the keys of the first ten. */
+  readonly lostUploads?: { readonly count: number; readonly keys: readonly string[] } | undefined;
+  /** In the preview of a planned move: the number of locks that it would end. */
+  readonly lostLocks?: number | undefined;
   /** The sites that do not answer, besides the old home. */
   readonly silentSites: readonly string[];
 };

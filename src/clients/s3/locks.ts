@@ -37,7 +37,7 @@ export type Lock = AsyncDisposable &
   };
 
 export type AcquireOptions = CallOptions & {
-  /** How long the lock outlives a holder that has crashed: 1 to 60 whole seconds. The default is 15 seconds. */
+  /** How long the lock outlives a holder that has crashed: 1 to 60 whole seconds. The default is 30 seconds. */
   readonly ttlMs?: number | undefined;
   /** How long to wait for the lock. By default there is no limit; 0 makes one attempt. */
   readonly waitMs?: number | undefined;
@@ -63,6 +63,8 @@ export type LockClient = Disposable & {
 
 /** The parts of the TTL after which a holder renews its lock, gives up one request, and gives up the lock. */
 const shares = { renewal: 0.2, request: 0.25, loss: 0.75 } as const;
+/** With the default TTL, a holder thus outlasts any outage of 20 seconds, such as a failover. */
+const maxRenewalPauseMs = 2_000;
 const pausesMs = { first: 20, max: 500, afterFailedRenewal: 100 } as const;
 const minAcquireTimeoutMs = 5_000;
 /** A request may wait 20 seconds in its team's queue, and a repeated one starts at the back. */
@@ -102,7 +104,7 @@ export function connectLocks(options: LockClientOptions): LockClient {
 type Granted = { readonly grant: Grant; readonly sentMs: number };
 
 async function waitForGrant(endpoints: Endpoints, path: { bucket: string; key: string }, options: AcquireOptions) {
-  const { ttlMs = 15_000, waitMs = Number.POSITIVE_INFINITY, label = `${hostname()}:${process.pid}`, signal } = options;
+  const { ttlMs = 30_000, waitMs = Number.POSITIVE_INFINITY, label = `${hostname()}:${process.pid}`, signal } = options;
   if (path.key === '') throw new CopysetError('request.invalid', 'the name of a lock must not be empty');
   // The id makes it safe to repeat a request whose reply was lost.
   const query = { 'copyset-lock': '', ttl: String(ttlMs / 1000), holder: `${label}:${newId(random)}` };
@@ -170,7 +172,8 @@ function hold(endpoints: Endpoints, bucket: string, granted: Granted): Lock {
 /** Rejects when the lock is lost, or when the signal aborts. */
 async function keepRenewing(endpoints: Endpoints, bucket: string, { grant, sentMs }: Granted, call: CallOptions) {
   const ttlMs = 1000 * grant.ttl;
-  let [renewedMs, nextMs] = [sentMs, sentMs + ttlMs * shares.renewal];
+  const pauseMs = Math.min(ttlMs * shares.renewal, maxRenewalPauseMs);
+  let [renewedMs, nextMs] = [sentMs, sentMs + pauseMs];
   let failure: unknown = new CopysetError('timeout', 'this process was paused for too long to renew it');
   for (;;) {
     const lossMs = renewedMs + ttlMs * shares.loss;
@@ -180,7 +183,7 @@ async function keepRenewing(endpoints: Endpoints, bucket: string, { grant, sentM
     try {
       await endpoints.send(onGrant('PUT', bucket, grant), Math.min(ttlMs * shares.request, lossMs - nowMs), call);
       renewedMs = nowMs;
-      nextMs = nowMs + ttlMs * shares.renewal;
+      nextMs = nowMs + pauseMs;
     } catch (error) {
       if (endpoints.isClosed || !(isTransient(error) || isCopysetError(error, 'conflict'))) throw error;
       failure = error;

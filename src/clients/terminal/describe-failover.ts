@@ -4,10 +4,10 @@
  */
 
 import { counted } from '../../base/counted.ts';
-import type { FailoverStep } from '../admin/failover-service.ts';
+import { type FailoverStep, needsForce } from '../admin/failover-service.ts';
 import type { RejoinReport, TakeOver } from '../admin/replication-status.ts';
 import { printTime } from './describe-links.ts';
-import { printBytes, printDuration } from './print.ts';
+import { printBytes, printDuration, printLine } from './print.ts';
 
 const maxSkewMs = 5_000;
 
@@ -46,10 +46,25 @@ function linesOf(step: FailoverStep, nowMs: number): string[] {
     const how = kind === 'forced' ? ', by force.' : what === 'bucket' ? '. No write was lost.' : '.';
     return [`has moved from site ${from} to ${to}${how}`];
   }
-  if (kind === 'planned') return [`moves from site ${from} to ${to}. Nothing is lost.`];
+  if (kind === 'planned') return describeMove(step);
   const cause = from === to ? 'this site was restored from an old copy' : `site ${from} cannot hand it over`;
   const details = takeOver === undefined ? [] : [...describeLoss(takeOver, nowMs), ...describeOthers(takeOver)];
   return [`${cause}, so site ${to} takes it by force.`, ...details];
+}
+
+function describeMove({ what, from, to, takeOver }: FailoverStep): string[] {
+  const { lostUploads: uploads, lostLocks } = takeOver ?? {};
+  const more = uploads === undefined ? 0 : uploads.count - uploads.keys.length;
+  const losses = [
+    what === 'bucket' &&
+      takeOver === undefined &&
+      'If it has open uploads that would be aborted, the move needs --force.',
+    uploads !== undefined &&
+      `This aborts ${counted(uploads.count, 'open upload')} that site ${to} cannot continue: ` +
+        `${uploads.keys.map(printLine).join(', ')}${more > 0 ? ` and ${more} more` : ''}.`,
+    lostLocks !== undefined && `This ends ${counted(lostLocks, 'lock')}, which stops the jobs that hold them.`,
+  ].filter((loss) => loss !== false);
+  return [`moves from site ${from} to ${to}. ${losses.length === 0 ? 'Nothing' : 'No write'} is lost.`, ...losses];
 }
 
 function plannedRejoin({ from }: FailoverStep): string[] {
@@ -135,7 +150,7 @@ export type CommandLine = { readonly words: readonly string[]; readonly storeFla
 export function nextSteps(steps: readonly FailoverStep[], { words, storeFlags }: CommandLine): string[] {
   const command = ['copyset', ...words, ...storeFlags].join(' ');
   const open = steps.filter(({ result, kind }) => (result === 'previewed' || result === 'refused') && kind !== 'none');
-  const toRun = open.some(({ kind }) => kind === 'forced')
+  const toRun = open.some(needsForce)
     ? `Nothing has changed. To accept this, run:\n\n  ${command} --force`
     : `Nothing has changed. To carry this out, run:\n\n  ${command}`;
   return [...(open.length > 0 ? [toRun] : []), ...describeFollowUp(steps, storeFlags)];

@@ -95,8 +95,12 @@ export type VerifyRequest = {
 
 export type ForcedOptions = CallOptions & { readonly force?: boolean | undefined };
 
-/** With `isTemporary`, `copyset failback` can return the bucket, as it can after every forced failover. */
-export type TakeOverOptions = ForcedOptions & { readonly isTemporary?: boolean | undefined };
+export type TakeOverOptions = ForcedOptions & {
+  /** `copyset failback` can then return the bucket, as it can after every forced failover. */
+  readonly isTemporary?: boolean | undefined;
+  /** Lets a planned move abort the open uploads that this site lacks. The default is `force`. */
+  readonly abortsUploads?: boolean | undefined;
+};
 
 /** A field that is missing stays as it is. */
 export type RoleChange = {
@@ -158,7 +162,7 @@ export type Replication = {
   /** Says what `takeOver` would do. It moves no home, but may learn of newer roles. */
   previewTakeOver(bucket: string, options?: CallOptions): Promise<TakeOver>;
   /**
-   * Makes this site the home, and resolves when it accepts writes. If the home answers, nothing is lost. Otherwise the
+   * Makes this site the home, and resolves when it accepts writes. If the home answers, no write is lost. Otherwise the
    * call rejects with `precondition_failed` unless it has `force`, and also if no site has a complete copy.
    */
   takeOver(bucket: string, options?: TakeOverOptions): Promise<TakeOver>;

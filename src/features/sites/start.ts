@@ -70,6 +70,7 @@ import { CatchUp, serveConfirmations } from './roles/catch-up.ts';
 import { serveCopies } from './roles/copies.ts';
 import { servePresence } from './roles/enable-object-lock.ts';
 import { followGroup, lossesWithout } from './roles/follow-group.ts';
+import { serveCopyLookups, servePreviews } from './roles/lost-in-move.ts';
 import { serveMoves } from './roles/move-home.ts';
 import { RoleExchange } from './roles/role-exchange.ts';
 import { stopReplicating } from './roles/stop-replicating.ts';
@@ -370,7 +371,16 @@ function methodsOf(parts: Parts): PeerMethod[] {
     await acceptOffer(parts, { ...offer, self: (await requireGroup(parts, call)).self, from: peer.name }, call);
     return {};
   });
-  const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers, servePresence];
+  const roles = [
+    serveCopies,
+    serveConfirmations,
+    serveEnlisting,
+    serveMoves,
+    servePreviews,
+    serveCopyLookups,
+    serveFailovers,
+    servePresence,
+  ];
   return [
     ...serveLinks(parts),
     serveLogWatch(parts),

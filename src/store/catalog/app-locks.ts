@@ -3,8 +3,9 @@
  *
  * 1. A grant writes the lock's record, and takes the next token from the site's ledger.
  * 2. A renewal changes the record. The coordinator deletes a record that has not changed for its TTL.
- * 3. Locks do not survive a move, a failover or a restore. The first request after that begins a new term, and closes
- *    the bucket with a lock that nobody renews. When that expires, every earlier holder has noticed its loss.
+ * 3. A standby copies grants and ends from the bucket's log. Its copies stay valid if it takes over without a loss.
+ * 4. No other lock survives a move, a failover or a restore. The first request after that begins a new term, and closes
+ *    the bucket to new grants with a lock that nobody renews. When that expires, every holder has noticed its loss.
  *
  * fences.ts checks tokens, and lock-tokens.ts explains why they increase.
  */
@@ -16,7 +17,7 @@ import { CopysetError } from '../../base/errors.ts';
 import type { Commit, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
 import { type Fence, isInForce, type LockState, readLock, requireHeld } from './fences.ts';
-import { grantorOf, nextTerm, termAfter, tokenAt } from './lock-tokens.ts';
+import { grantorOf, nextTerm, termAfter, tokenAt, validityIn } from './lock-tokens.ts';
 import {
   type AppLockRecord,
   appLockCodec,
@@ -29,8 +30,8 @@ import {
 } from './records/app-lock.ts';
 import { type BucketRecord, bucketCodec } from './records/bucket.ts';
 import { storeCodec, storeKey } from './records/store-entry.ts';
-import { isReplicated, requireHome } from './replicated.ts';
-import { asRead, readRecord, type Stored, scanRecords, transact, unchanged } from './stored.ts';
+import { isReplicated, isStandby, requireHome } from './replicated.ts';
+import { asRead, commitEach, readRecord, type Stored, scanRecords, transact, unchanged } from './stored.ts';
 
 /** `wallMs` must follow the system clock, because sites compare it. */
 export type LockCatalog = { readonly kv: Kv; readonly wallMs: Clock['wallMs'] };
@@ -55,7 +56,7 @@ export async function acquireLock(catalog: LockCatalog, request: LockRequest, op
     if (held !== undefined) {
       const isOwn = holder !== undefined && held.holder === holder && held.accessKey === accessKey;
       if (!isOwn || !isInForce(held, bucket.record, state.store)) throw heldBy(held);
-      return renewal(held, expect);
+      return renewal(held, validityIn(state.store, bucket.record), expect);
     }
     const [ledger] = await Promise.all([readLedger(kv, options), refuseIfClosed(kv, bucket.record, options)]);
     refuseAtLimit(ledger.record, request);
@@ -70,6 +71,7 @@ export async function acquireLock(catalog: LockCatalog, request: LockRequest, op
       acquiredAtMs: wallMs,
       accessKey,
       holder,
+      validity: validityIn(state.store, bucket.record),
     };
     const after = termAfter(term, { token, ttlMs, wallMs });
     const put = [
@@ -88,7 +90,8 @@ export type HeldLock = Fence & { readonly bucket: string };
 export function renewLock(catalog: LockCatalog, held: HeldLock, options: CallOptions): Promise<AppLockRecord> {
   const attempt = async () => {
     const { bucket, state } = await readInTerm(catalog, held, options);
-    return renewal(requireHeld(state, bucket.record, held).record, [unchanged(bucket), ...state.expect]);
+    const { record } = requireHeld(state, bucket.record, held);
+    return renewal(record, validityIn(state.store, bucket.record), [unchanged(bucket), ...state.expect]);
   };
   return transact(catalog.kv, attempt, options);
 }
@@ -111,6 +114,47 @@ export async function expireLocks(kv: Kv, locks: readonly Stored<AppLockRecord>[
     return { commit: silent.length === 0 ? {} : await planRemoval(kv, silent, options), value: undefined };
   };
   await transact(kv, attempt, options);
+}
+
+/** Yields the bucket's locks that are in force. In a site that is not the home, these are copies of the home's. */
+export async function* locksInForce(kv: Kv, bucket: BucketRecord, options: CallOptions) {
+  const store = (await readRecord(kv, storeCodec, storeKey, options))?.record;
+  for await (const lock of scanRecords(kv, appLockCodec, appLocksIn(bucket.id, ''), options))
+    if (isInForce(lock.record, bucket, store)) yield lock;
+}
+
+/**
+ * Ends the locks, except those that have changed since they were read. Their holders do not know that yet, so the
+ * records stay until they expire, and nobody else gets these locks meanwhile.
+ */
+export async function revokeLocks(kv: Kv, locks: readonly Stored<AppLockRecord>[], options: CallOptions) {
+  const revoke = (lock: Stored<AppLockRecord>) => ({
+    expect: [unchanged(lock)],
+    put: [lockPut({ ...lock.record, renewals: 0, validity: undefined })],
+  });
+  await commitEach(kv, locks.map(revoke), options);
+}
+
+/**
+ * Plans to give locks the state that they have in the home; undefined stands for a lock that has ended. A site that is
+ * not the standby only removes what it has of them. The commit must also expect that `bucket` is unchanged.
+ */
+export async function planLockCopies(
+  kv: Kv,
+  bucket: BucketRecord,
+  locks: ReadonlyMap<string, AppLockRecord | undefined>,
+  options: CallOptions,
+): Promise<Required<Pick<Commit, 'expect' | 'put' | 'delete'>>> {
+  if (locks.size === 0) return { expect: [], put: [], delete: [] };
+  const store = (await readRecord(kv, storeCodec, storeKey, options))?.record;
+  const read = (name: string) => readRecord(kv, appLockCodec, appLockKey(bucket.id, name), options);
+  const replaced = (await Promise.all([...locks.keys()].map(read))).filter((lock) => lock !== undefined);
+  const put = [...locks.values()]
+    .flatMap((lock) => (lock !== undefined && isStandby(bucket) ? lock : []))
+    .map((lock) => lockPut({ ...lock, isCopy: true, validity: lock.validity && validityIn(store, bucket) }));
+  const removal = await planRemoval(kv, replaced, options);
+  const isGone = (key: Uint8Array) => put.every((each) => compareBytes(each.key, key) !== 0);
+  return { expect: removal.expect, put: [...put, ...removal.put], delete: removal.delete.filter(isGone) };
 }
 
 export type LockQuery = { readonly prefix: string; readonly after: string; readonly limit: number };
@@ -176,18 +220,22 @@ async function planTerm(catalog: LockCatalog, { bucket, state }: Omit<InTerm, 't
   return { expect: [unchanged(bucket), ...state.expect], put };
 }
 
-function renewal(held: AppLockRecord, expect: Commit['expect'] = []) {
-  const lock = { ...held, renewals: held.renewals + 1 };
+/** The first renewal under new roles goes into the bucket's log, so that a new or returning standby gets the lock. */
+function renewal(held: AppLockRecord, validity: ReturnType<typeof validityIn>, expect: Commit['expect'] = []) {
+  const hasSameRoles = held.validity?.epoch === validity.epoch && held.validity.changeCount === validity.changeCount;
+  const lock = { ...held, validity, renewals: hasSameRoles ? held.renewals + 1 : 0 };
   return { commit: { expect, put: [lockPut(lock)] }, value: lock };
 }
 
 async function planRemoval(kv: Kv, locks: readonly Stored<AppLockRecord>[], options: CallOptions) {
+  const accessKeys = locks.flatMap(({ record }) => (record.isCopy === true ? [] : (record.accessKey ?? [])));
+  const removal = { expect: locks.map(unchanged), put: [], delete: locks.map(({ key }) => key) };
+  if (accessKeys.length === 0) return removal;
   const ledger = await readLedger(kv, options);
-  const accessKeys = locks.flatMap(({ record }) => record.accessKey ?? []);
   return {
-    expect: [...locks.map(unchanged), ledger.expectation],
+    ...removal,
+    expect: [...removal.expect, ledger.expectation],
     put: [ledgerPut(accessKeys.reduce((sofar, accessKey) => counted(sofar, accessKey, -1), ledger.record))],
-    delete: locks.map(({ key }) => key),
   };
 }
 

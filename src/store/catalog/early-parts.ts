@@ -7,9 +7,10 @@
  *   from the bucket and the key, so the link can delete these parts when it has committed a version of that key.
  * - The part that has the whole content of a version gets its id from that content, so the link can find it. The link
  *   commits the version in place of the part, as the completion of an upload does, and need not look at any block.
+ *   A standby gets the parts of uploads in the same way.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { concatBytes, hex, utf8 } from '../../base/bytes.ts';
+import { concatBytes, equalBytes, hex, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import { type BucketId, idBytes, type UploadId } from '../../base/ids.ts';
@@ -33,6 +34,11 @@ export function lifetimeOfEarlyPart(part: PartRecord, site: { isSpaceNeeded: boo
 
 /** The content of a version, with the placement class that it has in the replica. */
 export type EarlyContent = Content & { readonly bucketId: BucketId };
+
+/** Such a content needs no early part. */
+export function hasNoBlocks({ blocks, manifest }: Content): boolean {
+  return blocks.length === 0 && manifest === undefined;
+}
 
 /** Returns the upload id of the early parts that have exactly this content. Each write has its own part number. */
 function idOfWhole({ bucketId, classId, blocks, manifest }: EarlyContent): UploadId {
@@ -87,6 +93,12 @@ async function findWhole(kv: Kv, content: EarlyContent, limit: number, options: 
   return entries
     .map(({ key, value }) => ({ key, value, record: partCodec.decode(value) }))
     .filter(({ record }) => record.isEarly === true && haveSameBlocks(record, content));
+}
+
+/** Returns an early part with exactly this content, other than those with the keys `taken`. */
+export async function findEarlyPart(kv: Kv, content: EarlyContent, taken: readonly Uint8Array[], options: CallOptions) {
+  const found = await findWhole(kv, content, taken.length + 1, options);
+  return found.find(({ key }) => !taken.some((other) => equalBytes(key, other)));
 }
 
 export async function hasArrivedEarly(kv: Kv, content: EarlyContent, options: CallOptions): Promise<boolean> {

@@ -5,7 +5,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Expectation, Kv } from '../kv/kv.ts';
-import { grantorOf } from './lock-tokens.ts';
+import { validityIn } from './lock-tokens.ts';
 import { type AppLockRecord, appLockCodec, appLockKey } from './records/app-lock.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { allMissingMarks } from './records/history-mark.ts';
@@ -38,9 +38,14 @@ export async function readLock(kv: Kv, { id }: BucketRecord, name: string, optio
   return { store: store?.record, lock, expect };
 }
 
-/** Whether the lock was granted in the current term. The records of earlier terms only wait for their expiry. */
-export function isInForce(lock: AppLockRecord, bucket: BucketRecord, store: StoreEntry | undefined): boolean {
-  return bucket.lockTerm?.grantor === grantorOf(store, bucket) && lock.token > bucket.lockTerm.floor;
+/**
+ * Whether the lock is valid. A restore ends it, and so does a failover, unless that has lost nothing. The records of
+ * other locks only wait for their expiry.
+ */
+export function isInForce({ validity }: AppLockRecord, bucket: BucketRecord, store: StoreEntry | undefined): boolean {
+  const { catalog, epoch } = validityIn(store, bucket);
+  if (validity?.catalog !== catalog) return false;
+  return validity.epoch === epoch || (validity.epoch === epoch - 1 && bucket.sites?.losslessAt !== undefined);
 }
 
 /** Returns the lock if it has the token of the fence, and throws `precondition_failed` otherwise. */

@@ -30,7 +30,16 @@ export function tokenAt(wallMs: number): number {
 
 /** Returns a text that changes with a move, a failover and a restore, but not when replication begins or ends. */
 export function grantorOf(store: StoreEntry | undefined, { sites }: BucketRecord): string {
-  return [store?.id, store?.tokenBase ?? 0, sites?.epoch ?? 0, sites?.epochSite ?? 0].join(' ');
+  return [catalogOf(store), sites?.epoch ?? 0, sites?.epochSite ?? 0].join(' ');
+}
+
+/** Returns the validity of a lock that this site grants, renews or copies now. */
+export function validityIn(store: StoreEntry | undefined, { sites }: BucketRecord) {
+  return { catalog: catalogOf(store), epoch: sites?.epoch ?? 0, changeCount: sites?.changeCount ?? 0 };
+}
+
+function catalogOf(store: StoreEntry | undefined): string {
+  return [store?.id, store?.tokenBase ?? 0].join(' ');
 }
 
 type NewTerm = { readonly grantor: string; readonly lastToken: number; readonly wallMs: number };

@@ -12,10 +12,10 @@ import type { BucketRecord } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { type PartRecord, partCodec, partKey } from './records/part.ts';
 import { type UploadRecord, uploadCodec, uploadKey, uploadsIn } from './records/upload.ts';
-import { isReplica, isWriter } from './replicated.ts';
+import { isPassive, isStandby, requireSiteOfUploads } from './replicated.ts';
 import type { Stamps } from './stamps.ts';
 import { asRead, maxAttempts, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
-import { chargeWithParts, markCompleting, reloadUpload, removeParts } from './uploads.ts';
+import { chargeWithParts, markCompleting, noUpload, reloadUpload, removeParts } from './uploads.ts';
 import { type PlacementGuard, reloadBucket, resumeWrites } from './versions.ts';
 
 type NewUpload = { readonly bucket: Stored<BucketRecord>; readonly upload: UploadRecord; readonly stamps: Stamps };
@@ -56,6 +56,7 @@ export async function putPart(
   let { bucket, upload } = request;
   for (let tries = 0; tries < maxAttempts; tries++) {
     bucket = await resumeWrites(kv, bucket, stamps, options);
+    requireSiteOfUploads(bucket.record);
     const usage = await planPartUsage(kv, bucket.record, request, options);
     const expect = [epoch, unchanged(upload), unchanged(bucket), ...usage.expect];
     const put = [partPut, ...reopenPut(upload), ...usage.put];
@@ -82,17 +83,23 @@ async function planPartUsage(
   return { expect: [asRead(key, replaced), ...expect], put };
 }
 
-function reopenPut({ key, record }: Stored<UploadRecord>): Put[] {
+/** Returns what the commit of a part must write besides the part. */
+export function reopenPut({ key, record }: Stored<UploadRecord>): Put[] {
   if (record.isCompleting !== true) return [];
   const reopened = (record.reopened ?? 0) + 1;
   return [{ key, value: uploadCodec.encode({ ...record, isCompleting: undefined, reservedId: undefined, reopened }) }];
 }
 
-/** Aborts the upload. Its parts still reference their blocks until `removeParts` is called. */
-export async function removeUpload(kv: Kv, request: UploadChange, options: CallOptions = {}): Promise<void> {
+/** Aborts the upload. Its parts still reference their blocks until `removeParts` is called. `check` may refuse that. */
+export async function removeUpload(
+  kv: Kv,
+  request: UploadChange & { readonly check?: (bucket: BucketRecord) => void },
+  options: CallOptions = {},
+): Promise<void> {
   let { bucket, upload } = request;
   for (let tries = 0; tries < maxAttempts; tries++) {
     bucket = await resumeWrites(kv, bucket, request.stamps, options);
+    request.check?.(bucket.record);
     const hasQuota = bucket.record.quotaBytes !== undefined;
     if (hasQuota) upload = await markCompleting(kv, upload, options);
     const uploadBytes = hasQuota ? -(await chargeWithParts(kv, upload.record, options)) : 0;
@@ -108,20 +115,38 @@ export async function removeUpload(kv: Kv, request: UploadChange, options: CallO
   throw tooManyConflicts(`abort upload ${upload.record.id}`);
 }
 
-/** Aborts the uploads that cannot be completed any more, because this site no longer accepts writes to their bucket. */
+/**
+ * Aborts the uploads that cannot be completed any more, because this site no longer accepts writes to their bucket. A
+ * standby keeps those whose ends it will find in the bucket's log.
+ */
 export async function abortStrandedUploads(kv: Kv, stamps: Stamps, options: CallOptions = {}): Promise<void> {
-  const refusesWrites = (bucket: BucketRecord) => isReplica(bucket) && !isWriter(bucket.sites);
-  for (const { id, name } of (await listBuckets(kv, options)).filter(refusesWrites)) {
-    for await (const upload of scanRecords(kv, uploadCodec, uploadsIn(id), options)) {
-      try {
-        // The bucket is read again, because the upload may have begun after this site became a writer again.
-        const bucket = await findBucket(kv, name, options);
-        if (bucket.record.id !== id || !refusesWrites(bucket.record)) break;
-        await removeUpload(kv, { bucket, upload, stamps }, options);
-        await removeParts(kv, upload.record.id, options);
-      } catch (error) {
-        if (!isCopysetError(error, 'not_found')) throw error;
-      }
+  const isStranded = (bucket: BucketRecord, { isLogged }: UploadRecord) =>
+    isPassive(bucket) && !(isStandby(bucket) && isLogged === true);
+  for (const bucket of (await listBuckets(kv, options)).filter(isPassive))
+    await abortUploadsIf(kv, { bucket, stamps, isDue: isStranded }, options);
+}
+
+type Selection = {
+  readonly bucket: BucketRecord;
+  readonly stamps: Stamps;
+  /** Gets the bucket as the commit expects it, because this site may have begun to accept writes meanwhile. */
+  readonly isDue: (bucket: BucketRecord, upload: UploadRecord) => boolean;
+};
+
+/** Aborts those uploads of a bucket that are due, and deletes their parts. */
+export async function abortUploadsIf(kv: Kv, selection: Selection, options: CallOptions): Promise<void> {
+  const { stamps, isDue } = selection;
+  const { id, name } = selection.bucket;
+  for await (const upload of scanRecords(kv, uploadCodec, uploadsIn(id), options)) {
+    if (!isDue(selection.bucket, upload.record)) continue;
+    const check = (now: BucketRecord) => {
+      if (now.id !== id || !isDue(now, upload.record)) throw noUpload(upload.record.id);
+    };
+    try {
+      await removeUpload(kv, { bucket: await findBucket(kv, name, options), upload, stamps, check }, options);
+      await removeParts(kv, upload.record.id, options);
+    } catch (error) {
+      if (!isCopysetError(error, 'not_found')) throw error;
     }
   }
 }

@@ -38,6 +38,16 @@ export function isWriter({ writers, self, ticket }: BucketSites): boolean {
   return writers?.some((writer) => writer.site === self && writer.ticket === ticket) === true;
 }
 
+/** Whether this site's copy takes no writes from clients, because it only follows the home or was dropped. */
+export function isPassive({ sites }: BucketRecord): boolean {
+  return sites !== undefined && (sites.dropped !== undefined || (sites.home !== sites.self && !isWriter(sites)));
+}
+
+/** Whether this site is the bucket's standby, in any state. */
+export function isStandby({ sites }: BucketRecord): boolean {
+  return sites !== undefined && sites.standby?.site === sites.self;
+}
+
 /** Whether the bucket is multi-primary, but this site is not yet, or no longer, one of its writers. */
 export function waitsToWrite(sites: BucketSites): boolean {
   return sites.writers !== undefined && !isWriter(sites);
@@ -98,6 +108,14 @@ const holds = {
 /** Works like `requireHome`, but for an ordinary write, which every writer of a multi-primary bucket may make. */
 export function requireWriter(bucket: BucketRecord): void {
   if (!isReplica(bucket) || !acceptsWrites(bucket.sites)) requireHome(bucket);
+}
+
+/**
+ * Works like `requireHome`, for a change of an open upload. In a multi-primary bucket, an upload belongs to the site in
+ * which it began.
+ */
+export function requireSiteOfUploads(bucket: BucketRecord): void {
+  if (bucket.sites?.writers === undefined) requireHome(bucket);
 }
 
 /** Returns how far this site has read the log of `source`, or undefined if that link has never committed. */

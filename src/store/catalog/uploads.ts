@@ -14,6 +14,7 @@ import {
 } from './records/finished-upload.ts';
 import { type PartRecord, partCodec, partKey, partsOf } from './records/part.ts';
 import { type UploadRecord, uploadCodec, uploadKey, uploadsIn } from './records/upload.ts';
+import { type VersionRecord, versionCodec } from './records/version.ts';
 import { commitEach, readRecord, type Stored, scanPages, scanRecords, transact, unchanged } from './stored.ts';
 
 export async function findUpload(
@@ -144,8 +145,20 @@ export async function findFinishedUpload(
   return (await readRecord(kv, finishedUploadCodec, finishedUploadKey(id), options))?.record;
 }
 
-export function finishedUploadPut(finished: FinishedUploadRecord): Put {
-  return { key: finishedUploadKey(finished.uploadId), value: finishedUploadCodec.encode(finished) };
+type Completed = {
+  readonly upload: UploadRecord;
+  readonly request: Uint8Array;
+  readonly version: VersionRecord;
+  readonly wallMs: number;
+};
+
+/** Returns the record with which a repeated completion is answered. */
+export function finishedUploadPut({ upload, request, version: whole, wallMs }: Completed): Put {
+  const omitted = { blocks: [], manifest: undefined, manifestDepth: undefined, partDigests: undefined };
+  const version = versionCodec.encode({ ...whole, ...omitted });
+  const { id: uploadId, bucketId, key } = upload;
+  const finished = { uploadId, bucketId, key, finishedAtMs: Math.floor(wallMs), request, version, upload };
+  return { key: finishedUploadKey(uploadId), value: finishedUploadCodec.encode(finished) };
 }
 
 export async function expireFinishedUploads(kv: Kv, beforeMs: number, options: CallOptions = {}): Promise<void> {

@@ -254,7 +254,7 @@ function startCoordinatorJobs(options: BackgroundOptions, runner: JobRunner): vo
   const { storage, jobs, catalog, duties } = options;
   const expiring = { on: 'coordinator', withOldCatalog: 'run' } as const;
   startMovers(storage, jobs, runner);
-  const locks = new LockExpiry(storage.context.kv, storage.repair.clock);
+  const locks = new LockExpiry(storage.context.kv, storage.repair.clock, storage.context.buckets);
   runner.every('expiry of locks', { ...expiring, pauseMs: LockExpiry.pauseMs, isUrgent: true }, ({ signal }) =>
     locks.round({ signal }),
   );

@@ -5,9 +5,14 @@ import { runUrgently } from '../../base/async/current-team.ts';
 import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { once } from '../../base/memoize.ts';
 import { acquireLock, expireLocks, listLocks, releaseLock, renewLock } from '../catalog/app-locks.ts';
+import { BucketView } from '../catalog/bucket-view.ts';
+import { isInForce } from '../catalog/fences.ts';
 import { type AppLockRecord, allAppLocks, appLockCodec } from '../catalog/records/app-lock.ts';
-import { type Scanned, scanRecords } from '../catalog/stored.ts';
+import { storeCodec, storeKey } from '../catalog/records/store-entry.ts';
+import { isStandby } from '../catalog/replicated.ts';
+import { readRecord, type Scanned, scanRecords } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { AppLocks, LockInfo, NewLock } from './app-lock-contract.ts';
 import type { ObjectContext } from './context.ts';
@@ -56,18 +61,21 @@ const locksPerRound = 2_000;
 
 /**
  * Ends the locks whose records have not changed for their TTL. Only this process's monotonic clock measures that time,
- * so clocks need not agree. A process that takes over this job starts all TTLs again.
+ * so clocks need not agree. A process that takes over this job starts all TTLs again. A standby hears of no
+ * renewals, so the TTLs of its copies begin only when it becomes the home.
  */
 export class LockExpiry {
   /** The pause between rounds. A lock ends at most two pauses after its TTL, unless rounds are left out. */
   static readonly pauseMs = 500;
   readonly #kv: Kv;
   readonly #clock: Clock;
+  readonly #buckets: BucketView;
   /** When each state of a lock was first seen. */
   #seenAtMs = new Map<string, number>();
   #roundsSinceScan = 0;
 
-  constructor(kv: Kv, clock: Clock) {
+  constructor(kv: Kv, clock: Clock, buckets = new BucketView(kv, clock)) {
+    this.#buckets = buckets;
     this.#kv = kv;
     this.#clock = clock;
   }
@@ -78,12 +86,17 @@ export class LockExpiry {
     this.#roundsSinceScan = 0;
     const seenAtMs = new Map<string, number>();
     const expired: Scanned<AppLockRecord>[] = [];
+    const buckets = once(() => this.#buckets.byId(options));
+    const store = once(async () => (await readRecord(this.#kv, storeCodec, storeKey, options))?.record);
     for await (const lock of scanRecords(this.#kv, appLockCodec, allAppLocks, options)) {
-      const { bucketId, name, token, renewals, ttlMs } = lock.record;
-      const [state, nowMs] = [`${bucketId} ${token} ${renewals} ${name}`, this.#clock.monotonicMs()];
+      const { bucketId, name, token, renewals, ttlMs, validity } = lock.record;
+      const bucket = (await buckets()).get(bucketId);
+      const waits = bucket !== undefined && isStandby(bucket) && isInForce(lock.record, bucket, await store());
+      const state = `${bucketId} ${token} ${validity?.epoch} ${validity?.changeCount} ${renewals} ${waits} ${name}`;
+      const nowMs = this.#clock.monotonicMs();
       const sinceMs = this.#seenAtMs.get(state) ?? nowMs;
       seenAtMs.set(state, sinceMs);
-      if (nowMs - sinceMs >= ttlMs) expired.push(lock);
+      if (!waits && nowMs - sinceMs >= ttlMs) expired.push(lock);
     }
     this.#seenAtMs = seenAtMs;
     for (let at = 0; at < expired.length; at += locksPerCommit)

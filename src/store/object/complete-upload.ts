@@ -15,7 +15,7 @@ import { type PartRecord, partCodec, partsOf } from '../catalog/records/part.ts'
 import { tombstoneKey } from '../catalog/records/tombstone.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import { type Content, type VersionRecord, versionCodec, versionKey } from '../catalog/records/version.ts';
-import { isReplica, isReplicated, requireWriter } from '../catalog/replicated.ts';
+import { isReplica, isReplicated, requireSiteOfUploads, requireWriter } from '../catalog/replicated.ts';
 import { ifUsable, reserveId } from '../catalog/reserved-id.ts';
 import { stampsPerMs } from '../catalog/stamps.ts';
 import { maxAttempts, type Stored, scanRecords, unchanged } from '../catalog/stored.ts';
@@ -89,10 +89,11 @@ async function tryCompletion(
   options: CompleteOptions,
 ): Promise<ObjectInfo | 'lost-race'> {
   const { signal } = options;
+  requireSiteOfUploads(bucket.record);
   const open = await findUpload(context.kv, bucket.record, path.key, { signal, id: path.id });
   checkWriter(open.record, options);
   const { fence } = open.record;
-  // The home has moved, which ends all locks. The upload cannot follow it.
+  // The home of a multi-primary bucket has moved, which ends all locks. The upload cannot follow it.
   if (fence !== undefined && isReplica(bucket.record)) throw lockLost(fence);
   const condition = toCondition(options.condition, fence);
   const { customerKey } = completion;
@@ -244,7 +245,7 @@ async function commitCompletion(
       };
       await options.toStandby?.finish(version, call);
       const putWith = (committed: VersionRecord) => [
-        finishedUploadPut(toFinishedUpload(context, { record, request, committed })),
+        finishedUploadPut({ upload: record, request, version: committed, wallMs: context.clock.wallMs() }),
       ];
       const condition = toCondition(options.condition, record.fence);
       const commit = {
@@ -314,19 +315,6 @@ async function joinParts(
 function tooManyBlocks(maxBlocks: number): CopysetError {
   const advice = 'Divide it into several objects, or upload it to a bucket with larger blocks';
   return new CopysetError('request.too_large', `The object would have more than ${maxBlocks} blocks. ${advice}`);
-}
-
-type CommittedCompletion = {
-  readonly record: UploadRecord;
-  readonly request: Uint8Array;
-  readonly committed: VersionRecord;
-};
-
-function toFinishedUpload({ clock }: ObjectContext, { record, request, committed }: CommittedCompletion) {
-  const omitted = { blocks: [], manifest: undefined, manifestDepth: undefined, partDigests: undefined };
-  const version = versionCodec.encode({ ...committed, ...omitted });
-  const { id: uploadId, bucketId, key } = record;
-  return { uploadId, bucketId, key, finishedAtMs: Math.floor(clock.wallMs()), request, version, upload: record };
 }
 
 /** The digests of 10,000 parts with SHA-256. A record has room for them, but not for as many with SHA-512. */

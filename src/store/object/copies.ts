@@ -52,6 +52,7 @@ import {
   tryCommitVersion,
   withSession,
 } from './objects.ts';
+import type { WithStandby } from './standby-transfer.ts';
 import type { Body, CopyOptions, CopySource, ObjectInfo, ObjectPath, PartInfo, RangeRequest } from './store.ts';
 import { findOpenUpload, type PartPath, placedAs, recordPart, uploadPart } from './uploads.ts';
 
@@ -263,9 +264,9 @@ export async function copyPart(
   context: ObjectContext,
   from: CopySource,
   to: PartPath,
-  options: CallOptions & CustomerKey & { readonly range?: RangeRequest | undefined },
+  options: CallOptions & CustomerKey & WithStandby & { readonly range?: RangeRequest | undefined },
 ): Promise<PartInfo> {
-  const { signal, customerKey } = options;
+  const { signal, customerKey, toStandby } = options;
   const { version, readable } = await findSource(context, from, options);
   const source = version.record;
   const range = resolveRange(options.range, source.bytes);
@@ -275,9 +276,9 @@ export async function copyPart(
   // All parts of an encrypted upload have the upload's content key.
   const isPlain = [source.encryption, upload.record.encryption, customerKey].every((each) => each === undefined);
   const classId = classOf(placedAs(bucket.record, upload.record));
-  if (isWhole && isPlain && classId === source.classId) return sharePart(context, source, to, { signal });
+  if (isWhole && isPlain && classId === source.classId) return sharePart(context, source, to, { signal, toStandby });
   const write = (own: ObjectContext, body: Body) =>
-    uploadPart(own, to, body, { signal, customerKey, addsChecksum: true });
+    uploadPart(own, to, body, { signal, customerKey, toStandby, addsChecksum: true });
   return withBody(context, { readable, range, blockBytes: bucket.record.blockBytes, classId }, write, { signal });
 }
 
@@ -293,7 +294,7 @@ function sharePart(
   context: ObjectContext,
   source: VersionRecord,
   to: PartPath,
-  options: CallOptions,
+  options: CallOptions & WithStandby,
 ): Promise<PartInfo> {
   const { bytes, etag } = source;
   // A part cannot have a composite checksum.

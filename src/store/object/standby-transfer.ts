@@ -1,6 +1,6 @@
 /**
  * The contract through which a write sends its data to the bucket's standby before it commits.
- * features/sites/requests/standby/ implements it and explains why. In a bucket without a standby, both methods return
+ * features/sites/requests/standby/ implements it and explains why. In a bucket without a standby, all methods return
  * at once.
  */
 
@@ -16,13 +16,17 @@ export type SizedContent = Content & { readonly bytes: number };
 /** A block whose write to the volumes of this site has begun. */
 export type PendingBlock = { readonly written: Promise<BlockRef>; readonly classId: number; readonly bytes: number };
 
-/** Both methods reject with `site.unreachable` if the standby cannot store the data. */
+/** The methods reject with `site.unreachable` if the standby cannot store the data. */
 export type StandbyTransfer = {
   /** Sends a block of a body that is still arriving. Resolves when the link has room for more of the body. */
   pace(block: PendingBlock, options: CallOptions): Promise<void>;
   /** Resolves when the version may be committed. The caller must protect the blocks from garbage collection. */
   finish(content: SizedContent, options: CallOptions): Promise<void>;
-  /** The time that the write has spent in the two methods so far. */
+  /**
+   * Works like `finish` for a part of an upload. It sends even little data, because the link fetches none for a part.
+   */
+  finishPart(content: SizedContent, options: CallOptions): Promise<void>;
+  /** The time that the write has spent in these methods so far. */
   waitedMs(): number;
 };
 

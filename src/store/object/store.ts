@@ -231,6 +231,7 @@ export type PartPlace = {
 
 /** `isScratch` says that the upload will never be completed, so its parts need no MD5 and no copy at a standby. */
 export type PutPartOptions = PartOptions &
+  WithStandby &
   CustomerKey & { readonly isScratch?: boolean | undefined; readonly place?: PartPlace | undefined };
 
 export type PutOptions = WriteOptions & PartOptions;
@@ -465,7 +466,7 @@ type ObjectCalls = {
   readonly copyPart: (
     from: CopySource,
     to: UploadPath & { readonly number: number },
-    options?: CallOptions & Charged & CustomerKey & { readonly range?: RangeRequest | undefined },
+    options?: CallOptions & Charged & CustomerKey & WithStandby & { readonly range?: RangeRequest | undefined },
   ) => Promise<PartInfo>;
   /** Completes an upload. Repeating the same request within a day returns the same result. */
   readonly completeUpload: (

@@ -13,7 +13,7 @@ import { quotaCheck } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { type PartRecord, partCodec, partKey } from '../catalog/records/part.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
-import { requireHome, requireWriter } from '../catalog/replicated.ts';
+import { isPassive, requireHome, requireSiteOfUploads, requireWriter } from '../catalog/replicated.ts';
 import { maxAttempts, readRecord, type Stored } from '../catalog/stored.ts';
 import { findFinishedUpload, findUpload, listPartsAfter, removeParts } from '../catalog/uploads.ts';
 import { checkChecksumKind, checksumOfContent } from './content/checksums.ts';
@@ -26,6 +26,7 @@ import { type CustomerKey, encryptionInfo, hidesMd5 } from './encryption/encrypt
 import { headersOf, partInfo, uploadInfo } from './info.ts';
 import { checkKey } from './names.ts';
 import { checkLock, withSession } from './objects.ts';
+import type { StandbyTransfer, WithStandby } from './standby-transfer.ts';
 import type {
   AnyBody,
   NewUpload,
@@ -69,7 +70,9 @@ export async function createUpload(
     const asked = chooseEncryption(bucket.record, request.encryption);
     const encryption = asked && (await wrapContentKey(context, asked, options)).record;
     const startedAtMs = await dateOfWrite(context, bucket.record, path.key, options);
-    const record = { ...upload, startedAtMs, bucketId: bucket.record.id, classId: classOf(bucket.record), encryption };
+    const { id: bucketId, sites } = bucket.record;
+    const isLogged = sites?.standby !== undefined || undefined;
+    const record = { ...upload, startedAtMs, bucketId, classId: classOf(bucket.record), encryption, isLogged };
     if (await addUpload(context.kv, { bucket, upload: record, stamps: context.stamps }, options)) return upload.id;
   }
   throw new CopysetError('conflict', `bucket ${path.bucket} changed ${maxAttempts} times during one request`);
@@ -87,7 +90,7 @@ export function uploadPart(
   body: AnyBody,
   options: PutPartOptions,
 ): Promise<PartInfo> {
-  const write: WritePart = async (session, { bucket, upload, key }, call) => {
+  const write: WritePart = async (session, { bucket, upload, key, toStandby }, call) => {
     const quota = await partQuotaCheck(context, bucket.record, { ...path, bytes: body.declaredBytes }, call);
     const needsMd5 = options.md5Etag === true;
     const md5Etags = needsMd5 || (bucket.record.md5Etags && options.isScratch !== true);
@@ -95,7 +98,7 @@ export function uploadPart(
     const stream = key && { key, number: path.number };
     const { checksumKind, encryption } = upload.record;
     const computesCrc64 = options.addsChecksum && !checksumKind && allowsDefaultChecksum(bucket.record, encryption);
-    const rule = { ...call, ...etags, blockBytes: bucket.record.blockBytes, quota, stream, computesCrc64 };
+    const rule = { ...call, ...etags, blockBytes: bucket.record.blockBytes, quota, stream, computesCrc64, toStandby };
     const place = stream === undefined ? options.place : undefined;
     const written = await writeContent(context, session, body, { ...rule, cutsTensors: place !== undefined, place });
     checkChecksumKind(upload.record, written.checksum);
@@ -121,7 +124,7 @@ type OpenUpload = { readonly bucket: Stored<BucketRecord>; readonly upload: Stor
 /** `key` is the content key of an encrypted upload. */
 type WritePart = (
   session: WriteSession,
-  open: OpenUpload & { readonly key: Uint8Array | undefined },
+  open: OpenUpload & { readonly key: Uint8Array | undefined; readonly toStandby: StandbyTransfer | undefined },
   options: CallOptions,
 ) => Promise<WrittenContent>;
 
@@ -129,25 +132,28 @@ export async function recordPart(
   context: ObjectContext,
   path: PartPath,
   write: WritePart,
-  options: PartOptions & CustomerKey,
+  options: PartOptions & CustomerKey & WithStandby,
 ): Promise<PartInfo> {
   checkPartNumber(context, path.number);
   const { bucket, upload } = await findOpenUpload(context, path, options);
   checkWriter(upload.record, options);
   const key = await openUploadKey(context, upload.record.encryption, options);
+  const { isLogged } = upload.record;
+  const toStandby = isLogged === true ? options.toStandby : undefined;
   return withSession(
     context,
     placedAs(bucket.record, upload.record),
     async (session, call) => {
-      const written = await write(session, { bucket, upload, key }, call);
+      const written = await write(session, { bucket, upload, key, toStandby }, call);
       const { content, bytes, etag, crc64 } = written;
       const kind = upload.record.checksumKind;
       const stored = { ...written, cipher: key && { key, streams: [{ number: path.number, bytes }] } };
       const checksum = kind === undefined ? written.checksum : await checksumOfContent(context, stored, kind, call);
+      await toStandby?.finishPart({ ...content, bytes }, call);
       const identity = { uploadId: path.id, bucketId: bucket.record.id, key: path.key, number: path.number };
       const { kv, stamps } = context;
       const modifiedAtMs = await dateOfWrite(context, bucket.record, path.key, call);
-      const part: PartRecord = { ...identity, bytes, etag, checksum, crc64, modifiedAtMs, ...content };
+      const part: PartRecord = { ...identity, bytes, etag, checksum, crc64, modifiedAtMs, isLogged, ...content };
       const committing = { ...call, contents: [content] };
       await session.commit((guard) => putPart(kv, { bucket, upload, stamps, part, guard }, call), committing);
       return { ...partInfo(part), encryption: encryptionInfo(upload.record.encryption) };
@@ -185,12 +191,13 @@ export async function findOpenUpload(
   options: CallOptions,
 ): Promise<OpenUpload> {
   const bucket = await findBucket(context.kv, path.bucket, options);
+  requireSiteOfUploads(bucket.record);
   return { bucket, upload: await findUpload(context.kv, bucket.record, path.key, { ...options, id: path.id }) };
 }
 
 export async function abortUpload(context: ObjectContext, path: UploadPath, options: CallOptions): Promise<void> {
   const open = await findOpenUpload(context, path, options);
-  await removeUpload(context.kv, { ...open, stamps: context.stamps }, options);
+  await removeUpload(context.kv, { ...open, stamps: context.stamps, check: requireSiteOfUploads }, options);
   await forgetParts(context, path);
 }
 
@@ -210,6 +217,7 @@ export async function listUploadParts(
 ): Promise<{ readonly upload: UploadInfo; readonly parts: readonly PartInfo[] }> {
   const { kv } = context;
   const bucket = (await findBucket(kv, path.bucket, options)).record;
+  if (isPassive(bucket)) requireHome(bucket);
   const upload = await findUpload(kv, bucket, path.key, { ...options, id: path.id }).then(
     ({ record }) => record,
     async (error: unknown) => {

@@ -119,7 +119,7 @@ export async function finishUploads(session: Session, beforeMs: number): Promise
     const answer = await completeUpload(owner, object.key, { id, etags: [etag] });
     world.timeline.count('check: an old upload can be completed', endWrite(object, answer));
     if (isSuccess(answer)) await readBack(owner, object);
-    // "Open multipart uploads do not move with the home."
+    // "If that site stops accepting writes, as when the home moves, only a standby can continue the upload."
     const isLost = answer.body.includes('InvalidPart') || (bucket.mode === 'local' && answer.status === 404);
     const text = `${endpoint.host.name} has lost the upload of ${bucket.name}/${object.key}: ${owner.lastFailure}`;
     if (isLost) breaches.push({ promise: 'data', text, reliesOn: [part] });

@@ -67,10 +67,11 @@ function isComplete({ links, standby }: BucketReplicationStatus): boolean {
   );
 }
 
+/** The clients always have open uploads, so even a planned move needs `--force`. */
 const plannedFailover: Mishap = async (world, _, meanwhile) => {
-  await operate(world, 'west', 'failover --from east');
+  await operate(world, 'west', 'failover --from east --force');
   await meanwhile();
-  await operate(world, 'east', 'failback');
+  await operate(world, 'east', 'failback --force');
   return true;
 };
 
@@ -83,7 +84,7 @@ const forcedFailover: Mishap = async (world, random, meanwhile) => {
     await meanwhile();
   });
   await untilNoticed(world);
-  await operate(world, 'east', 'failback');
+  await operate(world, 'east', 'failback --force');
   return moved.length > 0;
 };
 

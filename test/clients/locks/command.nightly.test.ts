@@ -49,7 +49,7 @@ test('the command waits for the lock, gets its token, and passes on its exit cod
   await expect.poll(() => waiting.err).toMatch(/^waiting: Lock job is held by ann:\w+\n$/);
   const inStore = (...args: string[]) => runWithText(args, { COPYSET_DIR: folder });
   expect(await inStore('lock', 's3://models/job', '--no-wait', 'true')).toMatchObject({ code: 3 });
-  expect((await inStore('lock', 'ls')).out).toMatch(new RegExp(`models +job +ann:.* 15 s +${held.token}\n`));
+  expect((await inStore('lock', 'ls')).out).toMatch(new RegExp(`models +job +ann:.* 30 s +${held.token}\n`));
   expect((await inStore('status')).out).toContain('Applications hold 1 lock;');
   expect(await (await fetch(`${dev.ready.metrics}/metrics`)).text()).toContain('copyset_locks_held 1');
   await held.release();

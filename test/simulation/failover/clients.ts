@@ -1,8 +1,10 @@
 /** The random requests of clients in all sites. Few keys make them meet each other often. */
 import { present } from '../../../src/base/assert.ts';
 import { isCopysetError, throwIfBug } from '../../../src/base/errors.ts';
+import type { UploadId } from '../../../src/base/ids.ts';
 import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
 import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
+import type { CompletedPart } from '../../../src/store/object/store.ts';
 import { bodyOf } from '../../support/bodies.ts';
 import { bucket } from '../sites/world.ts';
 import { Forwarding, type Work } from './forwarding.ts';
@@ -66,16 +68,7 @@ export class Clients {
       this.#send(site, key, (store, call) =>
         store.changeObject(bucket, key, { tags: { n: String(this.#random.integer(1000)) } }, call),
       ),
-    'multipart upload': (site, key) =>
-      this.#send(site, key, async (store, call) => {
-        const upload = { bucket, key, id: await store.createUpload(bucket, key, { ...call, headers }) };
-        const parts = [];
-        for (const number of [1, 2]) {
-          const { etag } = await store.putPart(upload, number, randomBody(this.#random, [1_024]), call);
-          parts.push({ number, etag });
-        }
-        await store.completeUpload(upload, { parts }, call);
-      }),
+    'multipart upload': (site, key) => this.#upload(site, key),
     settings: (site) => {
       const versioning = pick(this.#random, ['enabled', 'suspended'] as const);
       const change = this.#random.float() < 0.2 ? { versioning } : { policy: String(this.#random.integer(1000)) };
@@ -117,6 +110,39 @@ export class Clients {
       this.#isBinding(each, historyOf(version)) && !group.ledger.risks.overrules(request, historyOf(each));
     for (const { name } of earlier.filter(isBound))
       group.fail(`two conditional creates succeed: ${name} and ${version.name}`);
+  }
+
+  /**
+   * Uploads slowly and through any site, so that the home can change meanwhile. An upload may be lost, but a home that
+   * still has it must have every part that was acknowledged.
+   */
+  async #upload(site: string, key: string): Promise<void> {
+    const group = this.#group;
+    const upload = { bucket, key, id: '' as UploadId };
+    const { site: first } = await this.#send(site, key, async (store, call) => {
+      upload.id = await store.createUpload(bucket, key, { ...call, headers });
+    });
+    const nextSite = async () => {
+      if (this.#random.float() < 0.2) await group.world.clock.sleep(this.#random.integer(5_000));
+      return group.rolesIn(first)?.writers === undefined && this.#random.float() < 0.5 ? group.home : first;
+    };
+    const parts: CompletedPart[] = [];
+    for (const number of [1, 2, 1])
+      await this.#send(await nextSite(), key, async (store, call) => {
+        const { etag } = await store.putPart(upload, number, randomBody(this.#random, [1_024, 2_500]), call);
+        parts[number - 1] = { number, etag };
+      });
+    const completing = this.#send(await nextSite(), key, (store, call) =>
+      store.completeUpload(upload, { parts }, call),
+    );
+    const last = await completing.catch((error: unknown) => {
+      const { restored, wasStandbyDismissed } = group.ledger.risks;
+      const mayLackParts = restored.size > 0 || wasStandbyDismissed;
+      if (isCopysetError(error, 'not_found') && error.details.what === 'part' && !mayLackParts)
+        group.fail(`the upload ${upload.id} has survived without all its parts`);
+      throw error;
+    });
+    if (last.site !== first) group.tally.operated('inherited upload');
   }
 
   /**

@@ -109,7 +109,7 @@ export class Operator {
     ledger.wasForced ||= force;
     return this.#run(site, force ? 'failover --force' : 'failover', async (node, call) => {
       const isFirstRisk = !ledger.risks.mayLoseWrites;
-      const report = await node.takeOver(bucket, { ...call, force });
+      const report = await node.takeOver(bucket, { ...call, force, abortsUploads: true });
       if (isFirstRisk) this.#checkWatermark(report);
       return report;
     });

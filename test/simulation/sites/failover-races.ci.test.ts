@@ -117,7 +117,7 @@ test('a repeated completion does not acknowledge an object that was set aside', 
     await sites.settled('a', 'b', 'c');
     expect([sites.keys('b'), await sites.unreplicated('a')]).toEqual([[], ['big']]);
     expect(await complete(), 'in the replica').not.toBe('ok');
-    await sites.replication('a').takeOver(bucket);
+    await sites.replication('a').takeOver(bucket, { abortsUploads: true });
     expect(await complete(), 'after the failback').not.toBe('ok');
   }));
 

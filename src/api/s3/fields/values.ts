@@ -42,7 +42,7 @@ export function nameEncoding(query: Query): (name: string) => string {
   return (name) => uriEncode(name, { keepSlash: true });
 }
 
-/** Returns the upload id for clients. In a replicated bucket, it ends with the name of the site that has the upload. */
+/** Returns the upload id for clients. In a replicated bucket, it ends with the name of this site. */
 export function printUploadId(id: UploadId, site: string | undefined): string {
   return site === undefined ? id : `${id}.${site}`;
 }

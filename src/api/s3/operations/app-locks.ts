@@ -21,7 +21,7 @@ const onLock = {
   body: 'none',
 } as const;
 
-const ttlSeconds = { min: 0, max: Number.POSITIVE_INFINITY, default: 15 };
+const ttlSeconds = { min: 0, max: Number.POSITIVE_INFINITY, default: 30 };
 
 /** POST /bucket/name?copyset-lock. It does not wait, so a contender uses no resources between its attempts. */
 const acquireLock = {

@@ -32,8 +32,8 @@ export function replicationService(parts: AdminParts): ReplicationService {
     listReplication: async (_, options) =>
       withoutContact(await (await replicationOf(parts)).status(options), await parts.sites.group.status(options)),
     previewTakeOver: async ({ bucket }, options) => (await replicationOf(parts)).previewTakeOver(bucket, options),
-    takeOverBucket: async ({ bucket, force }, options) =>
-      (await replicationOf(parts)).takeOver(bucket, { ...options, force }),
+    takeOverBucket: async ({ bucket, force, abortsUploads }, options) =>
+      (await replicationOf(parts)).takeOver(bucket, { ...options, force, abortsUploads }),
     stopReplicating: async ({ bucket, force }, options) => {
       const { replication } = parts.sites;
       const { sites } = (await findBucket(parts.storage.context.kv, bucket, options)).record;

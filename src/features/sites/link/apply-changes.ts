@@ -3,6 +3,7 @@
 import { assert } from '../../../base/assert.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { planLockCopies } from '../../../store/catalog/app-locks.ts';
 import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { planVersions } from '../../../store/catalog/plan-versions.ts';
 import { type BucketRecord, bucketCodec, tracksUsage } from '../../../store/catalog/records/bucket.ts';
@@ -21,16 +22,20 @@ import { recordKeyUse } from '../../../store/catalog/used-keys.ts';
 import { mayShareContent } from '../../../store/object/content/content-id.ts';
 import { idOf, merge, type VersionState } from '../protocol/core/merge.ts';
 import { wouldBreakRetention } from '../protocol/problems.ts';
+import { planUploads, type UploadPlan } from './apply-uploads.ts';
 import { type Effect, planKeeping } from './keep-removed.ts';
 import type { LinkCommit, LinkRun } from './link-run.ts';
 
 /**
  * The most operations that one change adds to a commit: two expectations, two puts, a delete, and a count. With a
- * quota, it may also delete the result of an upload.
+ * quota, it may also delete the result of an upload. A change of an upload or a lock adds up to five.
  */
-export function operationsOf(bucket: BucketRecord, { version, removed }: BucketChange): number {
+export function operationsOf(bucket: BucketRecord, change: BucketChange): number {
+  const { version, removed, upload, part, endedUpload, lock, endedLock } = change;
+  const forOpen = (upload ?? part ?? endedUpload ?? lock ?? endedLock) === undefined ? 0 : 5;
+  if (forOpen > 0 && version === undefined) return forOpen;
   const forContent = mayShareContent((version ?? removed)?.key ?? '') ? operationsPerContent : 0;
-  return (removed === undefined ? 3 : 5) + forContent + (tracksUsage(bucket) ? 1 : 0);
+  return (removed === undefined ? 3 : 5) + forContent + forOpen + (tracksUsage(bucket) ? 1 : 0);
 }
 
 /** The state of one version in this site, with the stored record that a commit must expect. */
@@ -54,7 +59,11 @@ export type Arrival = {
    */
   readonly fetched: ReadonlySet<string>;
   readonly classId: number;
+  /** The keys of the early parts that the commit replaces with versions. */
+  readonly taken?: readonly Uint8Array[];
 };
+
+type Plan = LinkCommit & { readonly endedUploads: UploadPlan['ended'] };
 
 /**
  * Returns a commit that applies the changes in order. It expects every version and tombstone that it changes.
@@ -63,7 +72,7 @@ export type Arrival = {
  * stored or removed them since. That is safe because every change has an effect on a missing version, so the commit
  * expects that both its record and its tombstone are absent. After a failed commit, `isRetry` reads everything again.
  */
-export async function planChanges(run: LinkRun, arrival: Arrival, { isRetry = false } = {}): Promise<LinkCommit> {
+export async function planChanges(run: LinkRun, arrival: Arrival, { isRetry = false } = {}): Promise<Plan> {
   const { kv, stamps } = run.parts.context;
   const names = new Map(arrival.changes.flatMap(({ version, removed }) => version ?? removed ?? []).map(withId));
   const stateOf = async ([id, name]: [string, VersionName]): Promise<LocalVersion> =>
@@ -91,7 +100,9 @@ export async function planChanges(run: LinkRun, arrival: Arrival, { isRetry = fa
       ? []
       : { name: local.name, before: local.stored, after: record && localRecord(record, local, arrival) };
   });
-  const request = { cause: 'replication', changes, stamps } as const;
+  const uploads = await planUploads(run, arrival.changes, arrival.taken ?? []);
+  const locks = await planLockCopies(kv, run.bucket, run.merges ? new Map() : lastStatesOfLocks(arrival), run.call);
+  const request = { cause: 'replication', changes, stamps, endedUploadBytes: -uploads.addedBytes } as const;
   const plan = await planVersions(kv, run.bucket, request, run.call).catch((error: unknown) => {
     throw isCopysetError(error, 'object.locked')
       ? wouldBreakRetention(run.ends, String(error.details.key), run.bucket)
@@ -102,11 +113,22 @@ export async function planChanges(run: LinkRun, arrival: Arrival, { isRetry = fa
   await recordKeyUse(kv, removed, run.call);
   const kept = await planKeeping(run, effects);
   return {
-    expect: [...plan.expect, ...kept.expect],
-    put: [...plan.put, ...kept.put],
-    delete: plan.delete,
+    expect: [...plan.expect, ...kept.expect, ...uploads.expect, ...locks.expect],
+    put: [...plan.put, ...kept.put, ...uploads.put, ...locks.put],
+    // A repair can bring a version before its completion arrives, so the same commit may write and delete its result.
+    delete: [
+      ...plan.delete.filter((key) => !uploads.put.some((put) => equalBytes(put.key, key))),
+      ...uploads.delete,
+      ...locks.delete,
+    ],
     bucket: changedBucket(run, arrival.changes),
+    endedUploads: uploads.ended,
   };
+}
+
+function lastStatesOfLocks({ changes }: Arrival) {
+  const states = changes.map(({ lock, endedLock }) => [lock?.name ?? endedLock, lock] as const);
+  return new Map(states.flatMap(([name, lock]) => (name === undefined ? [] : [[name, lock] as const])));
 }
 
 function withId(name: VersionName): [string, VersionName] {

@@ -15,11 +15,14 @@ import { classOf, tracksUsage } from '../../../store/catalog/records/bucket.ts';
 import { type BucketChange, bucketChangeCodec } from '../../../store/catalog/records/bucket-log.ts';
 import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
 import type { VersionRecord } from '../../../store/catalog/records/version.ts';
+import { isStandby } from '../../../store/catalog/replicated.ts';
+import { removeParts } from '../../../store/catalog/uploads.ts';
 import type { WriteSession } from '../../../store/object/content/write-session.ts';
 import { mayHaveBase } from '../blocks/bases/candidates.ts';
 import { maxSmallBytes } from '../blocks/carrier.ts';
 import { idOf } from '../protocol/core/merge.ts';
 import { operationsOf, planChanges, readLocal } from './apply-changes.ts';
+import type { UploadPlan } from './apply-uploads.ts';
 import { ContentFetcher } from './fetch-content.ts';
 import { type LinkCommit, type LinkRun, maxTries, tooManyConflicts } from './link-run.ts';
 
@@ -106,6 +109,8 @@ type Unit = {
   readonly fetched: Set<string>;
   /** The contents that early parts protect when the tasks have ended, by the ids of their versions. */
   readonly early: Map<string, EarlyContent>;
+  /** The uploads that the unit has ended in this site. */
+  readonly ended: UploadPlan['ended'];
   session?: WriteSession;
   failure?: { readonly error: unknown };
 };
@@ -141,6 +146,7 @@ class Pipeline {
       tasks: new InFlight(),
       fetched: new Set(),
       early: new Map(),
+      ended: [],
     };
     await this.#requestBlocks(unit).catch((error: unknown) => {
       unit.failure ??= { error };
@@ -211,8 +217,7 @@ class Pipeline {
   /** Notes the versions whose data the home has sent to its standby first, and returns the others. */
   async #withoutEarly({ early }: Unit, versions: readonly VersionRecord[]): Promise<VersionRecord[]> {
     const run = this.#run;
-    const isStandby = run.bucket.sites.standby?.site === run.bucket.sites.self;
-    for (const version of versions.filter((each) => isStandby && mayHaveEarlyParts(run, each))) {
+    for (const version of versions.filter((each) => isStandby(run.bucket) && mayHaveEarlyParts(run, each))) {
       const content = this.#contentOf(version);
       if (await hasArrivedEarly(run.parts.context.kv, content, run.call)) early.set(idOf(version), content);
     }
@@ -232,15 +237,19 @@ class Pipeline {
       await this.#commitInParts(unit, unit.steps);
       for (const { change } of unit.steps) if (change.version) this.#run.parts.candidates.note(change.version);
       this.#run.parts.onProgress();
-      await this.#forgetTasks(unit);
+      await this.#forgetParts(unit);
     } catch (error) {
       this.#failure = { error };
       this.#abort.abort(error);
     }
   }
 
-  async #forgetTasks({ steps }: Unit): Promise<void> {
-    const { bucket, call } = this.#run;
+  async #forgetParts({ steps, ended }: Unit): Promise<void> {
+    const { bucket, call, parts } = this.#run;
+    for (const { id, key } of ended) {
+      await removeParts(parts.context.kv, id, call);
+      await this.#fetcher.intake.forget({ bucketId: bucket.id, key }, call);
+    }
     for (const { version } of steps.map(({ change }) => change))
       if (mayHaveEarlyParts(this.#run, version))
         await this.#fetcher.intake.forget({ bucketId: bucket.id, key: version.key }, call);
@@ -262,7 +271,7 @@ class Pipeline {
     }
   }
 
-  #commit({ fetched, early, session }: Unit, steps: readonly Step[]): Promise<void> {
+  #commit({ fetched, early, session, ended }: Unit, steps: readonly Step[]): Promise<void> {
     const run = this.#run;
     const { classId } = this.#fetcher;
     const arrival = { changes: steps.map(({ change }) => change), fetched, classId };
@@ -275,12 +284,13 @@ class Pipeline {
         if (classOf(run.bucket) !== classId || tracksUsage(run.bucket) !== hadQuota)
           throw new CopysetError('conflict', `the placement or the quota of bucket ${run.bucket.name} has changed`);
         await run.waitWhilePaused();
-        const plan = await planChanges(run, arrival, { isRetry: tries > 0 });
         const contents = [...ids].flatMap((id) => early.get(id) ?? []);
         const taken = await planTakingEarlyParts(run.parts.context.kv, contents, run.call);
+        const planned = await planChanges(run, { ...arrival, taken: taken.delete }, { isRetry: tries > 0 });
+        const { endedUploads, ...plan } = planned;
         const expect = [epoch, ...(plan.expect ?? []), ...taken.expect];
         const failed = await run.commit({ ...plan, expect, delete: [...(plan.delete ?? []), ...taken.delete], link });
-        if (failed === undefined) return undefined;
+        if (failed === undefined) return void ended.push(...endedUploads);
         if (failed === 0) return 'layout-moved';
       }
       throw tooManyConflicts(run.bucket.name);

@@ -2,7 +2,7 @@
  * A replica without a valid position in the home's log compares the whole bucket. That happens when it is new, when the
  * log has been trimmed past its position, and when it starts over.
  *
- * 1. The replica notes the end of the home's log, and marks its bucket as incomplete.
+ * 1. The replica notes the end of the home's log, drops its uploads and locks, and marks its bucket as incomplete.
  * 2. *Check*: it asks the home about each of its own versions. A version that the home neither stores nor has a
  *    tombstone for means that the histories differ. The link then stops, unless an operator has asked for a rejoin.
  * 3. *Add*: it reads the home's versions page by page, and receives those that it lacks.
@@ -45,6 +45,7 @@ import { isNewer, isSameWrite } from '../protocol/core/merge.ts';
 import { countVersions, lookUpVersions, readHead, readTombstones, readVersions } from '../protocol/messages.ts';
 import { diverged, unreadableInSource } from '../protocol/problems.ts';
 import { checkFloor } from '../roles/detect-restore.ts';
+import { dropCopies } from '../roles/drop-copies.ts';
 import { type LocalVersion, readLocal, withSettings } from './apply-changes.ts';
 import { unreadableVersion } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
@@ -71,6 +72,7 @@ export async function beginScan(run: LinkRun): Promise<void> {
   // A restore shows as a position below the source's floor. The scan is about to replace that position, so this is the
   // last chance to notice a restore.
   await checkFloor(run.parts, { bucket, site: source, floor: head.floor }, run.call);
+  if (!run.merges) await dropCopies(run.parts, run.bucket, run.call);
   const wasEmpty = await isCopyEmpty(run);
   const isFirst = wasEmpty || (earlier?.isFirst === true && !run.merges);
   const scan = { phase: 'check', isFirst, wasEmpty, seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;

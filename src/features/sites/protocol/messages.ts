@@ -92,11 +92,29 @@ export const enlistWriter = question('enlist', bucketFields, { roles: required(1
 /** Asks a site that has received more than the caller to force a failover. */
 export const requestFailover = question('failover', bucketFields, { roles: required(1, rolesField) });
 
-/** Asks the home to make the caller the home. With `isTemporary`, the new roles remember the former home. */
+/**
+ * Asks the home to make the caller the home. With `isTemporary`, the new roles remember the former home. Without
+ * `abortsUploads`, the home refuses if it has an open upload that the caller lacks.
+ */
 export const requestHome = question(
   'hand-over',
-  { ...bucketFields, isTemporary: optional(3, flagField) },
+  { ...bucketFields, isTemporary: optional(3, flagField), abortsUploads: optional(4, flagField) },
   { roles: required(1, rolesField) },
+);
+
+/** Asks the home which of its uploads and locks would end if the caller became the home now. */
+export const readLostInMove = question('lost-in-move', bucketFields, {
+  uploads: required(1, uintField),
+  /** The keys of the first of these uploads. */
+  keys: required(2, listField(textField)),
+  locks: required(3, uintField),
+});
+
+/** The home asks a replica which of these uploads and locks it has. Both are named by their catalog keys. */
+export const lookUpCopies = question(
+  'lookup-copies',
+  { ...bucketFields, keys: required(3, listField(bytesField)) },
+  { states: required(1, listField(enumField(['stored', 'unknown']))) },
 );
 
 /**

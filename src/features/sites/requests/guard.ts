@@ -81,6 +81,8 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     guardWrite(parts, { ...target, decides: condition !== undefined }, work, { signal });
   const decide = <T>(bucket: string, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     guardWrite(parts, { bucket, decides: true }, work, { signal });
+  const onUpload = <T>(target: UploadChange, { signal }: CallOptions = {}, work: () => Promise<T>) =>
+    guardUpload(parts, target, work, { signal });
   return {
     // Requests begin with this call, so they are guarded even on a node that has not read its new group yet.
     headBucket: async (bucket, options) => {
@@ -103,7 +105,8 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
       search(below(bucket, run), options, () => store.latestCheckpoint(bucket, run, options)),
     checkpointProgress: (bucket, path, options) =>
       read(checkpointAt(bucket, path), options, () => store.checkpointProgress(bucket, path, options)),
-    copyPart: (from, to, options) => read(source(from), options, () => store.copyPart(from, to, options)),
+    copyPart: (from, to, options) =>
+      read(source(from), options, () => onUpload(to, options, () => store.copyPart(from, to, options))),
     copy: (from, to, options) =>
       read(source(from), options, () => write(adding(to), options, () => store.copy(from, to, options))),
     put: (bucket, key, object, options) =>
@@ -111,10 +114,13 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     delete: (bucket, key, options) => write({ bucket, key }, options, () => store.delete(bucket, key, options)),
     completeUpload: (upload, completion, options) =>
       write(adding(upload), options, () => store.completeUpload(upload, completion, options)),
-    createUpload: async (bucket, key, options) => {
-      await admit(parts, { bucket, decides: options.fence !== undefined }, { signal: options.signal });
-      return await store.createUpload(bucket, key, options);
-    },
+    createUpload: (bucket, key, options) =>
+      onUpload({ bucket, decides: options.fence !== undefined }, options, () =>
+        store.createUpload(bucket, key, options),
+      ),
+    putPart: (upload, number, body, options) =>
+      onUpload(upload, options, () => store.putPart(upload, number, body, options)),
+    abortUpload: (upload, options) => onUpload(upload, options, () => store.abortUpload(upload, options)),
     changeObject: (bucket, key, change, options) =>
       decide(bucket, options, () => store.changeObject(bucket, key, change, options)),
     acquireLock: (lock, options) => decide(lock.bucket, options, () => store.acquireLock(lock, options)),
@@ -122,9 +128,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     releaseLock: (lock, options = {}) => decide(lock.bucket, options, () => store.releaseLock(lock, options)),
     changeBucket: (bucket, change, options) =>
       decide(bucket, options, () => changeBucket(parts, store, { name: bucket, change }, options ?? {})),
-    // An open upload exists only in the site where it began.
-    putPart: store.putPart,
-    abortUpload: store.abortUpload,
+    // The S3 API sends these calls to the site that has the upload. A completion checks every part again.
     listParts: store.listParts,
     listUploads: store.listUploads,
     // A new bucket is not replicated yet, and the store refuses to delete a replicated one.
@@ -307,6 +311,14 @@ export async function guardWrite<T>(parts: GuardParts, write: Write, work: () =>
     await confirm(parts, { name: write.bucket, before }, options);
   if (before?.sites.readsLatest === true && isWriter(before.sites)) await seeEarlierWrites(parts, before, options);
   return await settled(parts, { name: write.bucket, before }, work, options);
+}
+
+type UploadChange = { readonly bucket: string; readonly decides?: boolean };
+
+/** A change of an open upload replaces no object, so it need not wait for the writes of other sites. */
+async function guardUpload<T>(parts: GuardParts, change: UploadChange, work: () => Promise<T>, options: CallOptions) {
+  const before = await admit(parts, { bucket: change.bucket, decides: change.decides === true }, options);
+  return await settled(parts, { name: change.bucket, before }, work, options);
 }
 
 /**

@@ -2,7 +2,8 @@
  * A planned move makes another site the home without losing a write.
  *
  * 1. The new home catches up while writes continue, and then asks the old home to hand over.
- * 2. The old home holds back writes, and has the new home and the standby confirm that they have everything.
+ * 2. The old home holds back writes, and has the new home and the standby confirm that they have everything. It
+ *    ends the uploads and locks that the new home lacks (lost-in-move.ts).
  * 3. The old home commits the new roles. Any failure before this commit cancels the move. After it, the move is final.
  * 4. The new home accepts writes as soon as it hears of these roles, from the answer or from any other site.
  */
@@ -22,6 +23,7 @@ import type { SiteParts } from '../protocol/parts.ts';
 import { askAbout, findAgreed, type Partner } from './agree.ts';
 import { becomeWriter } from './become-writer.ts';
 import { catchUpWith, confirmAt } from './catch-up.ts';
+import { endLost } from './lost-in-move.ts';
 import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
 /** Writes are held back for at most this long. */
@@ -29,7 +31,7 @@ export const maxMoveMs = 4_000;
 /** The other replicas get this long to catch up before the move. A replica that is still behind then must scan. */
 const courtesyMs = 500;
 
-export type MoveOptions = CallOptions & { readonly isTemporary: boolean };
+export type MoveOptions = CallOptions & { readonly isTemporary: boolean; readonly abortsUploads: boolean };
 
 /**
  * Runs the new home's side of a move. In a multi-primary bucket, only a writer can become the home. Any other site just
@@ -38,12 +40,13 @@ export type MoveOptions = CallOptions & { readonly isTemporary: boolean };
 export async function moveHere(
   parts: SiteParts,
   bucket: ReplicatedBucket,
-  { isTemporary, ...options }: MoveOptions,
+  { isTemporary, abortsUploads, ...options }: MoveOptions,
 ): Promise<void> {
   const home = { parts, bucket, site: bucket.sites.home };
   await closeInOn(home, options);
   if (waitsToWrite(bucket.sites)) return await becomeWriter(parts, bucket, options);
-  await adoptNewerRoles(parts, bucket, (await askAbout(home, requestHome, { isTemporary }, options)).roles, options);
+  const { roles } = await askAbout(home, requestHome, { isTemporary, abortsUploads }, options);
+  await adoptNewerRoles(parts, bucket, roles, options);
 }
 
 /**
@@ -77,6 +80,7 @@ export function serveMoves(parts: SiteParts): PeerMethod {
         roles: await handOver(parts, bucket, peer.name, {
           signal: limit.signal,
           isTemporary: request.isTemporary === true,
+          abortsUploads: request.abortsUploads === true,
         }),
       };
     } catch (error) {
@@ -91,11 +95,12 @@ async function handOver(
   parts: SiteParts,
   bucket: ReplicatedBucket,
   target: string,
-  { isTemporary, ...options }: MoveOptions,
+  { isTemporary, abortsUploads, ...options }: MoveOptions,
 ) {
   const { kv, random } = parts.context;
-  for (;;) {
+  for (let isFirst = true; ; isFirst = false) {
     const end = await confirmAll(parts, bucket, target, options);
+    if (isFirst && (await endLost({ parts, bucket, site: target }, { ...options, abortsUploads }))) continue;
     const plan = async (own: BucketSites) => {
       if (!isSameMove(own, bucket.sites))
         throw new CopysetError('timeout', 'The move took too long, and was cancelled');

@@ -37,6 +37,7 @@ import {
 import type { BucketName } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
+import { dropCopiesFor } from './drop-copies.ts';
 
 /** `also` is committed together with the transition. */
 type Planned = Transition & { readonly also?: Commit };
@@ -139,7 +140,7 @@ async function planTransition(
   const { sites: after, rejoins } = transition;
   assertTransition(record.sites, transition);
   const put: Put[] = [{ key: stored.key, value: bucketCodec.encode({ ...record, sites: after }) }, ...(also.put ?? [])];
-  const expect = [unchanged(stored), ...(also.expect ?? [])];
+  const expect = [unchanged(stored), ...(also.expect ?? []), ...(await dropCopiesFor(parts, record, after, options))];
   const fromHome = linkKey(record.id, after.home);
   if (rejoins === true) {
     const rejoin = { isRunning: true, setAside: 0, undoneDeletes: 0 };

@@ -31,7 +31,7 @@ import { asRead, readRecord } from '../../../store/catalog/stored.ts';
 import { answering, isSiteFailure, type PeerMethod } from '../peers.ts';
 import { forcedRoles, isReadyStandby, returningStandby } from '../protocol/core/change-roles.ts';
 import { haveSameRoles } from '../protocol/core/roles.ts';
-import { type Copy, requestFailover } from '../protocol/messages.ts';
+import { type Copy, readLostInMove, requestFailover } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { remedyOf, rolesChanged } from '../protocol/problems.ts';
 import type { TakeOverOptions } from '../replication.ts';
@@ -51,12 +51,28 @@ const maxSteps = 4;
 
 /** See `Replication.previewTakeOver`. */
 export function previewTakeOver(parts: SiteParts, name: string, options: CallOptions): Promise<TakeOver> {
-  const preview = async (bucket: BucketRecord) => describe(parts, await survey(parts, bucket, options), options);
+  const preview = async (record: BucketRecord): Promise<TakeOver> => {
+    const found = await survey(parts, record, options);
+    const plan = await describe(parts, found, options);
+    if (plan.kind !== 'planned') return plan;
+    const { uploads, keys, locks } = await askAbout(
+      { parts, bucket: found.bucket, site: plan.from },
+      readLostInMove,
+      {},
+      options,
+    );
+    return {
+      ...plan,
+      lostUploads: uploads === 0 ? undefined : { count: uploads, keys },
+      lostLocks: locks || undefined,
+    };
+  };
   return withCurrentRoles(parts, name, preview, options);
 }
 
 /** See `Replication.takeOver`. It surveys the sites again after each step, until this site is the home. */
-export async function takeOver(parts: SiteParts, name: string, { force, isTemporary, ...options }: TakeOverOptions) {
+export async function takeOver(parts: SiteParts, name: string, request: TakeOverOptions) {
+  const { force, isTemporary, abortsUploads = force === true, ...options } = request;
   const plans: TakeOver[] = [];
   const step = async (record: BucketRecord) => {
     const found = await survey(parts, record, options);
@@ -64,7 +80,7 @@ export async function takeOver(parts: SiteParts, name: string, { force, isTempor
     if (plan.kind === 'forced' && force !== true) throw homeCannotHandOver(found.bucket);
     plans.push(plan);
     const wasForced = plans.some(({ kind }) => kind === 'forced');
-    await carryOut(parts, found, plan, { ...options, isTemporary: isTemporary === true || wasForced });
+    await carryOut(parts, found, plan, { ...options, isTemporary: isTemporary === true || wasForced, abortsUploads });
     const { sites } = (await findBucket(parts.context.kv, name, options)).record;
     // The home may have released the standby after the survey.
     if (plan.kind === 'forced' && sites?.losslessAt === undefined)
@@ -87,12 +103,12 @@ async function carryOut(
   parts: SiteParts,
   found: Survey,
   { kind, via }: TakeOver,
-  { isTemporary, ...options }: MoveOptions,
+  { isTemporary, abortsUploads, ...options }: MoveOptions,
 ) {
   const { bucket } = found;
   if (kind === 'none') return await finishTakeOver(parts, bucket, options);
   if (kind === 'planned')
-    return await moveHere(parts, bucket, { ...options, isTemporary }).catch(explainFailedMove(bucket));
+    return await moveHere(parts, bucket, { ...options, isTemporary, abortsUploads }).catch(explainFailedMove(bucket));
   if (via === undefined) return void (await forceHere(parts, found, options));
   const { roles } = await askAbout({ parts, bucket, site: via }, requestFailover, {}, options);
   await adoptNewerRoles(parts, bucket, roles, options);

@@ -13,7 +13,7 @@ import { lifecycleOrigin } from '../events.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../find-version.ts';
 import { removeUpload } from '../parts.ts';
 import type { BucketRecord } from '../records/bucket.ts';
-import { requireHome } from '../replicated.ts';
+import { isPassive, requireHome } from '../replicated.ts';
 import { maxInsertedDistance, realIdOf, type Stamps, versionIdOf } from '../stamps.ts';
 import { type Stored, unchanged } from '../stored.ts';
 import { removeParts } from '../uploads.ts';
@@ -51,6 +51,8 @@ export async function expireVersion(kv: Kv, due: Removable, expiry: Expiry): Pro
 
 export async function expireUpload(kv: Kv, { upload, basis = [] }: Abortable, expiry: Expiry): Promise<ExpiryOutcome> {
   const { bucket, stamps, signal } = expiry;
+  // Only the home decides when the copy of one of its uploads ends.
+  if (isPassive(bucket.record) && upload.record.isLogged === true) return 'changed';
   const guarded = expecting(kv, [unchanged(bucket), ...basis]);
   const outcome = await outcomeOf(removeUpload(guarded, { bucket, upload, stamps }, { signal }));
   if (outcome === 'expired') await removeParts(kv, upload.record.id, { signal });

@@ -1,9 +1,16 @@
 /** The locks that applications take to exclude each other. They have nothing to do with S3 Object Lock. */
 import { utf8 } from '../../../base/bytes.ts';
 import type { BucketId } from '../../../base/ids.ts';
-import { idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
+import { flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+/** The catalog in which the record was written, and the bucket's roles at that time. See `isInForce`. */
+const validityFields = {
+  catalog: required(1, textField),
+  epoch: required(2, uintField),
+  changeCount: required(3, uintField),
+};
 
 const lockFields = {
   bucketId: required(1, idField<BucketId>()),
@@ -11,13 +18,17 @@ const lockFields = {
   name: required(2, textField),
   token: required(3, uintField),
   ttlMs: required(4, uintField),
-  /** Increases with every renewal, so that the record changes. */
+  /** Increases with every renewal, so that the record changes. The bucket's log gets the record while this is 0. */
   renewals: required(5, uintField),
   acquiredAtMs: required(6, uintField),
   /** The access key against whose limit the lock counts. All anonymous clients have the empty one. */
   accessKey: optional(7, textField),
   /** The id that the client has chosen for itself. */
   holder: optional(8, textField),
+  /** A lock without this field has ended, and only waits for its expiry. */
+  validity: optional(9, recordField(defineRecord('validity of a lock', 1, validityFields))),
+  /** Another site has granted the lock, so it counts against no limit here. */
+  isCopy: optional(10, flagField),
 };
 
 /** A lock has a record only while it is held. */

@@ -3,14 +3,24 @@
  * numbered batches. features/sites/protocol/log/log-writer.ts appends to the logs, and replicas read them.
  * features/sites/protocol/log/invariants.ts asserts the invariants of these records.
  */
-import type { BucketId } from '../../../base/ids.ts';
-import { idField, listField, recordField, uintField } from '../codec/fields.ts';
+import type { BucketId, UploadId } from '../../../base/ids.ts';
+import { bytesField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { appLockCodec } from './app-lock.ts';
 import { bucketCodec } from './bucket.ts';
 import { cursorKey } from './cursor.ts';
 import { logPositionField } from './log-position.ts';
+import { partCodec } from './part.ts';
+import { uploadCodec } from './upload.ts';
 import { versionCodec, versionNameCodec } from './version.ts';
+
+const endedUploadFields = {
+  id: required(1, idField<UploadId>()),
+  key: required(2, textField),
+  /** The digest of the completion, as in the record of a finished upload. An abort has none. */
+  request: optional(3, bytesField),
+};
 
 const changeFields = {
   /** A version was added, or its tags or its ACL have changed. */
@@ -18,9 +28,19 @@ const changeFields = {
   removed: optional(2, recordField(versionNameCodec)),
   /** The bucket's record has changed. */
   settings: optional(3, recordField(bucketCodec)),
+  /** An upload has begun. features/sites/link/apply-uploads.ts explains this field and the next two. */
+  upload: optional(4, recordField(uploadCodec)),
+  part: optional(5, recordField(partCodec)),
+  endedUpload: optional(6, recordField(defineRecord('ended upload', 1, endedUploadFields))),
+  /** A lock was granted, was first renewed under new roles, or has lost its validity. */
+  lock: optional(7, recordField(appLockCodec)),
+  /** The name of a lock that was released or has expired. */
+  endedLock: optional(8, textField),
 };
 
-/** One change of a bucket. Exactly one of its fields is set. */
+/**
+ * One change of a bucket. Exactly one of its fields is set, except that a completion has `version` and `endedUpload`.
+ */
 export type BucketChange = RecordOf<typeof changeFields>;
 export const bucketChangeCodec = defineRecord('bucket change', 1, changeFields);
 

@@ -31,6 +31,8 @@ const fields = {
   isEarly: optional(13, flagField),
   /** The early part belongs to a version that its source has committed. */
   isOfVersion: optional(14, flagField),
+  /** The same as in the upload. */
+  isLogged: optional(15, flagField),
   /** The CRC64NVME from which the default checksum of the object is computed. Clients do not see it. */
   crc64: optional(20, bytesField),
 };

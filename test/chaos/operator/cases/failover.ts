@@ -57,8 +57,9 @@ export const failover: Topic = {
         await checkHandover(desk, lock);
       }),
       'by force, while a lock is held': onlyInDrills(async (desk) => {
-        const { home, bucket } = await withGuestHome(desk, '--standby REPLICA');
+        const { home, bucket } = await withGuestHome(desk);
         const lock = await holdLock(home, bucket, 20);
+        await untilInSync(home, bucket);
         await home.stop();
         await desk.change(`failover ${bucket} --force`);
         await checkHandover(desk, lock);

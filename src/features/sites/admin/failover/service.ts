@@ -10,7 +10,12 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { Semaphore } from '../../../../base/async/semaphore.ts';
 import { CopysetError } from '../../../../base/errors.ts';
-import type { FailoverReport, FailoverService, FailoverStep } from '../../../../clients/admin/failover-service.ts';
+import {
+  type FailoverReport,
+  type FailoverService,
+  type FailoverStep,
+  needsForce,
+} from '../../../../clients/admin/failover-service.ts';
 import { listBuckets } from '../../../../store/catalog/buckets.ts';
 import { isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
 import { planFailback, planFailover, type Situation } from './plan.ts';
@@ -45,7 +50,9 @@ export function failoverService(parts: FailoverParts): FailoverService {
       const isPossible = ({ what, name, kind }: FailoverStep) =>
         what !== 'bucket' || kind === 'forced' || !clashes.some((clash) => clash.name === name);
       const steps = await mapBounded(drafted.filter(isPossible), maxParallel, async (step) =>
-        step.kind === 'forced' ? await preview(parts, step, situation, options) : step,
+        step.kind === 'forced'
+          ? await preview(parts, step, situation, options)
+          : await previewReturn(parts, step, options),
       );
       yield* carryOut(parts, [...steps, ...clashes, ...unconfirmedHomes(situation)], mode, options);
     },
@@ -134,6 +141,13 @@ async function preview(parts: FailoverParts, step: FailoverStep, { answering }: 
   return first;
 }
 
+/** Previews the planned return of a bucket. That may be possible only after earlier steps, so a failure is ignored. */
+async function previewReturn(parts: FailoverParts, step: FailoverStep, options: CallOptions): Promise<FailoverStep> {
+  if (step.what !== 'bucket' || step.kind !== 'planned') return step;
+  const previewed = await perform(parts, { step, action: 'preview' }, options);
+  return previewed.takeOver?.kind === 'planned' ? previewed : step;
+}
+
 type Mode = { readonly force?: boolean; readonly dryRun?: boolean; readonly stay?: boolean };
 
 /** Reports the plan, and then each step that has ended. */
@@ -144,14 +158,14 @@ async function* carryOut(
   options: CallOptions,
 ): AsyncGenerator<FailoverReport> {
   const open = steps.filter(({ result }) => result === 'previewed');
-  const isRefused = !force && !dryRun && open.some(({ kind }) => kind === 'forced');
+  const isRefused = !force && !dryRun && open.some(needsForce);
   const refuse = (step: FailoverStep): FailoverStep => (open.includes(step) ? { ...step, result: 'refused' } : step);
   yield { isPlan: true, steps: isRefused ? steps.map(refuse) : steps };
   if (dryRun || isRefused) return;
   const slots = new Semaphore('steps of a failover', maxParallel, Number.POSITIVE_INFINITY);
   const run = (step: FailoverStep) => {
     const action = stay && step.kind === 'none' ? 'stay' : 'run';
-    return slots.use(1, () => perform(parts, { step, action }, options), options);
+    return slots.use(1, () => perform(parts, { step, action, force }, options), options);
   };
   for (const stage of stages) {
     const running = open.filter(stage).map(run);

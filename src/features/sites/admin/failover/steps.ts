@@ -32,7 +32,12 @@ export type FailoverParts = {
 };
 
 /** With `stay`, the step's bucket, target, edge or group's home stays where it is, and forgets its former site. */
-export type Task = { readonly step: FailoverStep; readonly action: 'preview' | 'run' | 'stay' };
+export type Task = {
+  readonly step: FailoverStep;
+  readonly action: 'preview' | 'run' | 'stay';
+  /** The operator has given `--force`, so a planned move may abort open uploads. */
+  readonly force?: boolean;
+};
 
 /** The messages are JSON, because the steps are also the result of the admin API. */
 export const runTask = question('failover-step', { task: required(1, textField) }, { step: required(1, textField) });
@@ -61,9 +66,10 @@ export function serveSteps(parts: FailoverParts): PeerMethod {
   }));
 }
 
-async function performHere(parts: FailoverParts, { step, action }: Task, options: CallOptions): Promise<FailoverStep> {
+async function performHere(parts: FailoverParts, task: Task, options: CallOptions): Promise<FailoverStep> {
+  const { step, action } = task;
   if (action === 'preview') return await preview(parts, step, options);
-  const details = await (action === 'run' ? run(parts, step, options) : stay(parts, step, options));
+  const details = await (action === 'run' ? run(parts, task, options) : stay(parts, step, options));
   return { ...step, ...details, result: 'done' };
 }
 
@@ -79,13 +85,14 @@ async function preview(parts: FailoverParts, step: FailoverStep, options: CallOp
 }
 
 /** Carries out a step. It uses force only if the plan has shown it as forced, even if a site has gone down since. */
-async function run(parts: FailoverParts, step: FailoverStep, options: CallOptions): Promise<Partial<FailoverStep>> {
+async function run(parts: FailoverParts, task: Task, options: CallOptions): Promise<Partial<FailoverStep>> {
+  const { step, force: abortsUploads } = task;
   const { what, name } = step;
   const force = step.kind === 'forced';
   switch (what) {
     case 'bucket': {
       await waitForCopy(parts, name, ({ sites }) => sites?.dropped === undefined, options);
-      const takeOver = await parts.replication.takeOver(name, { ...options, force, isTemporary: true });
+      const takeOver = await parts.replication.takeOver(name, { ...options, force, abortsUploads, isTemporary: true });
       return { kind: takeOver.kind, takeOver };
     }
     case 'standby':

@@ -16,16 +16,13 @@
 import { assert, present } from '../../../../base/assert.ts';
 import { type CallOptions, raceAbort } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
-import { compareBytes, equalBytes, hex } from '../../../../base/bytes.ts';
+import { equalBytes } from '../../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { type BucketId, newId } from '../../../../base/ids.ts';
 import type { Log } from '../../../../base/observe/log.ts';
 import type { Random } from '../../../../base/random.ts';
 import { KiB } from '../../../../base/units.ts';
-import { keyPrefixes } from '../../../../store/catalog/codec/keys.ts';
-import { bucketCodec } from '../../../../store/catalog/records/bucket.ts';
 import {
-  type BucketChange,
   type LogCursor,
   type LogHead,
   logBatchCodec,
@@ -36,11 +33,10 @@ import {
   logHeadKey,
 } from '../../../../store/catalog/records/bucket-log.ts';
 import type { LogPosition } from '../../../../store/catalog/records/log-position.ts';
-import { tombstoneCodec } from '../../../../store/catalog/records/tombstone.ts';
-import { versionCodec } from '../../../../store/catalog/records/version.ts';
 import { absent, asRead, maxAttempts, readRecord, type Stored, unchanged } from '../../../../store/catalog/stored.ts';
-import type { Change, Commit, Kv, Put, Revision } from '../../../../store/kv/kv.ts';
+import type { Commit, Kv, Put, Revision } from '../../../../store/kv/kv.ts';
 import { assertCursorAdvances, encodeHead } from './invariants.ts';
+import { type LoggedPut, loggedPuts, toBucketChange } from './logged-puts.ts';
 import { grownBetween, withAppends } from './recent-appends.ts';
 
 /** The logs contain everything that was committed before `atMs`, and everything up to `revision`. */
@@ -295,47 +291,6 @@ export class LogWriter {
   }
 }
 
-/** A record that a commit wrote, and that belongs in the log of `bucket` if the bucket has one. */
-type LoggedPut = Put & {
-  readonly bucket: BucketId;
-  readonly revision: Revision;
-  /** The position of this put among those of its revision. */
-  readonly index: number;
-};
-
-const versionPrefix = keyPrefixes.object.charCodeAt(0);
-const tombstonePrefix = keyPrefixes.tombstone.charCodeAt(0);
-const bucketPrefix = keyPrefixes.bucket.charCodeAt(0);
-
-/**
- * Returns the versions, tombstones and bucket records that a revision wrote, always in the same order. The deletes of
- * the catalog are ignored, because every removal that matters has a tombstone.
- */
-function loggedPuts({ revision, puts }: Change): LoggedPut[] {
-  return puts
-    .filter(({ key }) => key[0] === versionPrefix || key[0] === tombstonePrefix || key[0] === bucketPrefix)
-    .sort(inLogOrder)
-    .map(({ key, value }, index) => {
-      const bucket = key[0] === bucketPrefix ? bucketCodec.decode(value).id : (hex(key.subarray(1, 9)) as BucketId);
-      return { key, value, bucket, revision, index };
-    });
-}
-
-/**
- * Sorts by object, newest version first. The tombstone of an overwritten version therefore follows the version that
- * replaces it, so the object never disappears from a replica in between.
- */
-function inLogOrder(left: Put, right: Put): number {
-  return compareBytes(left.key.subarray(1), right.key.subarray(1)) || (right.key[0] ?? 0) - (left.key[0] ?? 0);
-}
-
-function toBucketChange({ key, value }: Put): BucketChange {
-  if (key[0] === versionPrefix) return { version: versionCodec.decode(value) };
-  if (key[0] === bucketPrefix) return { settings: bucketCodec.decode(value) };
-  const { key: objectKey, stamp, site } = tombstoneCodec.decode(value);
-  return { removed: { key: objectKey, stamp, site } };
-}
-
 type Append = {
   readonly cursor: LogCursor;
   readonly puts: readonly LoggedPut[];
@@ -351,7 +306,7 @@ function wholeBucketsThatFit(puts: readonly LoggedPut[]): LoggedPut[] {
   const taken: LoggedPut[][] = [];
   let room = maxBytesPerCommit;
   for (const own of Map.groupBy(puts, ({ bucket }) => bucket).values()) {
-    const bytes = own.reduce((sum, { value }) => sum + value.byteLength, 0);
+    const bytes = own.reduce((sum, { bytes }) => sum + bytes, 0);
     if (bytes > room) continue;
     room -= bytes;
     if (taken.push(own) === maxBucketsPerCommit) break;
@@ -363,9 +318,9 @@ function wholeBucketsThatFit(puts: readonly LoggedPut[]): LoggedPut[] {
 function countThatFit(puts: readonly LoggedPut[]): number {
   const buckets = new Set<BucketId>();
   let bytes = 0;
-  const beyond = puts.findIndex(({ bucket, value }) => {
-    bytes += value.byteLength;
-    return buckets.add(bucket).size > maxBucketsPerCommit || bytes > maxBytesPerCommit;
+  const beyond = puts.findIndex((put) => {
+    bytes += put.bytes;
+    return buckets.add(put.bucket).size > maxBucketsPerCommit || bytes > maxBytesPerCommit;
   });
   return beyond < 0 ? puts.length : Math.max(1, beyond);
 }
@@ -384,7 +339,7 @@ function planBatch(bucket: BucketId, head: LogHead, puts: readonly LoggedPut[], 
     changes: head.end.changes + changes.length,
     removals: head.end.removals + changes.filter(({ removed }) => removed !== undefined).length,
     bytes: changes.reduce((sum, { version }) => sum + (version?.bytes ?? 0), head.end.bytes),
-    recordBytes: puts.reduce((sum, { value }) => sum + value.byteLength, head.end.recordBytes + bytesPerBatch),
+    recordBytes: puts.reduce((sum, { bytes }) => sum + bytes, head.end.recordBytes + bytesPerBatch),
   };
   const sinceRevision = (puts[0]?.revision ?? 1) - 1;
   const afterRevision = isAhead ? present(puts.at(-1), 'the last change').revision : head.afterRevision;

@@ -1,7 +1,8 @@
 /** Wraps the object store, so that the data of a write crosses the link first. data-sender.ts explains why. */
 
 import type { Wrapper } from '../../../../base/wrapper.ts';
-import type { ObjectPath, ObjectStore, PartInfo, UploadPath, WriteOptions } from '../../../../store/object/store.ts';
+import type { WithStandby } from '../../../../store/object/standby-transfer.ts';
+import type { ObjectPath, ObjectStore, PartInfo, UploadPath } from '../../../../store/object/store.ts';
 import type { GuardParts } from '../guard.ts';
 import type { Announcer } from './announcer.ts';
 import { WriteTransfer } from './write-transfer.ts';
@@ -11,7 +12,7 @@ export function sendDataFirst(
   store: ObjectStore,
 ): Wrapper<ObjectStore> {
   const { sender, announcer, exchange } = parts;
-  const write = async <O extends WriteOptions, T>(path: ObjectPath, options: O, work: (options: O) => Promise<T>) => {
+  const write = async <O extends WithStandby, T>(path: ObjectPath, options: O, work: (options: O) => Promise<T>) => {
     if (exchange.isAlone) return await work(options);
     using toStandby = new WriteTransfer(parts, sender, path);
     return await work({ ...options, toStandby });
@@ -24,11 +25,12 @@ export function sendDataFirst(
     put: (bucket, key, object, options = {}) =>
       write({ bucket, key }, options, (all) => store.put(bucket, key, object, all)),
     copy: (from, to, options = {}) => write(to, options, (all) => store.copy(from, to, all)),
-    putPart: async (upload, number, body, options) => {
-      const part = await store.putPart(upload, number, body, options);
-      return options?.isScratch === true ? part : announce(upload, part);
+    putPart: async (upload, number, body, options = {}) => {
+      if (options.isScratch === true) return await store.putPart(upload, number, body, options);
+      return announce(upload, await write(upload, options, (all) => store.putPart(upload, number, body, all)));
     },
-    copyPart: async (from, to, options) => announce(to, await store.copyPart(from, to, options)),
+    copyPart: async (from, to, options = {}) =>
+      announce(to, await write(to, options, (all) => store.copyPart(from, to, all))),
     completeUpload: (upload, completion, options = {}) =>
       write(upload, options, (all) => store.completeUpload(upload, completion, all)),
     // These writes store no blocks.

@@ -3,7 +3,6 @@
  * them. A version whose data still had to cross the link would therefore stop its bucket. So the data goes first:
  *
  * 1. While the data arrives, the home has the standby fetch it, and keep it as early parts (catalog/early-parts.ts).
- *    Parts of multipart uploads are announced, as to every replica (announcer.ts).
  *    The body of a PUT is read only as fast as the link carries it (write-transfer.ts).
  * 2. Before the commit, the home names the whole content. The standby fetches what it still lacks, and records one
  *    early part for all of it.
@@ -11,6 +10,7 @@
  * 4. The home waits for the standby's confirmation, as for every write (guard.ts).
  *
  * Only step 4 is needed for safety. If an early part is missing, the link fetches the blocks as for any other replica.
+ * A part of a multipart upload takes the same steps (link/apply-uploads.ts).
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { TeamSemaphore } from '../../../../base/async/team-semaphore.ts';

@@ -5,6 +5,7 @@
 import { type CallOptions, LinkedAbort, raceAbort } from '../../../../base/async/abort.ts';
 import { MiB } from '../../../../base/units.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
+import { hasNoBlocks } from '../../../../store/catalog/early-parts.ts';
 import type { PendingBlock, SizedContent, StandbyTransfer } from '../../../../store/object/standby-transfer.ts';
 import type { ObjectPath } from '../../../../store/object/store.ts';
 import { partNumbers } from '../../blocks/intake.ts';
@@ -56,7 +57,11 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
   }
 
   async finish(content: SizedContent, options: CallOptions): Promise<void> {
-    if (content.bytes <= this.#parts.limits.maxBytesAfterCommit) return;
+    if (content.bytes > this.#parts.limits.maxBytesAfterCommit) await this.finishPart(content, options);
+  }
+
+  async finishPart(content: SizedContent, options: CallOptions): Promise<void> {
+    if (hasNoBlocks(content)) return;
     await this.#waiting(async () => {
       await this.#drainTo(0, options);
       // Writes of the same content need different numbers, because the link uses up one early part for each version.

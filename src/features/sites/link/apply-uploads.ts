@@ -1,0 +1,120 @@
+/**
+ * Plans the changes of open uploads. The standby copies them, so that their clients can go on after a failover.
+ *
+ * Invariant: an upload that a follower has is exactly the home's upload at the link's position, with all its parts.
+ * Whenever the site cannot keep that up, it drops the upload, which costs what a failover costs without a standby:
+ *
+ * - Only the standby begins copies. Any other follower still ends the uploads that it has from an earlier role.
+ * - The link fetches no data for a part, because all writes would wait for that. The home sends the data first, and the
+ *   link turns that early part into a real one. If the early part is missing, the upload is dropped.
+ * - Uploads have no tombstones, so a scan drops them all, and so do some new roles (roles/drop-copies.ts).
+ */
+import type { UploadId } from '../../../base/ids.ts';
+import { partCharge, uploadCharge } from '../../../store/catalog/charges.ts';
+import { findEarlyPart, hasNoBlocks } from '../../../store/catalog/early-parts.ts';
+import { reopenPut } from '../../../store/catalog/parts.ts';
+import { classOf } from '../../../store/catalog/records/bucket.ts';
+import type { BucketChange } from '../../../store/catalog/records/bucket-log.ts';
+import { type PartRecord, partCodec, partKey } from '../../../store/catalog/records/part.ts';
+import { type UploadRecord, uploadCodec, uploadKey } from '../../../store/catalog/records/upload.ts';
+import { isStandby } from '../../../store/catalog/replicated.ts';
+import { asRead, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
+import { chargeWithParts, finishedUploadPut } from '../../../store/catalog/uploads.ts';
+import { recordKeyUse } from '../../../store/catalog/used-keys.ts';
+import type { Expectation, Put } from '../../../store/kv/kv.ts';
+import type { LinkRun } from './link-run.ts';
+
+export type UploadPlan = {
+  readonly expect: Expectation[];
+  readonly put: Put[];
+  readonly delete: Uint8Array[];
+  /** How much more the uploads and their parts count against the quota. It is negative if they count less. */
+  addedBytes: number;
+  /** The uploads that the commit ends. Their parts are left to be deleted afterwards. */
+  readonly ended: Pick<UploadRecord, 'id' | 'key'>[];
+};
+
+/** The changes of one upload in one commit. */
+type History = { readonly id: UploadId; readonly key: string; readonly changes: readonly BucketChange[] };
+
+type Planning = { readonly run: LinkRun; readonly plan: UploadPlan; readonly taken: readonly Uint8Array[] };
+
+/** `taken` has the keys of the early parts that the same commit uses for versions. */
+export async function planUploads(run: LinkRun, changes: readonly BucketChange[], taken: readonly Uint8Array[]) {
+  const plan: UploadPlan = { expect: [], put: [], delete: [], addedBytes: 0, ended: [] };
+  // The uploads of a writer are its own.
+  if (run.merges) return plan;
+  const named = changes.flatMap((change) => {
+    const { upload, part, endedUpload } = change;
+    const name = upload ?? endedUpload ?? (part && { id: part.uploadId, key: part.key });
+    return name === undefined ? [] : { id: name.id, key: name.key, change };
+  });
+  for (const [id, own] of Map.groupBy(named, (each) => each.id)) {
+    const history = { id, key: own[0]?.key ?? '', changes: own.map(({ change }) => change) };
+    await planUpload({ run, plan, taken }, history);
+  }
+  return plan;
+}
+
+async function planUpload(planning: Planning, { id, key, changes }: History): Promise<void> {
+  const { run, plan } = planning;
+  const { kv, clock } = run.parts.context;
+  const catalogKey = uploadKey(run.bucket.id, key, id);
+  const stored = await readRecord(kv, uploadCodec, catalogKey, run.call);
+  const begun = isStandby(run.bucket) ? changes[0]?.upload : undefined;
+  const upload = stored?.record ?? (begun && { ...begun, classId: classOf(run.bucket) });
+  const parts = await takeParts(planning, upload?.classId ?? classOf(run.bucket), changes);
+  if (upload === undefined) return;
+  plan.expect.push(asRead(catalogKey, stored));
+  const { endedUpload, version } = changes.at(-1) ?? {};
+  if (endedUpload?.request !== undefined && version !== undefined)
+    plan.put.push(finishedUploadPut({ upload, request: endedUpload.request, version, wallMs: clock.wallMs() }));
+  if (endedUpload === undefined && parts !== undefined) return await planOpen(planning, { upload, stored, parts });
+  if (stored === undefined) return;
+  if (run.bucket.quotaBytes !== undefined) plan.addedBytes -= await chargeWithParts(kv, upload, run.call);
+  plan.delete.push(catalogKey);
+  plan.ended.push({ id, key });
+}
+
+/**
+ * Uses up the early parts, and returns the last part of each number. Returns undefined if the data of one is missing.
+ */
+async function takeParts({ run, plan, taken }: Planning, classId: number, changes: readonly BucketChange[]) {
+  const parts = new Map<number, PartRecord | undefined>();
+  for (const received of changes.flatMap(({ part }) => part ?? [])) {
+    const part = { ...received, classId };
+    parts.set(part.number, undefined);
+    if (!isStandby(run.bucket)) continue;
+    if (!hasNoBlocks(part)) {
+      const early = await findEarlyPart(run.parts.context.kv, part, [...taken, ...plan.delete], run.call);
+      if (early === undefined) continue;
+      plan.expect.push(unchanged(early));
+      plan.delete.push(early.key);
+    }
+    parts.set(part.number, part);
+  }
+  const all = [...parts.values()];
+  return all.every((part) => part !== undefined) ? all : undefined;
+}
+
+type OpenUpload = {
+  readonly upload: UploadRecord;
+  readonly stored: Stored<UploadRecord> | undefined;
+  readonly parts: readonly PartRecord[];
+};
+
+async function planOpen({ run, plan }: Planning, { upload, stored, parts }: OpenUpload): Promise<void> {
+  const { kv } = run.parts.context;
+  if (stored === undefined) {
+    await recordKeyUse(kv, [upload], run.call);
+    plan.put.push({ key: uploadKey(run.bucket.id, upload.key, upload.id), value: uploadCodec.encode(upload) });
+    plan.addedBytes += uploadCharge(upload);
+  } else plan.put.push(...reopenPut(stored));
+  for (const part of parts) {
+    const key = partKey(upload.id, part.number);
+    // Only the link writes these parts, so the commit need not expect the one that it replaces.
+    const replaced = run.bucket.quotaBytes === undefined ? undefined : await readRecord(kv, partCodec, key, run.call);
+    plan.put.push({ key, value: partCodec.encode(part) });
+    plan.addedBytes += partCharge(part) - (replaced === undefined ? 0 : partCharge(replaced.record));
+  }
+}

@@ -1,0 +1,102 @@
+/** Selects the operations of a commit that belong in the logs of buckets, and turns them into changes. */
+import { compareBytes, equalBytes, hex } from '../../../../base/bytes.ts';
+import { type BucketId, idBytes, type UploadId } from '../../../../base/ids.ts';
+import { keyPrefixes, type RecordKind } from '../../../../store/catalog/codec/keys.ts';
+import { appLockCodec } from '../../../../store/catalog/records/app-lock.ts';
+import { bucketCodec } from '../../../../store/catalog/records/bucket.ts';
+import type { BucketChange } from '../../../../store/catalog/records/bucket-log.ts';
+import { finishedUploadCodec } from '../../../../store/catalog/records/finished-upload.ts';
+import { partCodec } from '../../../../store/catalog/records/part.ts';
+import { tombstoneCodec } from '../../../../store/catalog/records/tombstone.ts';
+import { uploadCodec, uploadKey } from '../../../../store/catalog/records/upload.ts';
+import { versionCodec } from '../../../../store/catalog/records/version.ts';
+import type { Change, Put, Revision } from '../../../../store/kv/kv.ts';
+
+/** A record that a commit wrote or deleted, and that belongs in the log of `bucket` if the bucket has one. */
+export type LoggedPut = {
+  readonly key: Uint8Array;
+  /** A deleted record has no value. */
+  readonly value: Uint8Array | undefined;
+  /** For the version that a completion has made: the upload that has ended in the same commit. */
+  readonly endedUpload: BucketChange['endedUpload'];
+  /** About the size of the change in the log. */
+  readonly bytes: number;
+  readonly bucket: BucketId;
+  readonly revision: Revision;
+  /** The position of this put among those of its revision. */
+  readonly index: number;
+};
+
+type Operation = Pick<LoggedPut, 'key' | 'value'>;
+
+/** Most keys begin with their kind and the id of their bucket. */
+const nameOffset = 1 + idBytes;
+
+function isOfKind(key: Uint8Array, kind: RecordKind): boolean {
+  return key[0] === keyPrefixes[kind].charCodeAt(0);
+}
+
+/**
+ * Returns what a revision has done to versions, tombstones, buckets, uploads and locks, always in the same order. The
+ * deletes of versions are ignored, because every removal that matters has a tombstone.
+ */
+export function loggedPuts({ revision, puts, deletes }: Change): LoggedPut[] {
+  const result = puts.find(({ key }) => isOfKind(key, 'finished'));
+  const finished = result && finishedUploadCodec.decode(result.value);
+  // A completion is a single change, so that no commit of a standby can have the version without the end of the upload.
+  const completed = finished && uploadKey(finished.bucketId, finished.key, finished.uploadId);
+  const completion = finished && { id: finished.uploadId, key: finished.key, request: finished.request };
+  const ends = deletes
+    .filter((key) => isOfKind(key, 'upload') || (isOfKind(key, 'appLock') && key.byteLength > nameOffset))
+    .filter((key) => completed === undefined || !equalBytes(key, completed))
+    .map((key) => ({ key, value: undefined }));
+  return [...puts.filter(isLogged), ...ends].sort(inLogOrder).map(({ key, value }, index) => {
+    const endedUpload = isOfKind(key, 'object') ? completion : undefined;
+    const bytes = (value ?? key).byteLength + (endedUpload === undefined ? 0 : key.byteLength);
+    return { key, value, endedUpload, bytes, bucket: bucketOf({ key, value }), revision, index };
+  });
+}
+
+const partFlags = partCodec.only('isLogged', 'bucketId');
+const uploadFlags = uploadCodec.only('isLogged', 'isCompleting', 'reopened');
+
+/** The record of an upload is logged only when it begins, and that of a lock not with every renewal. */
+function isLogged({ key, value }: Put): boolean {
+  if (isOfKind(key, 'part')) return partFlags.decode(value).isLogged === true;
+  if (isOfKind(key, 'appLock')) return key.byteLength > nameOffset && appLockCodec.decode(value).renewals === 0;
+  if (!isOfKind(key, 'upload')) return isOfKind(key, 'object') || isOfKind(key, 'tombstone') || isOfKind(key, 'bucket');
+  const upload = uploadFlags.decode(value);
+  return upload.isLogged === true && upload.isCompleting !== true && upload.reopened === undefined;
+}
+
+function bucketOf({ key, value }: Operation): BucketId {
+  if (value !== undefined && isOfKind(key, 'bucket')) return bucketCodec.decode(value).id;
+  if (value !== undefined && isOfKind(key, 'part')) return partFlags.decode(value).bucketId;
+  return hex(key.subarray(1, nameOffset)) as BucketId;
+}
+
+/**
+ * Sorts by object, newest version first. The tombstone of an overwritten version therefore follows the version that
+ * replaces it, so the object never disappears from a replica in between.
+ */
+function inLogOrder(left: Operation, right: Operation): number {
+  return compareBytes(left.key.subarray(1), right.key.subarray(1)) || (right.key[0] ?? 0) - (left.key[0] ?? 0);
+}
+
+export function toBucketChange({ key, value, endedUpload }: LoggedPut): BucketChange {
+  if (value === undefined) return toEnd(key);
+  if (isOfKind(key, 'object')) return { version: versionCodec.decode(value), endedUpload };
+  if (isOfKind(key, 'bucket')) return { settings: bucketCodec.decode(value) };
+  if (isOfKind(key, 'upload')) return { upload: uploadCodec.decode(value) };
+  if (isOfKind(key, 'part')) return { part: partCodec.decode(value) };
+  if (isOfKind(key, 'appLock')) return { lock: appLockCodec.decode(value) };
+  const { key: objectKey, stamp, site } = tombstoneCodec.decode(value);
+  return { removed: { key: objectKey, stamp, site } };
+}
+
+/** Reverses `appLockKey` or `uploadKey`. */
+function toEnd(key: Uint8Array): BucketChange {
+  if (isOfKind(key, 'appLock')) return { endedLock: Buffer.from(key.subarray(nameOffset)).toString() };
+  const id = hex(key.subarray(-idBytes)) as UploadId;
+  return { endedUpload: { id, key: Buffer.from(key.subarray(nameOffset, -idBytes - 1)).toString() } };
+}
