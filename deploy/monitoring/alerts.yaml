@@ -925,6 +925,15 @@ groups:
           description: "If its site is down, do what `copyset status` advises. Otherwise let it catch up, or choose another standby."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#replicationstandby_not_ready
 
+      - alert: CopysetReplicationUnprotected
+        expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="replication.unprotected"}) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "A bucket in a protected pair of sites has no standby."
+          description: "Remove the obstacle that the message names, or let the bucket opt out."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#replicationunprotected
+
       - alert: CopysetReplicationDropped
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="replication.dropped"}) > 0
         for: 5m

@@ -86,6 +86,7 @@ export const siteOptions = {
     flag: 'force',
   },
   stay: option(switchValue, false, 'only rejoin; the other sites keep what they have taken over'),
+  stopProtecting: { ...option(switchValue, false, 'end the protection; buckets keep their standby'), flag: 'stop' },
   stop: option(switchValue, false, "end the replication, and make this site's copy an independent bucket"),
   verifiedBucket: { ...optional(anyText('BUCKET'), 'verify only this bucket'), flag: 'bucket' },
   repair: option(switchValue, false, 'fix the differences; what only a replica has moves to BUCKET.unreplicated'),

@@ -1,6 +1,7 @@
 /** The lines of `status` about the replication between sites. */
 
 import { counted } from '../../base/counted.ts';
+import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { GroupStatus } from '../../clients/admin/group-service.ts';
 import {
   type BucketLink,
@@ -19,6 +20,14 @@ const maxBucketsPerPair = 4;
 export function describeSites({ sites }: GroupStatus): string {
   const names = sites.map(({ name, state }) => (state === 'connected' ? name : `${name} (${state.replace('-', ' ')})`));
   return `Sites: ${names.join(', ')}`;
+}
+
+/** Returns a line about the protected pair to which this site belongs, or an empty list. */
+export function describePair({ group, optedOut = [] }: StoreStatus): string[] {
+  const partner = group?.sites.find(({ name }) => name === group.self)?.standby;
+  if (partner === undefined) return [];
+  const exceptions = optedOut.length === 0 ? '' : `, except for ${nameBuckets(optedOut.map((bucket) => ({ bucket })))}`;
+  return [`Sites ${group?.self} and ${partner} protect each other${exceptions}`];
 }
 
 const standbyTexts = { behind: 'NOT READY', arming: 'NOT READY yet', ready: 'ready' } as const;

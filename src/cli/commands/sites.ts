@@ -146,8 +146,26 @@ const limit = defineCommand({
   },
 });
 
+const protect = defineCommand({
+  name: 'site protect',
+  text: "make two sites the standby of each other's buckets, with automatic failover",
+  arguments: [{ name: 'sites...', text: 'names of the two sites, if the group has more', optional: true }],
+  options: ['stopProtecting', 'force', 'dir', 'json'],
+  run: async ({ args: sites, options: { stopProtecting: stop, force, dir } }, { connect, output }) => {
+    const group = await connect(dir).protectSites({ sites, stop, force });
+    const effect = stop
+      ? 'The sites are no longer a protected pair. Their buckets keep the standby that they have.\n'
+      : "Each site becomes the standby of the other's buckets. `copyset status` names those that are not ready yet.\n" +
+        'While one site is away, the other accepts writes alone. S3 clients can delete these buckets once they are ' +
+        'empty.\n';
+    output.value(group, () => `${effect}\n${printGroup(group)}`);
+    return exitCodes.ok;
+  },
+});
+
 function printGroup({ home, sites, invitations, problems }: GroupStatus): string {
   const nowMs = systemClock.wallMs();
+  const standbyColumn = { head: 'PROTECTED BY', cell: ({ standby }: GroupSiteStatus) => standby ?? '' };
   const table = printTable<GroupSiteStatus>(
     [
       { head: 'SITE', cell: ({ name }) => (name === home ? `${name} (home)` : name) },
@@ -158,6 +176,7 @@ function printGroup({ home, sites, invitations, problems }: GroupStatus): string
       },
       { head: 'CLOCK', cell: ({ clockSkewMs }) => (clockSkewMs === undefined ? '' : printSkew(clockSkewMs)) },
       { head: 'LIMIT', cell: ({ limitBytesPerSecond: rate }) => (rate === undefined ? '' : `${printBytes(rate)}/s`) },
+      ...(sites.some(({ standby }) => standby !== undefined) ? [standbyColumn] : []),
       { head: 'ADDRESSES', cell: ({ addresses }) => addresses.join(', ') },
     ],
     sites,
@@ -169,4 +188,14 @@ function printGroup({ home, sites, invitations, problems }: GroupStatus): string
   return table + notes.map((note) => `\n${note}\n`).join('');
 }
 
-export const siteCommands: readonly Command[] = [invite, join, list, remove, leave, takeOver, limit, siteVerify];
+export const siteCommands: readonly Command[] = [
+  invite,
+  join,
+  list,
+  remove,
+  leave,
+  takeOver,
+  protect,
+  limit,
+  siteVerify,
+];

@@ -36,7 +36,7 @@ import { printEarlyWarnings } from './early-warnings.ts';
 import { describeEdges, isAtEdge, showEdge } from './edges.ts';
 import { describeEncryption } from './encryption.ts';
 import { describeLifecycle } from './lifecycle.ts';
-import { describeBuckets, describeLinks, describeSites } from './links.ts';
+import { describeBuckets, describeLinks, describePair, describeSites } from './links.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 import { describeCatalogCopies } from './old-catalog.ts';
@@ -116,7 +116,11 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,
     describeFleets(store.edges ?? [], { showsDetails }),
     ...section('Redundancy', describeClasses(store)),
-    ...section('Replication', [...describeReplication(store, showsDetails), ...describeKept(store.kept)]),
+    ...section('Replication', [
+      ...describePair(store),
+      ...describeReplication(store, showsDetails),
+      ...describeKept(store.kept),
+    ]),
     ...section('Targets', describeTargets(store.targets)),
     ...section('Checkpoint rules', (store.checkpoints ?? []).flatMap(describeCheckpointRules)),
     ...section('Lifecycle rules', describeLifecycle(store.lifecycle ?? [], showsDetails, systemClock.wallMs())),

@@ -182,6 +182,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   /** The buckets with writes that a rejoin has set aside, until an operator empties them. */
   readonly unreplicated?: readonly UnreplicatedWrites[];
   readonly dropped?: readonly DroppedCopy[] | undefined;
+  /** In a protected pair, the buckets of this site that the pair leaves alone. */
+  readonly optedOut?: readonly string[] | undefined;
   readonly kept?: readonly KeptVersions[];
   /** The bytes of blocks that the asked process has received from each other site since it started. */
   readonly receivedBytes?: Readonly<Record<string, number>>;

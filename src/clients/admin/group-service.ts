@@ -22,6 +22,8 @@ export type GroupSiteStatus = {
   readonly clockSkewMs?: number | undefined;
   /** The bandwidth limit that was set at this site. The other site may have set a lower one. */
   readonly limitBytesPerSecond?: number | undefined;
+  /** The other site of its protected pair, which is the standby of its buckets. */
+  readonly standby?: string | undefined;
 };
 
 export type GroupStatus = {
@@ -59,6 +61,13 @@ export type GroupTakeOver = {
   readonly to: string;
   /** The kind is `none` if this site was the home already, and `forced` if the old home did not answer. */
   readonly kind: 'none' | 'planned' | 'forced';
+};
+
+export type PairChange = {
+  /** The names of the two sites. They may be left out if the group has no others. */
+  readonly sites?: readonly string[] | undefined;
+  readonly stop?: boolean | undefined;
+  readonly force?: boolean | undefined;
 };
 
 type Nothing = Readonly<Record<never, never>>;
@@ -100,6 +109,12 @@ export type GroupService = {
     input: { readonly force?: boolean; readonly dryRun?: boolean },
     options?: CallOptions,
   ): Promise<GroupTakeOver>;
+  /**
+   * Makes two sites a protected pair: each becomes the standby of the other's buckets, with automatic failover. The
+   * call resolves when the setting is stored, and the buckets follow afterwards. `stop` ends the setting, and needs
+   * `force`; buckets keep the standby that they have.
+   */
+  protectSites(input: PairChange, options?: CallOptions): Promise<GroupStatus>;
   /** Limits the data that this site sends to and receives from a site. Without a rate, removes the limit. */
   limitSite(
     input: { readonly name: string; readonly bytesPerSecond?: number },

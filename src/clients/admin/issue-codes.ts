@@ -406,6 +406,11 @@ export const issueCodes = {
     'If its site is down, do what `copyset status` advises. Otherwise let it catch up, or choose another standby.',
     { alert: 'critical', after: '2m', see: 'failover.md#a-synchronous-standby' },
   ),
+  'replication.unprotected': problem(
+    'A bucket in a protected pair of sites has no standby.',
+    'Remove the obstacle that the message names, or let the bucket opt out.',
+    { alert: 'critical', after: '5m', see: 'failover.md' },
+  ),
   'replication.dropped': problem(
     'A copy is read-only, because the other sites of its bucket go on without it.',
     'Add the site to the bucket again, or run `copyset bucket replicate --stop` in it.',

@@ -402,6 +402,11 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   removeSite: { ...change, summary: 'Remove a site from the group', input: { name: text, force: flag } },
   takeOverGroup: { ...change, summary: 'Make this site the home of its group', input: { force: flag, dryRun: flag } },
   leaveGroup: { ...change, summary: 'Leave the group', input: { force: flag } },
+  protectSites: {
+    ...change,
+    summary: "Make two sites the standby of each other's buckets",
+    input: { sites: v.optional(v.array(text)), stop: flag, force: flag },
+  },
   limitSite: { ...change, summary: 'Limit the bandwidth to a site', input: { name: text, bytesPerSecond: whole(0) } },
 
   addEdge: { ...change, summary: 'Let an edge read buckets', input: edgeGrant, needsAdministrator: true },

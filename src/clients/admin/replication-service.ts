@@ -56,6 +56,7 @@ export type ReplicationService = UndoService &
     /**
      * Makes this site's copy an independent bucket that accepts writes. At the home, the other sites keep read-only
      * copies. No object is deleted. The call needs `force`, unless the copy is complete and dropped.
+     * The bucket opts out of the protection of a pair, also if it was not replicated.
      * Returns the replication as it was before the call; a copy that was dropped has no links.
      */
     stopReplicating(

@@ -27,6 +27,8 @@ export type GroupView = {
   readonly sites: readonly Peer[];
   /** The names of the sites that were removed with `--force`. Only such a removal takes the standby from a bucket. */
   readonly forcedOut?: readonly string[];
+  /** The other site of the protected pair to which this site belongs. */
+  readonly partner?: string | undefined;
 };
 
 export function isMember({ sites }: GroupView, site: string): boolean {

@@ -22,6 +22,7 @@ import type { Log } from '../../base/observe/log.ts';
 import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../../clients/admin/replication-status.ts';
 import type { KeptVersions, UndoService } from '../../clients/admin/undo-service.ts';
 import type { Verification } from '../../clients/admin/verification.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { SiteRoles } from '../../store/catalog/records/bucket-sites.ts';
 import type { Cluster } from '../../store/cluster/cluster.ts';
 import type { Kv } from '../../store/kv/kv.ts';
@@ -93,6 +94,10 @@ export type VerifyRequest = {
   readonly repair?: boolean | undefined;
 };
 
+export const needsArbiter =
+  'Automatic failover needs an arbiter in a third place, because two sites cannot tell a failure from a cut link. ' +
+  'Start the home and the standby with --arbiter and the URL of an etcd or PostgreSQL';
+
 export type ForcedOptions = CallOptions & { readonly force?: boolean | undefined };
 
 export type TakeOverOptions = ForcedOptions & {
@@ -117,6 +122,8 @@ export type RoleChange = {
   readonly suspendsStandby?: boolean | undefined;
   /** The bucket stays in this site, instead of waiting for `copyset failback`. */
   readonly forgetsFormer?: boolean | undefined;
+  /** Whether a protected pair leaves the bucket alone. */
+  readonly hasOptedOut?: boolean | undefined;
 };
 
 /** If this site and `site` are both writers of the bucket, `site` takes the place of the home. */
@@ -168,7 +175,8 @@ export type Replication = {
   takeOver(bucket: string, options?: TakeOverOptions): Promise<TakeOver>;
   /**
    * Makes this site's copy an independent bucket that accepts writes. No object is deleted. If this site is the home,
-   * the other sites keep read-only copies. The call needs `force`, unless the copy is complete and dropped.
+   * the other sites keep read-only copies. The call needs `force`, unless the copy is complete and dropped. The bucket
+   * opts out of the protection of a pair, also if it was not replicated.
    */
   stopReplicating(bucket: string, options?: ForcedOptions): Promise<void>;
   /**
@@ -208,6 +216,8 @@ export type Replication = {
    * `site.unreachable`; a write may then have taken effect.
    */
   guard(store: ObjectStore): ObjectStore;
+  /** Says in a sentence why a bucket that needs the partner as its standby cannot get it. It changes nothing. */
+  whyUnprotected(bucket: BucketRecord, options?: CallOptions): Promise<string | undefined>;
   /** Reads only this site's catalog, so it works while peers are down. */
   status(options?: CallOptions): Promise<readonly BucketReplicationStatus[]>;
   readonly undo: UndoService;

@@ -26,6 +26,7 @@ import { describeChange } from './admin/audited-calls.ts';
 import { ConflictCounter, conflictService } from './admin/conflicts.ts';
 import { failoverService } from './admin/failover/service.ts';
 import { serveSteps } from './admin/failover/steps.ts';
+import { watchPartner } from './admin/failover/unattended.ts';
 import { groupHealth, ownHealth } from './admin/group-health.ts';
 import { readStatus } from './admin/link-status.ts';
 import type { Sites } from './admin/parts.ts';
@@ -68,10 +69,12 @@ import { serveEnlisting } from './roles/become-writer.ts';
 import { acceptOffer, setRoles } from './roles/bucket-sites.ts';
 import { CatchUp, serveConfirmations } from './roles/catch-up.ts';
 import { serveCopies } from './roles/copies.ts';
+import { serveDeletions } from './roles/delete-bucket.ts';
 import { servePresence } from './roles/enable-object-lock.ts';
 import { followGroup, lossesWithout } from './roles/follow-group.ts';
 import { serveCopyLookups, servePreviews } from './roles/lost-in-move.ts';
 import { serveMoves } from './roles/move-home.ts';
+import { protectBuckets, whyUnprotected } from './roles/protect.ts';
 import { RoleExchange } from './roles/role-exchange.ts';
 import { stopReplicating } from './roles/stop-replicating.ts';
 import { surveyGroup } from './roles/survey-group.ts';
@@ -253,6 +256,10 @@ export async function startSites<Others extends OtherCallers>(
   const methods = [...replication.methods, ...attachments.methods, serveSteps(failoverParts), forwarded];
   await group.start({ methods, blockMethods: replication.blockMethods }, call);
   attachments.start();
+  const watching = options.runner.group();
+  starting.defer(() => watching.stop());
+  const { arbiter, log } = options;
+  if (arbiter !== undefined) watchPartner({ ...failoverParts, arbiter, random: context.random, log }, watching);
   // A site that has crashed just after its removal must not serve its buckets before a job notices that.
   await replication.followGroup(call).catch(throwIfBug);
   const forward = forwardToHomes({ peers, awaitForwarded: replication.awaitForwarded, flush: replication.flush });
@@ -279,6 +286,7 @@ const defaultLimits: ReplicationLimits = {
 const logPauseMs = 100;
 const linksPauseMs = 1_000;
 const trimPauseMs = 2_000;
+const protectPauseMs = 2_000;
 const verifyPauseMs = { min: 1_000, max: 60_000 };
 /** The job that drops tombstones reads all of them, so it pauses much longer than it works. */
 const tombstonePauseMs = { min: 1_000, usual: 5 * 60_000, max: hourMs, perMsOfWork: 10 };
@@ -327,6 +335,7 @@ export function startReplication(options: ReplicationParts): Replication {
     awaitForwarded: (write, call = {}) => unseenWrites.awaitOrRecord(write, call),
     flush: (name, call = {}) => flush(parts, name, call),
     whyUnwritable: (name, call = {}) => parts.availability.whyUnwritable(name, call),
+    whyUnprotected: (bucket, call = {}) => whyUnprotected(parts, bucket, call),
     guard: (store) => guardStore(parts, sendDataFirst(parts, store)),
     status: async (call = {}) => {
       // The pending changes should include the latest writes. If the catalog refuses commits, the status has older
@@ -386,6 +395,7 @@ function methodsOf(parts: Parts): PeerMethod[] {
     serveLogWatch(parts),
     ...serveData(parts),
     accept,
+    serveDeletions(parts),
     ...roles.map((serve) => serve(parts)),
     ...verificationMethods(parts),
   ];
@@ -429,6 +439,12 @@ function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
     await followGroup(parts, buckets, call);
     if (group === undefined) await deleteLeftovers(context, call);
     state.mayHaveRecords = group !== undefined;
+  });
+  jobs.every('protection of buckets', { ...scanning, pauseMs: protectPauseMs }, async (call) => {
+    const group = parts.exchange.isAlone ? undefined : await parts.readGroup(call);
+    // A site that has just started may have been replaced or restored, which only its partner can tell it.
+    if (group !== undefined && parts.exchange.hasHeardFrom(group.partner ?? ''))
+      await protectBuckets(parts, group, call);
   });
   jobs.every('trimmer of the bucket logs', { ...scanning, pauseMs: trimPauseMs }, async (call) => {
     if (state.mayHaveRecords) await trimmer.round(call);

@@ -7,7 +7,7 @@ import { Steps } from '../../base/async/steps.ts';
 import { successor } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import type { BucketIds } from '../../base/ids.ts';
+import type { BucketId, BucketIds } from '../../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import { planNewBucket, planRemovedBucket } from './bucket-count.ts';
 import {
@@ -113,33 +113,31 @@ const maxRemovedUploads = 20;
 
 /**
  * Removes a bucket that has no objects. As in S3, unfinished uploads do not prevent this; they are aborted. A bucket
- * with a quota stays, because a tenant could otherwise create it again without one.
+ * with a quota stays, because a tenant could otherwise create it again without one. A replicated bucket stays, unless
+ * its roles say that it is being deleted. Only features/sites/roles/delete-bucket.ts may then remove a copy, so it must
+ * name the bucket's id as `deletingId`.
  */
-export async function removeBucket(kv: Kv, name: string, options: CallOptions = {}): Promise<void> {
+export async function removeBucket(
+  kv: Kv,
+  name: string,
+  { deletingId, ...options }: BucketCall & { readonly deletingId?: BucketId } = {},
+): Promise<void> {
   const { id } = await transact(
     kv,
     async () => {
       const bucket = await findBucket(kv, name, options);
-      if (isReplicated(bucket.record))
+      const isAgreed = bucket.record.id === deletingId && bucket.record.sites?.isDeleting === true;
+      if (deletingId !== undefined && !isAgreed)
+        throw new CopysetError('site.not_home', `The deletion of bucket ${name} was cancelled; try again`);
+      if (isReplicated(bucket.record) && !isAgreed)
         throw new CopysetError(
           'not_empty',
           `bucket ${name} is replicated; run \`copyset bucket replicate ${name} --stop\` before you delete it. ` +
             'If its objects were deleted by mistake, `copyset undo` in a replica brings them back',
           { details: { what: 'replicated' } },
         );
-      if (tracksUsage(bucket.record))
-        throw new CopysetError(
-          'request.invalid',
-          `bucket ${name} has a quota; an operator must run \`copyset bucket quota ${name} none\` before it is deleted`,
-          { details: { what: 'bucket_state' } },
-        );
+      await requireRemovable(kv, bucket.record, options);
       const versions = versionsIn(bucket.record.id);
-      const { entries } = await kv.range({ ...versions, limit: 1 }, options);
-      if (entries.length > 0)
-        throw new CopysetError(
-          'not_empty',
-          `bucket ${name} has objects or old versions; \`copyset rm -r --versions s3://${name}\` deletes them`,
-        );
       const count = await planRemovedBucket(kv, bucket.record.id, options);
       const expect = [unchanged(bucket), emptyRange(versions), ...count.expect];
       return { commit: { expect, put: count.put, delete: [bucket.key, ...count.delete] }, value: bucket.record };
@@ -148,6 +146,22 @@ export async function removeBucket(kv: Kv, name: string, options: CallOptions = 
   );
   // The bucket is already gone. Garbage collection removes the uploads that this cleanup leaves.
   await removeUploadsOf(kv, id, { ...options, limit: maxRemovedUploads }).catch(throwIfBug);
+}
+
+/** Rejects if the bucket has a quota or any version. */
+export async function requireRemovable(kv: Kv, bucket: BucketRecord, options: CallOptions): Promise<void> {
+  const { name } = bucket;
+  if (tracksUsage(bucket))
+    throw new CopysetError(
+      'request.invalid',
+      `bucket ${name} has a quota; an operator must run \`copyset bucket quota ${name} none\` before it is deleted`,
+      { details: { what: 'bucket_state' } },
+    );
+  if (!(await isEmpty(kv, bucket, options)))
+    throw new CopysetError(
+      'not_empty',
+      `bucket ${name} has objects or old versions; \`copyset rm -r --versions s3://${name}\` deletes them`,
+    );
 }
 
 export async function isEmpty(kv: Kv, { id }: BucketRecord, options: CallOptions = {}): Promise<boolean> {

@@ -94,9 +94,15 @@ export function requireHome(bucket: BucketRecord): void {
     const problem = `Bucket ${name} is read-only in site ${self}, because its other sites go on without this copy`;
     throw new CopysetError('site.not_home', `${problem}. Use site ${dropped.home}, or see \`copyset status\``);
   }
+  if (home === self && sites.isDeleting === true) throw beingDeleted(name);
   if (home === self && hold === undefined) return;
   const problem = hold === undefined ? `is a replica here; change it in its home site ${home}` : holds[hold];
   throw new CopysetError('site.not_home', `Bucket ${name} ${problem}`, { details: { home } });
+}
+
+/** The bucket does not count as missing yet, because a failover would cancel its deletion. */
+export function beingDeleted(name: string): CopysetError {
+  return new CopysetError('site.not_home', `Bucket ${name} is being deleted, which needs its standby; try again`);
 }
 
 const holds = {

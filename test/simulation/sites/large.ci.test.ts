@@ -1,5 +1,6 @@
 /** Replication with many buckets, busy buckets, and records that outgrow their space in the catalog. */
 import { expect, test, vi } from 'vitest';
+import { present } from '../../../src/base/assert.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { rangeOf } from '../../../src/store/catalog/codec/keys.ts';
@@ -50,6 +51,20 @@ test('a bucket is refused if its home or a replica has the most replicated bucke
     await expect(replicate('c', 'b')).rejects.toThrow('Site b has 1 replicated bucket, which is the limit');
     await sites.replication().replicate(bucket, { sites: ['b', 'c'] });
   }));
+
+test('a protected pair creates a bucket beyond that limit unprotected, and protects it when there is room', () =>
+  tellRoles(
+    { ...two, limits: { maxBuckets: 1 }, roles: { standby: 'b', failsOverAutomatically: true } },
+    async (sites) => {
+      const { viewOf } = sites;
+      sites.viewOf = (site) => ({ ...present(viewOf(site), 'the group'), partner: site.name === 'a' ? 'b' : 'a' });
+      await sites.client('a').createBucket('beyond');
+      const read = async () => (await findBucket(running(sites, 'a').context.kv, 'beyond')).record;
+      expect(await sites.replication().whyUnprotected(await read())).toContain('which is the limit');
+      await sites.client('a').deleteBucket(bucket);
+      await sites.until('the new bucket is protected', async () => (await read()).sites?.standby?.state === 'ready');
+    },
+  ));
 
 test('when all logs together are too large, only the largest is dropped', () =>
   tellRoles({ ...two, limits: { maxLogBytes: 10_000 } }, async (sites) => {

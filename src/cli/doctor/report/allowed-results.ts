@@ -22,7 +22,7 @@ const words = (text: string) => new Set(text.split(' '));
 /** These fields name a part of the store. Each name becomes a number, so that one can see what belongs together. */
 const nameFields = words(
   'id name volume device disks domain node nodes ofNode cannotReach seenBy rack zone member machine site sites ' +
-    'self home formerHome replica writers from to bucket buckets target webhook edge team',
+    'self home standby formerHome replica writers from to bucket buckets target webhook edge team',
 );
 
 /** These fields contain sentences, of which the report shows the fixed beginning. */

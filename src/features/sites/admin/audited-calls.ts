@@ -4,7 +4,7 @@ import { handingOver as handingOverAttachment } from '../group/attachments/excha
 import { greeting, handingOver, joining } from '../group/messages.ts';
 import type { Auditing } from '../group/wire/answer.ts';
 import { decodeMessage, type Question } from '../peers.ts';
-import { enlistWriter, offerBucket, requestFailover, requestHome } from '../protocol/messages.ts';
+import { deleteCopy, enlistWriter, offerBucket, requestFailover, requestHome } from '../protocol/messages.ts';
 import { runTask } from './failover/steps.ts';
 import { restoreAtHome } from './undo/restore-versions.ts';
 import { runVerification } from './verify/messages.ts';
@@ -30,6 +30,7 @@ const changes = new Map([
   row(handingOver, ({ epoch }) => ({ epoch })),
   row(handingOverAttachment, ({ id }) => ({ id })),
   row(offerBucket, ({ onlyChecks, bucket, force }) => !onlyChecks && { bucket: bucket.name, force }),
+  row(deleteCopy, ({ onlyChecks, name }) => !onlyChecks && { bucket: name }),
   row(enlistWriter, ofBucket),
   row(requestFailover, ofBucket),
   row(requestHome, ofBucket),

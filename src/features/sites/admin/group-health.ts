@@ -20,6 +20,7 @@ import type { Kv } from '../../../store/kv/kv.ts';
 import { type ConflictCounter, conflictWarnings } from './conflicts.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
+import { judgePair } from './pair-problems.ts';
 import type { AdminParts } from './parts.ts';
 import { arbiterProblems, describeUnreplicated, judgeRoles } from './role-problems.ts';
 
@@ -52,13 +53,25 @@ export async function groupHealth(
   const links = judgeLinks(replication, { group, outages, nowMs: systemClock.wallMs() });
   const isOfOutage = ({ code, about }: Issue) =>
     code.endsWith('unreachable') && outages.down.includes(about.site ?? '');
+  const pair = await judgePair(parts, group, buckets, options);
   const verified = judgeVerifications(replication);
   const conflicts = group === undefined ? [] : await conflictCounter.current(options);
   return {
-    fields: { group, replication, arbiter, unreplicated, dropped, receivedBytes, kept, conflicts },
+    fields: {
+      group,
+      replication,
+      arbiter,
+      unreplicated,
+      dropped,
+      receivedBytes,
+      kept,
+      conflicts,
+      optedOut: pair.optedOut,
+    },
     issues: [
       ...outages.issues,
       ...roles.issues,
+      ...pair.issues,
       ...(group?.issues ?? []).filter((each) => !isOfOutage(each)),
       // A site that was removed has one next step, which is to leave its group.
       ...(group?.isRemoved === true ? [] : dropped.map(describeDropped)),
@@ -72,6 +85,7 @@ export async function groupHealth(
     degradation:
       roles.degradation ??
       links.degradation ??
+      pair.degradation ??
       verified.degradation ??
       (dropped.length > 0 ? `${nameBuckets(dropped)} can only be read here` : undefined),
   };

@@ -88,6 +88,9 @@ function describeOutage(site: string, facts: OutageFacts): Issue {
     isGroupHome &&
       "It is the group's home, so access keys cannot be changed; `copyset key set ID --disable` still works here.",
     stranded.length > 0 && `It has ${nameAttachments(stranded)}.`,
+    (isGroupHome || canMoveSome) &&
+      member?.standby !== undefined &&
+      `Site ${member.standby} takes over by itself once the arbiter, too, has heard nothing from it for a minute.`,
     undecided.length > 0 && `Conditional writes and locks in ${nameBuckets(undecided)} wait for it.`,
     unreadable.length > 0 && `Reads of ${nameBuckets(unreadable)} wait for it.`,
     unprotected.length > 0 &&

@@ -7,7 +7,8 @@ import type { JobControl } from '../../../base/jobs/jobs.ts';
 import type { ReplicationService } from '../../../clients/admin/replication-service.ts';
 import type { BucketReplicationStatus, RejoinReport } from '../../../clients/admin/replication-status.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
-import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { isReplicated } from '../../../store/catalog/replicated.ts';
 import type { Replication, RoleChange } from '../replication.ts';
 import { withoutContact } from './group-health.ts';
 import type { AdminParts } from './parts.ts';
@@ -24,7 +25,9 @@ export function replicationService(parts: AdminParts): ReplicationService {
     ...parts.sites.failover,
     replicateBucket: async ({ bucket, force, ...given }, options) => {
       const replication = await replicationOf(parts);
-      const change = Object.entries({ ...given, standby: given.standby === '' ? null : given.standby });
+      const isAutomatic = given.standby === '' ? false : given.failsOverAutomatically;
+      const hasOptedOut = isAutomatic === undefined ? undefined : !isAutomatic;
+      const change = Object.entries({ ...given, standby: given.standby === '' ? null : given.standby, hasOptedOut });
       const set: RoleChange = Object.fromEntries(change.filter(([, value]) => value !== undefined));
       await replication.replicate(bucket, set, { ...options, force });
       return statusOf(replication, bucket, options);
@@ -36,10 +39,10 @@ export function replicationService(parts: AdminParts): ReplicationService {
       (await replicationOf(parts)).takeOver(bucket, { ...options, force, abortsUploads }),
     stopReplicating: async ({ bucket, force }, options) => {
       const { replication } = parts.sites;
-      const { sites } = (await findBucket(parts.storage.context.kv, bucket, options)).record;
-      const before = sites?.dropped ? droppedStatus(bucket, sites) : await statusOf(replication, bucket, options);
+      const read = async () => (await findBucket(parts.storage.context.kv, bucket, options)).record;
+      const before = isReplicated(await read()) ? await statusOf(replication, bucket, options) : undefined;
       await replication.stopReplicating(bucket, { ...options, force });
-      return before;
+      return before ?? statusWithoutLinks(await read());
     },
     verifySites: async function* (request, options) {
       yield* (await replicationOf(parts)).verify(request, options);
@@ -57,7 +60,8 @@ export function replicationService(parts: AdminParts): ReplicationService {
   };
 }
 
-function droppedStatus(bucket: string, { self, epoch }: BucketSites): BucketReplicationStatus {
+function statusWithoutLinks({ name: bucket, sites }: BucketRecord): BucketReplicationStatus {
+  const { self = '', epoch = 0 } = sites ?? {};
   return {
     bucket,
     home: self,

@@ -1,7 +1,8 @@
 /** The changes that an operator makes to a group, apart from invitations and joins. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, needsForce } from '../../../base/errors.ts';
 import { KiB } from '../../../base/units.ts';
+import type { PairChange } from '../../../clients/admin/group-service.ts';
 import {
   type GroupRecord,
   greetersCodec,
@@ -10,12 +11,15 @@ import {
   groupChangeRange,
   groupKey,
   groupPositionKey,
+  type SiteEntry,
+  selfOf,
   siteListenerCodec,
   siteListenerRange,
 } from '../../../store/catalog/records/group.ts';
 import { commitEach, type Stored, scanRecords, unchanged } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
-import { findPeer, isHome, membersOf, peersOf, requireHome, withoutSite } from './site-list.ts';
+import { needsArbiter } from '../replication.ts';
+import { findPeer, isHome, membersOf, partnerOf, peersOf, requireHome, withoutSite, withSite } from './site-list.ts';
 
 const minLimit = KiB;
 
@@ -38,6 +42,43 @@ export function withLimit(group: GroupRecord, name: string, bytesPerSecond: numb
       `A limit must be a whole number of at least ${minLimit} bytes per second`,
     );
   return { ...group, limits: [...others, { site: name, bytesPerSecond }] };
+}
+
+/** Makes two sites a protected pair, or ends that. See `GroupService.protectSites`. */
+export function withPair(
+  group: GroupRecord,
+  { sites: names = [], stop, force }: PairChange,
+  { nowMs, hasArbiter }: { readonly nowMs: number; readonly hasArbiter: boolean },
+): GroupRecord {
+  requireHome(group, 'Protecting a pair of sites');
+  const [one, other] = choosePair(group, names);
+  const isPair = partnerOf(group, one)?.id === other.id;
+  if (isPair !== (stop === true)) return group;
+  if (isPair && force !== true)
+    throw needsForce([
+      `New buckets of sites ${one.name} and ${other.name} would get no standby, and the group's home, edges and ` +
+        'targets would no longer fail over by themselves.',
+    ]);
+  for (const site of isPair ? [] : [one, other]) {
+    if (site.id === group.self && !hasArbiter) throw new CopysetError('request.invalid', needsArbiter);
+    const partner = partnerOf(group, site)?.name;
+    if (partner === undefined) continue;
+    const advice = `End that first with \`copyset site protect ${site.name} ${partner} --stop\``;
+    throw new CopysetError('precondition_failed', `Site ${site.name} is paired with site ${partner}. ${advice}`);
+  }
+  // The new setting must win a merge even if the earlier one came from a clock that was ahead.
+  const atMs = Math.max(Math.floor(nowMs), ...[one, other].map(({ pairing }) => (pairing?.atMs ?? 0) + 1));
+  const naming = ({ name }: SiteEntry) => ({ pairing: { partner: isPair ? undefined : name, atMs } });
+  return withSite(withSite(group, one.id, naming(other)), other.id, naming(one));
+}
+
+function choosePair(group: GroupRecord, names: readonly string[]): readonly [SiteEntry, SiteEntry] {
+  const self = selfOf(group);
+  const named = [...new Set(names)].map((name) => (name === self.name ? self : findPeer(group, name)));
+  const [one, other, third] = named.length === 0 ? membersOf(group) : named;
+  if (one !== undefined && other !== undefined && third === undefined) return [one, other];
+  const members = membersOf(group).map(({ name }) => name);
+  throw new CopysetError('request.invalid', `Name the two sites of the pair. The group has: ${members.join(', ')}`);
 }
 
 /**

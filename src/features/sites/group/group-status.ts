@@ -6,7 +6,7 @@ import type { GroupSiteStatus, GroupStatus } from '../../../clients/admin/group-
 import { type Issue, issue, messagesOf } from '../../../clients/admin/issues.ts';
 import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import type { Contact } from './greetings.ts';
-import { homeOf, isHome, membersOf, peersOf, removedError } from './site-list.ts';
+import { homeOf, isHome, membersOf, partnerOf, peersOf, removedError } from './site-list.ts';
 
 /** If clocks differ by more than this, watermarks mislead, and the earlier of two concurrent writes often wins. */
 const maxSkewMs = 5_000;
@@ -26,7 +26,8 @@ export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatu
   const isRemoved = selfOf(group).isRemoved === true;
   const describe = (site: SiteEntry): GroupSiteStatus => {
     const { name, number, addresses } = site;
-    if (site.id === group.self) return { name, number, addresses, state: 'this-site' };
+    const standby = partnerOf(group, site)?.name;
+    if (site.id === group.self) return { name, number, addresses, standby, state: 'this-site' };
     const { lastContactMs, clockSkewMs, failure } = contactWith(site);
     const reachable = lastContactMs === undefined || failure !== undefined ? 'connecting' : 'connected';
     const state = isRemoved || (failure !== undefined && isFailing(site)) ? 'unreachable' : reachable;
@@ -34,7 +35,7 @@ export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatu
     const cause = state === 'unreachable' && failure !== undefined ? describeCause(name, failure) : undefined;
     const isRefusing = (cause !== undefined && failure?.code === 'site.refused') || undefined;
     const contact = { state, lastContactMs, clockSkewMs, failure: cause, isRefusing } as const;
-    return { name, number, addresses, ...contact, limitBytesPerSecond };
+    return { name, number, addresses, standby, ...contact, limitBytesPerSecond };
   };
   const { formerHome } = isHome(group) ? group : contactWith(homeOf(group));
   const issues = [

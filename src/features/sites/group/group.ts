@@ -13,7 +13,7 @@ import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { answering, type BlockMethod, type GroupView, type PeerMethod } from '../peers.ts';
 import { followAccount } from './account.ts';
-import { forgetGroup, refuseToAbandon, withLimit, withoutName } from './changes.ts';
+import { forgetGroup, refuseToAbandon, withLimit, withoutName, withPair } from './changes.ts';
 import { type Departures, refuseLeaving, refuseRemoval, refuseReplacement } from './departures.ts';
 import { readDuplicates } from './duplicates.ts';
 import { finishReplacement } from './finish-replacement.ts';
@@ -29,7 +29,7 @@ import { copying, greeting, handingOver, joining } from './messages.ts';
 import { answerHandOver, noteFormerHome, type TakeOverInput, takeOver } from './move-home.ts';
 import { findCaller, findRoute } from './pair-keys.ts';
 import type { Dependents, GroupParts, OtherCallers } from './parts.ts';
-import { forcedOutOf, homeOf, isHome, membersOf, peersOf, removedError } from './site-list.ts';
+import { forcedOutOf, homeOf, isHome, membersOf, partnerOf, peersOf, removedError } from './site-list.ts';
 import { connectToPeers, type PeerClient } from './wire/connect.ts';
 import { listenForPeers } from './wire/listen.ts';
 
@@ -174,6 +174,7 @@ export class Group {
       self: peerOf(selfOf(group)),
       sites: membersOf(group).map(peerOf),
       forcedOut: forcedOutOf(group),
+      partner: partnerOf(group, selfOf(group))?.name,
     };
   }
 
@@ -235,6 +236,11 @@ export class Group {
     },
     limitSite: ({ name, bytesPerSecond }, options = {}) =>
       this.#change((group) => withLimit(group, name, bytesPerSecond), options),
+    protectSites: (change, options = {}) => {
+      const { clock, arbiter } = this.#records.parts;
+      const facts = { nowMs: clock.wallMs(), hasArbiter: arbiter !== undefined };
+      return this.#change((group) => withPair(group, change, facts), options);
+    },
     leaveGroup: async ({ force }, options = {}) => {
       if (force !== true) await refuseLeaving(this.#departures, options);
       return this.#locked(() => this.#leave(force, options), options);

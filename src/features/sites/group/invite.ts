@@ -188,6 +188,7 @@ function withNewSite(group: GroupRecord, { peer, request, random, nowMs }: Admis
     publicKey,
     admittedBy: group.self,
     formatLevel,
+    pairing: group.sites.find(({ id }) => id === replaces)?.pairing,
   };
   return {
     ...rest,

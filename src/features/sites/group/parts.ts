@@ -11,7 +11,7 @@ import type { AccessKey, Account } from '../../../store/access/credentials.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import type { BlockThreads } from '../../../store/rpc/blocks/block-threads.ts';
 import type { BlockMethod, PeerMethod } from '../peers.ts';
-import type { Replication } from '../replication.ts';
+import type { Replication, ReplicationOptions } from '../replication.ts';
 import type { Auditing, Caller } from './wire/answer.ts';
 
 /** The root key and account id with which this process runs. */
@@ -61,6 +61,7 @@ export type GroupParts = {
   /** Returns all nodes of this site, including this one. The list is empty for a store on one machine. */
   readonly nodes: () => readonly { readonly name: string; readonly isLive: boolean }[];
   readonly isCoordinator: () => boolean;
+  readonly arbiter?: ReplicationOptions['arbiter'];
   /** Why other sites and edges must call another node; undefined if they may call this one. */
   readonly whyUnfit?: (() => string | undefined) | undefined;
   /** Finds where this node listens for other sites, and the address that they call. */

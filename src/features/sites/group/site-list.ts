@@ -33,6 +33,14 @@ export function forcedOutOf({ sites }: GroupRecord): string[] {
   return [...latest.values()].filter(({ isForcedOut }) => isForcedOut === true).map(({ name }) => name);
 }
 
+/** Returns the other member of the protected pair to which the site belongs. */
+export function partnerOf({ sites }: GroupRecord, { name, pairing, isRemoved }: SiteEntry): SiteEntry | undefined {
+  if (isRemoved === true) return undefined;
+  return sites.find(
+    (site) => site.isRemoved !== true && site.name === pairing?.partner && site.pairing?.partner === name,
+  );
+}
+
 /** Throws `not_found` unless another site of the group has this name. */
 export function findPeer(group: GroupRecord, name: string): SiteEntry {
   const found = membersOf(group).find((site) => site.name === name);
@@ -118,5 +126,9 @@ export function mergeSites(
     if (forName.slice(0, at).some((rival) => rival.name === name && !removed.has(rival.id))) removed.add(id);
   const isForcedOut = (id: string) => all.some((site) => site.id === id && site.isForcedOut === true);
   const asRemoved = (site: SiteEntry) => ({ ...site, ...removal(isForcedOut(site.id)) });
-  return sites.map((site) => (removed.has(site.id) ? asRemoved(site) : site));
+  const withLatestPairing = (site: SiteEntry): SiteEntry => {
+    const { pairing } = others.find(({ id }) => id === site.id) ?? site;
+    return pairing !== undefined && pairing.atMs > (site.pairing?.atMs ?? 0) ? { ...site, pairing } : site;
+  };
+  return sites.map(withLatestPairing).map((site) => (removed.has(site.id) ? asRemoved(site) : site));
 }

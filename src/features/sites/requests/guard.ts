@@ -52,6 +52,7 @@ import { enableObjectLock } from '../roles/enable-object-lock.ts';
 import { mayAnswer } from '../roles/link-reports.ts';
 import type { RoleExchange } from '../roles/role-exchange.ts';
 import type { Availability } from './availability.ts';
+import { pairBuckets } from './pair-buckets.ts';
 import type { DataSender } from './standby/data-sender.ts';
 
 export type GuardParts = BlockParts & {
@@ -83,6 +84,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     guardWrite(parts, { bucket, decides: true }, work, { signal });
   const onUpload = <T>(target: UploadChange, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     guardUpload(parts, target, work, { signal });
+  const pair = pairBuckets(parts, store);
   return {
     // Requests begin with this call, so they are guarded even on a node that has not read its new group yet.
     headBucket: async (bucket, options) => {
@@ -131,9 +133,8 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     // The S3 API sends these calls to the site that has the upload. A completion checks every part again.
     listParts: store.listParts,
     listUploads: store.listUploads,
-    // A new bucket is not replicated yet, and the store refuses to delete a replicated one.
-    createBucket: store.createBucket,
-    deleteBucket: store.deleteBucket,
+    createBucket: pair.createBucket,
+    deleteBucket: pair.deleteBucket,
     // As with `headBucket`, a site reads settings and keys from its own copy, even while it is cut off.
     listBuckets: store.listBuckets,
     listCheckpointRules: store.listCheckpointRules,

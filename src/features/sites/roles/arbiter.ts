@@ -27,11 +27,11 @@ import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { type LogPosition, logPositionField } from '../../../store/catalog/records/log-position.ts';
 import { isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
-import { needsArbiter, releasesLostStandby } from '../protocol/core/change-roles.ts';
+import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import { compareRoles, haveSameEpoch, isAwaitedStandby } from '../protocol/core/roles.ts';
 import { judgePosition } from '../protocol/log/read-log.ts';
 import type { SiteParts } from '../protocol/parts.ts';
-import type { ForcedOptions } from '../replication.ts';
+import { type ForcedOptions, needsArbiter } from '../replication.ts';
 
 const fields = {
   /** The next three fields are the rank of the roles under which the record was written. */
@@ -72,18 +72,14 @@ export type Entry = {
   readonly replace: (record: Omit<ArbiterRecord, 'nonce'>) => Promise<boolean>;
 };
 
-export async function readEntry(
-  parts: SiteParts,
-  { id, sites }: ReplicatedBucket,
-  options: CallOptions,
-): Promise<Entry> {
+export async function readEntry(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<Entry> {
   const { arbiter, context } = parts;
   if (arbiter === undefined) throw new CopysetError('precondition_failed', needsArbiter);
   const call = async <T>(work: (call: CallOptions) => Promise<T>) => {
     using limit = deadline(context.clock, maxCallMs, 'a call to the arbiter', options);
     return await work({ signal: limit.signal });
   };
-  const key = utf8(`home/${id}/${sites.lineage}`);
+  const key = keyOf(bucket);
   const value = (await call((each) => arbiter.get(key, each)))?.value;
   const replace: Entry['replace'] = async ({ epoch, epochSite, changeCount, home, standby, applied, isClaim }) => {
     const nonce = newId<string>(context.random);
@@ -260,4 +256,14 @@ export function takenOverBy(bucket: string, site: string): Issue {
       `too, ${offer(`copyset failover ${bucket} --force`)} here takes the bucket back, without the writes that site ` +
       `${site} has accepted.`,
   );
+}
+
+/** Deletes the record of a bucket that no site has any more. A record that stays behind is never read again. */
+export async function forgetAtArbiter({ arbiter, context }: SiteParts, bucket: ReplicatedBucket): Promise<void> {
+  using limit = deadline(context.clock, maxCallMs, 'a call to the arbiter', {});
+  await arbiter?.commit({ delete: [keyOf(bucket)] }, { signal: limit.signal }).catch(throwIfBug);
+}
+
+function keyOf({ id, sites }: ReplicatedBucket): Uint8Array {
+  return utf8(`home/${id}/${sites.lineage}`);
 }

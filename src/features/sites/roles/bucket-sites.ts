@@ -31,7 +31,13 @@ import { catchUpWith } from './catch-up.ts';
 import { requireSites } from './enable-object-lock.ts';
 import { adoptNewerRoles, changeSites, storeSites } from './store-roles.ts';
 
-type Request = { readonly group: GroupView; readonly name: string; readonly change: RoleChange };
+type Request = {
+  readonly group: GroupView;
+  readonly name: string;
+  readonly change: RoleChange;
+  /** Throws if the change no longer suits the bucket. It also gets the record that the commit expects. */
+  readonly check?: (bucket: BucketRecord) => void;
+};
 
 /** See `Replication.replicate`. If it is interrupted, the same call finishes the work. */
 export function setRoles(parts: SiteParts, request: Request, options: ForcedOptions): Promise<void> {
@@ -39,15 +45,17 @@ export function setRoles(parts: SiteParts, request: Request, options: ForcedOpti
   return withCurrentRoles(parts, request.name, attempt, { signal: options.signal });
 }
 
-async function trySetRoles(
+/** Works like `setRoles` for the bucket as it was read. With `isDryRun`, it ends after the other sites' checks. */
+export async function trySetRoles(
   parts: SiteParts,
   record: BucketRecord,
-  { group, change }: Request,
-  { force, ...options }: ForcedOptions,
+  { group, change, check }: Request,
+  { force, isDryRun, ...options }: ForcedOptions & { readonly isDryRun?: boolean },
 ): Promise<void> {
   const { context, peers } = parts;
   const plan = (bucket: BucketRecord) => {
     checkHome(bucket);
+    check?.(bucket);
     const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(context.random) });
     checkRoles(sites, { group, change, hasArbiter: parts.arbiter !== undefined });
     if (sites.writers !== undefined) requireNoRules(bucket);
@@ -86,6 +94,7 @@ async function trySetRoles(
     throw needsForce([...losses, ...risks, ...refusals]);
   }
   await checkOffers();
+  if (isDryRun === true) return;
   if (removesOnlyAtHome(record)) await requireSites(parts, added, options);
   const drained = await collectWrites(parts, record, planned, { ...options, force });
   const transition = async (bucket: BucketRecord) => {

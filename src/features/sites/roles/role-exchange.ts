@@ -151,7 +151,7 @@ async function createReplica(
   options: CallOptions,
 ): Promise<void> {
   const self = (await parts.readGroup(options))?.self;
-  if (self === undefined || !roles.replicas.includes(self.name)) return;
+  if (self === undefined || !roles.replicas.includes(self.name) || roles.isDeleting === true) return;
   const home = { peers: parts.peers, site: roles.home };
   if (existing !== undefined && !(existing.sites && takesBack(roles, existing.sites))) {
     // Without a report, the home would take this site for unreachable.

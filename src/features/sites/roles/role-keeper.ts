@@ -19,6 +19,7 @@ import { ArbiterWatch } from './arbiter-watch.ts';
 import { becomeWriter } from './become-writer.ts';
 import { confirmAt, explainNeed } from './catch-up.ts';
 import { askForCopies } from './copies.ts';
+import { finishDeletion } from './delete-bucket.ts';
 import { mayAnswer } from './link-reports.ts';
 import { untilDoneOrReleased } from './lost-standby.ts';
 import { cancelMove, maxMoveMs } from './move-home.ts';
@@ -104,6 +105,7 @@ async function checkStandby(standby: Partner, sinceMs: number, options: CallOpti
 function hasWork(sites: BucketSites): boolean {
   if (sites.home !== sites.self) return waitsToWrite(sites);
   if (sites.hold !== undefined) return sites.hold !== 'restored';
+  if (sites.isDeleting === true) return true;
   return sites.standby !== undefined && sites.standby.state !== 'ready';
 }
 
@@ -112,6 +114,7 @@ async function advance(parts: SiteParts, known: ReplicatedBucket, options: CallO
   const { home, self, isIncomplete, hold, holdUntilMs = 0 } = bucket.sites;
   if (home !== self) return isIncomplete === true ? undefined : becomeWriter(parts, bucket, options);
   if (hold === 'taking-over') return finishTakeOver(parts, bucket, options);
+  if (hold === undefined && bucket.sites.isDeleting === true) return finishDeletion(parts, bucket, options);
   if (hold === undefined) return armStandby(parts, bucket, options);
   // A move that has passed its deadline was left by a process that crashed. A deadline too far in the future means that
   // the clock was set back, and must not keep the bucket held either.

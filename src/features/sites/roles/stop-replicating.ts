@@ -9,7 +9,7 @@ import { findBucket, isEmpty } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isHome, isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { isMember } from '../peers.ts';
-import { guaranteesLost } from '../protocol/core/change-roles.ts';
+import { changedRoles, guaranteesLost } from '../protocol/core/change-roles.ts';
 import { hasSameSiteRole, independent } from '../protocol/core/roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
@@ -24,7 +24,7 @@ import { adoptNewerRoles, storeSites } from './store-roles.ts';
 export function stopReplicating(parts: SiteParts, name: string, { force, ...options }: ForcedOptions): Promise<void> {
   const attempt = async (found: BucketRecord) => {
     if (found.sites === undefined || (!isReplicated(found) && found.sites.dropped === undefined))
-      throw new CopysetError('precondition_failed', `bucket ${name} is not replicated`);
+      return await optOut(parts, found, options);
     const bucket = { ...found, sites: found.sites };
     const losses = force === true ? [] : await findLosses(parts, bucket, options);
     if (losses.length > 0) throw needsForce(losses);
@@ -35,11 +35,23 @@ export function stopReplicating(parts: SiteParts, name: string, { force, ...opti
       // The home keeps its lineage, so that its replicas accept the new roles and drop their copies.
       const sites = independent(now.sites, (leads(now) && now.sites.lineage) || newId(parts.context.random));
       if (leads(now)) await releaseStandby(parts, now, sites, { ...options, force });
-      return { sites };
+      return { sites: { ...sites, hasOptedOut: true } };
     };
     await storeSites(parts, bucket, plan, options);
   };
   return withCurrentRoles(parts, name, attempt, options);
+}
+
+/** Keeps a protected pair from replicating a bucket that is only in this site. */
+async function optOut(parts: SiteParts, found: BucketRecord, options: CallOptions): Promise<void> {
+  const self = (await parts.readGroup(options))?.self;
+  if (self === undefined) throw new CopysetError('precondition_failed', `bucket ${found.name} is not replicated`);
+  const plan = (now: BucketRecord) => {
+    if (isReplicated(now) || now.sites?.dropped !== undefined) throw rolesChanged(now.name);
+    const sites = changedRoles(now.sites, {}, { self, newId: () => newId(parts.context.random) });
+    return { sites: { ...sites, hasOptedOut: true } };
+  };
+  await storeSites(parts, found, plan, options);
 }
 
 /** Whether this site is a home whose copy can be trusted. */

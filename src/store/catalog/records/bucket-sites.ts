@@ -81,6 +81,10 @@ const roleFields = {
   isDraining: optional(16, flagField),
   /** The home and the standby before a failover. `copyset failback` returns to them. */
   former: optional(17, recordField(defineRecord('former roles', 1, formerFields))),
+  /** An operator has ended the replication, the standby or the automatic failover, so a protected pair adds none. */
+  hasOptedOut: optional(30, flagField),
+  /** The home is deleting the bucket, and accepts no writes. See features/sites/roles/delete-bucket.ts. */
+  isDeleting: optional(31, flagField),
 };
 
 const droppedFields = {

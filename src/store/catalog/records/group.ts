@@ -12,6 +12,13 @@ import { keyStampField } from './access-key.ts';
 
 const id = idField<string>();
 
+const pairingFields = {
+  /** The name of the other site. It is absent after `copyset site protect --stop`. */
+  partner: optional(1, textField),
+  /** When the setting was changed. If two lists of sites are merged, the later setting wins. */
+  atMs: required(2, uintField),
+};
+
 const siteFields = {
   id: required(1, id),
   name: required(2, textField),
@@ -28,6 +35,8 @@ const siteFields = {
   admittedBy: optional(8, id),
   /** The site was removed with `--force`, which also takes it out of the buckets whose standby it was. */
   isForcedOut: optional(9, flagField),
+  /** The setting of `copyset site protect`. Two members are a protected pair if each names the other. */
+  pairing: optional(10, recordField(defineRecord('pairing of a site', 1, pairingFields))),
   /** The highest format level that all nodes of the site support, as the site has last reported it. */
   formatLevel: optional(20, uintField),
 };

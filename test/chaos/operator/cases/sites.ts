@@ -21,7 +21,7 @@ import {
   someFiles,
   without,
 } from '../fixtures.ts';
-import { cutOff, damageCopy, installGuest, startGuest } from '../guests.ts';
+import { cutOff, damageCopy, installGuest, newEtcd, startGuest } from '../guests.ts';
 import {
   checkPair,
   checkReadOnly,
@@ -147,6 +147,30 @@ export const sites: Topic = {
     },
     'site rm': departure((groupHome, guest) => [groupHome, `site rm ${guest.node.site}`]),
     'site leave': departure((_, guest) => [guest, 'site leave']),
+    'site protect': {
+      'two guests, and the end': onlyInDrills(async (desk) => {
+        const options = { arbiter: (await newEtcd(desk)).url };
+        const [home, replica] = [await startGuest(desk, { options }), await startGuest(desk, { options })];
+        const line = `site invite ${replica.node.site} --as ${home.node.site}`;
+        await replica.run(`site join ${(await home.value<{ invitation: string }>(line)).invitation}`);
+        const fixture = await newFixture(home);
+        await replica.refused('site protect', /home/);
+        await home.change('site protect');
+        const isReady = async () => (await rolesOf(replica, fixture.bucket))?.standby?.state === 'ready';
+        await home.until('the standby', isReady);
+        await checkPair({ ...fixture, home, replica });
+        const later = uniqueName();
+        await replica.request('PUT', later);
+        checkEqual((await rolesOf(replica, later))?.standby?.site, home.node.site, 'the standby of a new bucket');
+        await home.request('DELETE', later);
+        checkEqual((await replica.send('HEAD', later)).status, 404, 'the status of a deleted bucket');
+        await home.refused('site protect --stop', /--force/);
+        await home.change('site protect --stop --force');
+        await home.request('PUT', later);
+        check((await rolesOf(home, later)) === undefined, 'a new bucket stays in its site');
+        check(await isReady(), 'an older bucket keeps its standby');
+      }),
+    },
     'site take-over': {
       'there and back': dangerous(async (desk) => {
         const first = await desk.atGroupHome();

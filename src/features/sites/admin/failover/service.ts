@@ -59,6 +59,22 @@ export function failoverService(parts: FailoverParts): FailoverService {
   };
 }
 
+/**
+ * Forces those steps of a failover that move no bucket, unless the site answers after all. An edge or a target stays
+ * while one of its buckets has not failed over, because this site's copy may lack acknowledged writes.
+ */
+export async function* failOverUnattended(parts: FailoverParts, from: string, options: CallOptions) {
+  const found = await readSituation(parts, options);
+  if (found.answering.has(from)) return;
+  const hasStayed = (bucket: string) =>
+    found.buckets.some(({ name, roles }) => name === bucket && roles.home === from && roles.writers === undefined);
+  const attachments = found.attachments.filter(({ buckets }) => !buckets.some(hasStayed));
+  const situation = { ...found, attachments, buckets: [], interrupted: [] };
+  const drafted = planFailover(situation, from);
+  const steps = await mapBounded(drafted, maxParallel, (step) => preview(parts, step, situation, options));
+  yield* carryOut(parts, steps, { force: true }, options);
+}
+
 /** A site that reaches no other one does not know of its failover, so an empty plan would be a false all-clear. */
 function requireAllSites({ group, answering }: Situation): void {
   const silent = group.sites.map(({ name }) => name).filter((name) => !answering.has(name));

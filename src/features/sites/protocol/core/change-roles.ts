@@ -5,7 +5,7 @@ import type { BucketSites, SiteRoles } from '../../../../store/catalog/records/b
 import type { LogPosition } from '../../../../store/catalog/records/log-position.ts';
 import { sitesOf } from '../../../../store/catalog/replicated.ts';
 import type { GroupView, Peer } from '../../peers.ts';
-import type { RoleChange } from '../../replication.ts';
+import { needsArbiter, type RoleChange } from '../../replication.ts';
 import { haveSameRoles, independent } from './roles.ts';
 
 const maxReplicas = 7;
@@ -34,6 +34,7 @@ export function changedRoles(own: BucketSites | undefined, change: RoleChange, {
     isDraining: undefined,
     former: change.forgetsFormer !== true && replicas.includes(before.former?.home ?? '') ? before.former : undefined,
     writers: writers?.length === before.writers?.length ? before.writers : writers,
+    hasOptedOut: (change.hasOptedOut ?? before.hasOptedOut) || undefined,
     readsLatest: (change.readsLatest ?? before.readsLatest) || undefined,
     failsOverAutomatically: isAutomatic,
     keepsLostStandby: (isAutomatic && (change.keepsLostStandby ?? before.keepsLostStandby)) || undefined,
@@ -121,10 +122,6 @@ export function checkRoles(sites: BucketSites, { group, change, hasArbiter }: Se
   if (problem) throw new CopysetError('request.invalid', problem);
 }
 
-export const needsArbiter =
-  'Automatic failover needs an arbiter in a third place, because two sites cannot tell a failure from a cut link. ' +
-  'Start the home and the standby with --arbiter and the URL of an etcd or PostgreSQL';
-
 /**
  * Returns the roles with `home` as the home. The old home becomes a replica, and becomes the standby if the new home
  * was the standby. With `isTemporary`, the roles remember the former home and standby, unless this move is the return.
@@ -173,7 +170,8 @@ type Failover = {
 /** Returns the record of the site that forces a failover to itself. */
 export function forcedRoles(own: BucketSites, { inherited, survivors, ticket, isLossless }: Failover): BucketSites {
   const epoch = { epoch: own.epoch + 1, epochSite: own.selfNumber, inherited: undefined, losslessAt: undefined };
-  const sites = { ...withHome(own, own.self, true), ...epoch };
+  // This site still has its copy, so no client was told that the bucket is deleted.
+  const sites = { ...withHome(own, own.self, true), ...epoch, isDeleting: undefined };
   if (own.writers === undefined) {
     // The standby may be the old home, which is down, so writes must not wait for it until it has caught up.
     const standby = sites.standby && { ...sites.standby, state: 'behind' as const };

@@ -52,8 +52,10 @@ export function ticketOf({ writers }: SiteRoles, site: string): string | undefin
 export type Transition = { readonly sites: BucketSites; readonly startsOver?: boolean; readonly rejoins?: boolean };
 
 /** Returns the record of a copy that is no longer replicated. */
-export function independent({ self, selfNumber, epoch, epochSite, changeCount }: BucketSites, lineage: string) {
-  return { self, selfNumber, home: self, replicas: [], epoch, epochSite, changeCount: changeCount + 1, lineage };
+export function independent(own: BucketSites, lineage: string) {
+  const { self, selfNumber, epoch, epochSite, changeCount, hasOptedOut } = own;
+  const rank = { epoch, epochSite, changeCount: changeCount + 1 };
+  return { self, selfNumber, home: self, replicas: [], ...rank, lineage, hasOptedOut };
 }
 
 /**

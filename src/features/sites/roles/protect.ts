@@ -1,0 +1,112 @@
+/**
+ * In a protected pair, each site makes its *partner* the standby of its buckets, with automatic failover. It does so
+ * when a bucket is created, and a job repeats it for the buckets that are left. Both make the same change of the roles
+ * as `copyset bucket replicate`, so a protected bucket is an ordinary replicated one.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { deadline } from '../../../base/clock.ts';
+import { isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { isReplica, isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import { type GroupView, isSiteFailure } from '../peers.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { rolesChanged } from '../protocol/problems.ts';
+import { trySetRoles } from './bucket-sites.ts';
+import { findSame } from './store-roles.ts';
+
+/** Creating a bucket waits this long for its standby. */
+const maxCreationMs = 5_000;
+const pollMs = 50;
+const maxAttemptMs = 10_000;
+const maxExplanationMs = 1_000;
+
+/**
+ * Says what a pair with `partner` means for a bucket. It is `foreign` if it is internal, or if another site decides
+ * its roles. An operator who has made it multi-primary or has chosen another standby has opted out, too.
+ */
+export function protectionOf(bucket: BucketRecord, partner: string): 'foreign' | 'opted-out' | 'missing' | 'set' {
+  const { hasOptedOut, writers, standby, failsOverAutomatically, dropped } = bucket.sites ?? {};
+  if (bucket.isRootOnly === true || isReplica(bucket) || dropped !== undefined) return 'foreign';
+  if (hasOptedOut === true || writers !== undefined || (standby?.site ?? partner) !== partner) return 'opted-out';
+  return failsOverAutomatically === true ? 'set' : 'missing';
+}
+
+/** Whether the bucket is protected by the pair and is in no third site. Clients may delete only such a bucket. */
+export function belongsToPair({ sites }: ReplicatedBucket, { self, partner }: GroupView): boolean {
+  const { home, replicas, failsOverAutomatically } = sites;
+  return failsOverAutomatically === true && [home, ...replicas].every((site) => site === self.name || site === partner);
+}
+
+/** Runs one round of the job. `status` reports the buckets that it cannot protect. */
+export async function protectBuckets(parts: SiteParts, group: GroupView, options: CallOptions): Promise<void> {
+  const { partner } = group;
+  if (partner === undefined) return;
+  const missing = (await parts.context.buckets.all(options)).filter(
+    (each) => protectionOf(each, partner) === 'missing',
+  );
+  // The buckets that are replicated already come first, because the limit does not stop them.
+  for (const bucket of missing.toSorted((left, right) => Number(isReplicated(right)) - Number(isReplicated(left)))) {
+    using limit = deadline(parts.context.clock, maxAttemptMs, `the answer of site ${partner}`, options);
+    const error = await protect(parts, bucket, { ...group, partner }, { signal: limit.signal });
+    const stopsAll = isSiteFailure(error) ? error.code !== 'site.not_home' : isCopysetError(error, 'request.too_large');
+    if (stopsAll || options.signal?.aborted === true) return;
+  }
+}
+
+/**
+ * Protects a bucket that was just created, and waits a few seconds until its standby is ready. It resolves even if that
+ * fails, because the bucket exists and works.
+ */
+export async function protectNewBucket(
+  parts: SiteParts,
+  bucket: BucketRecord,
+  group: GroupView,
+  options: CallOptions,
+): Promise<void> {
+  const { kv, clock, stamps } = parts.context;
+  const { partner } = group;
+  if (partner === undefined || stamps.nowMs() - bucket.createdAtMs > maxCreationMs) return;
+  using limit = deadline(clock, maxCreationMs, 'waiting for the standby', options);
+  const call = { signal: limit.signal };
+  const wait = async () => {
+    if (protectionOf(bucket, partner) === 'missing') await protect(parts, bucket, { ...group, partner }, call);
+    const readStandby = async () => (await findSame(kv, bucket, call))?.record.sites?.standby?.state ?? 'none';
+    while (['behind', 'arming'].includes(await readStandby())) await clock.sleep(pollMs, call);
+  };
+  await wait().catch(throwIfBug);
+}
+
+/** See `Replication.whyUnprotected`. */
+export async function whyUnprotected(parts: SiteParts, bucket: BucketRecord, options: CallOptions) {
+  const group = await parts.readGroup(options);
+  if (group?.partner === undefined) return undefined;
+  const { partner } = group;
+  using limit = deadline(parts.context.clock, maxExplanationMs, `the answer of site ${partner}`, options);
+  const error = await protect(parts, bucket, { ...group, partner }, { signal: limit.signal, isDryRun: true });
+  return error === undefined || error.code === 'conflict' ? undefined : error.message.replace(/\.?$/, '.');
+}
+
+/** Resolves with the obstacle if there is one. It gives way to any change of the roles since the bucket was read. */
+async function protect(
+  parts: SiteParts,
+  bucket: BucketRecord,
+  group: GroupView & { readonly partner: string },
+  options: CallOptions & { readonly isDryRun?: boolean },
+) {
+  const { name, sites } = bucket;
+  const { partner } = group;
+  // A standby that an operator has chosen promises that no write goes without it, and the pair keeps that promise.
+  const keepsLostStandby = sites?.standby !== undefined;
+  const roles = { standby: partner, failsOverAutomatically: true, keepsLostStandby };
+  const change = { ...roles, sites: [...(sites?.replicas ?? []), partner] };
+  const check = (now: BucketRecord) => {
+    if (now.sites?.changeCount !== sites?.changeCount || now.sites?.epoch !== sites?.epoch) throw rolesChanged(name);
+  };
+  try {
+    await trySetRoles(parts, bucket, { group, name, change, check }, options);
+    return undefined;
+  } catch (error) {
+    throwIfBug(error);
+    return toCopysetError(error);
+  }
+}

@@ -1,0 +1,215 @@
+/** How a protected pair treats old, new and deleted buckets, and when the group's home moves. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { followAdvice } from '../../support/advice.ts';
+import { command, joinGroup } from '../../support/linked-sites.ts';
+import { type SiteNode, startSite, watchingLogs } from '../../support/machine-sites.ts';
+import { runWithText } from '../../support/run-command.ts';
+import { VirtualNetwork } from '../../virtual/stories/network.ts';
+import { ofEast, ofWest, patiently, rolesAt, startPair, statusOf } from './protected-pair.ts';
+
+const data = Buffer.from('data');
+const afterAMinute = { ...patiently, timeout: 100_000 };
+
+async function copyset({ dir }: SiteNode, line: string): Promise<string> {
+  const { out, err } = await runWithText(line.split(' '), { COPYSET_DIR: dir });
+  return (out + err).replaceAll(/\s+/g, ' ');
+}
+
+const homeAt = async ({ admin }: SiteNode) => (await admin.listSites({})).home;
+const issuesAt = async ({ admin }: SiteNode) => (await admin.status({})).issues.map(({ code }) => code);
+
+test('the buckets of both sites get a standby, unless they opt out', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, sites, protect } = await startPair(network, { catalog: 'etcd', nodes: 3 });
+  for (const bucket of ['old', 'copied', 'scratch', 'shared', 'strict']) await east.client.createBucket(bucket);
+  await west.client.createBucket('western');
+  await east.admin.replicateBucket({ bucket: 'copied', sites: ['west'] });
+  await east.admin.replicateBucket({ bucket: 'shared', sites: ['west'], isMultiPrimary: true });
+  await east.admin.replicateBucket({ bucket: 'strict', sites: ['west'], standby: 'west' });
+  await copyset(east, 'bucket replicate scratch --stop');
+  expect(await copyset(west, 'site protect')).toContain('Run the command at site east');
+  await protect();
+  const roles = () => Promise.all(['old', 'copied', 'western', 'scratch'].map((bucket) => rolesAt(west, bucket)));
+  await expect.poll(roles, patiently).toEqual([ofEast, ofEast, ofWest, undefined]);
+  await expect.poll(() => rolesAt(west, 'strict'), patiently).toBe(ofEast);
+  const waiting = (await east.admin.listReplication()).filter(({ keepsLostStandby }) => keepsLostStandby);
+  expect(waiting.map(({ bucket }) => bucket)).toEqual(['strict']);
+  for (const [at, node] of sites[0].nodes.entries()) {
+    await Promise.all([node.client.createBucket(`new-${at}`), east.client.createBucket(`new-${at}`)]);
+    expect(await rolesAt(node, `new-${at}`)).toBe(ofEast);
+  }
+
+  await copyset(east, 'bucket replicate copied --standby none --force');
+  await sleep(10_000);
+  expect(await rolesAt(east, 'copied')).toBe('home east, standby none');
+  expect(await statusOf(east, 'DELETE', 'copied')).toBe(409);
+  expect(await copyset(east, 'status')).toContain(
+    'protect each other, except for s3://copied, s3://scratch, s3://shared',
+  );
+  expect(await copyset(west, 'site ls')).toMatch(/PROTECTED BY .* east \(home\) connected .* west /);
+  await copyset(east, 'bucket replicate copied --standby west --failover automatic');
+  expect((await east.admin.status({})).optedOut).toEqual(['scratch', 'shared']);
+
+  expect(await copyset(east, 'site protect --stop')).toContain('add --force');
+  await copyset(east, 'site protect --stop --force');
+  await east.client.createBucket('later');
+  expect([await rolesAt(east, 'later'), await rolesAt(east, 'old')]).toEqual([undefined, ofEast]);
+});
+
+test('a bucket is created unprotected while the other site is away or has the name, and catches up', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, protect } = await startPair(network);
+  await protect();
+  await network.cut([east.machine], [west.machine]);
+  const beganMs = Date.now();
+  await Promise.all(['alone', 'twin', 'twin-2'].map((bucket) => east.client.createBucket(bucket)));
+  expect(Date.now() - beganMs).toBeLessThan(6_000);
+  for (const bucket of ['twin', 'twin-2']) await west.client.createBucket(bucket);
+  await east.client.put('alone', 'key', data);
+  expect(await copyset(east, 'status')).toContain('Site west does not protect s3://alone, s3://twin, s3://twin-2');
+
+  await network.heal();
+  await expect.poll(() => rolesAt(west, 'alone'), patiently).toBe(ofEast);
+  expect(await copyset(east, 'status')).toContain('Site west has another bucket named twin.');
+  expect(await statusOf(west, 'DELETE', 'twin')).toBe(204);
+  await expect.poll(() => rolesAt(west, 'twin'), patiently).toBe(ofEast);
+  await followAdvice('replication.unprotected', east.dir);
+  expect((await east.admin.status({})).optedOut).toEqual(['twin-2']);
+});
+
+test('a client deletes a protected bucket in either site, and creates it again at once', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, sites, protect } = await startPair(network);
+  await protect();
+  await watchingLogs(sites, {}, async () => {
+    for (const [creator, deleter] of [
+      [east, east],
+      [east, west],
+      [west, west],
+      [east, east],
+    ] as const) {
+      await creator.client.createBucket('temporary');
+      expect(await rolesAt(creator, 'temporary')).toBe(creator === east ? ofEast : ofWest);
+      await deleter.client.put('temporary', 'key', data);
+      expect(await statusOf(deleter, 'DELETE', 'temporary')).toBe(409);
+      await deleter.client.delete('temporary', 'key');
+      expect(await statusOf(deleter, 'DELETE', 'temporary')).toBe(204);
+      for (const node of [east, west]) expect(await statusOf(node, 'HEAD', 'temporary')).toBe(404);
+    }
+    await sleep(20_000);
+    for (const node of [east, west]) expect([await node.admin.listBuckets({}), await issuesAt(node)]).toEqual([[], []]);
+  });
+});
+
+test('of a write and a deletion that race, exactly one succeeds', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, protect } = await startPair(network);
+  await protect();
+  const outcomes = new Set<string>();
+  for (let leadMs = -10; leadMs <= 20; leadMs++) {
+    const bucket = `race-${leadMs + 10}`;
+    await east.client.createBucket(bucket);
+    const write = () => east.client.ask({ method: 'PUT', target: `/${bucket}/key`, body: data });
+    const writing = sleep(Math.max(0, -leadMs)).then(write);
+    const isDeleted = (await sleep(Math.max(0, leadMs)).then(() => statusOf(east, 'DELETE', bucket))) === 204;
+    const isWritten = (await writing).status === 200;
+    outcomes.add(`deleted ${isDeleted}, written ${isWritten}`);
+    expect(await statusOf(west, 'GET', `${bucket}/key`)).toBe(isWritten ? 200 : 404);
+  }
+  expect([...outcomes].sort()).toEqual(['deleted false, written true', 'deleted true, written false']);
+});
+
+test.each(['the link is cut', 'the home is lost'])('if %s during deletions, both sites agree later', async (fault) => {
+  await using network = new VirtualNetwork();
+  const { east, west, sites, protect } = await startPair(network);
+  await protect();
+  const buckets = Array.from({ length: 24 }, (_, at) => `doomed-${at}`);
+  await Promise.all(buckets.map((bucket) => east.client.createBucket(bucket)));
+  // The deletions begin one after the other, so the fault meets each step of the protocol.
+  const answers: Promise<number>[] = [];
+  for (const bucket of buckets) {
+    answers.push(statusOf(east, 'DELETE', bucket).catch(() => 503));
+    await sleep(answers.length < 3 ? 100 : 1);
+  }
+  await (fault === 'the link is cut' ? network.cut([east.machine], [west.machine]) : east.machine.killPrograms());
+  const statuses = await Promise.all(answers);
+  expect(new Set(statuses)).toEqual(new Set([204, 503]));
+  await sleep(30_000);
+  // A job goes on in west. It creates its buckets again, and writes to them.
+  if (fault === 'the home is lost')
+    await Promise.all(
+      buckets.map((bucket) => west.client.createBucket(bucket).then(() => west.client.put(bucket, 'key', data))),
+    );
+  await (fault === 'the link is cut' ? network.heal() : east.start());
+
+  await watchingLogs(sites, {}, async () => {
+    const stateOf = async (bucket: string) => {
+      const { status } = await east.client.ask({ method: 'PUT', target: `/${bucket}/later`, body: data });
+      return `${status}: ${await rolesAt(east, bucket)}; ${await rolesAt(west, bucket)}`;
+    };
+    const states = async () => new Set(await Promise.all(buckets.map(stateOf)));
+    const expected =
+      fault === 'the link is cut'
+        ? [`200: ${ofEast}; ${ofEast}`, '404: undefined; undefined']
+        : [`200: ${ofWest}; ${ofWest}`];
+    await expect.poll(states, { ...patiently, interval: 3_000 }).toEqual(new Set(expected));
+    for (const [at, bucket] of buckets.entries()) {
+      if (fault === 'the home is lost') expect(await statusOf(east, 'GET', `${bucket}/key`)).toBe(200);
+      else if (statuses[at] === 204) expect(await statusOf(west, 'HEAD', bucket)).toBe(404);
+    }
+  });
+});
+
+test("the group's home stays in a cut between living sites, and moves if it is lost without a bucket", async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, arbiter, protect } = await startPair(network);
+  await protect();
+  await network.cut([east.machine], [west.machine]);
+  await sleep(100_000);
+  // West does not hear of this change, and must not mistake it for the loss of east.
+  await copyset(east, 'site protect --stop --force');
+  await sleep(100_000);
+  expect([await homeAt(east), await homeAt(west)]).toEqual(['east', 'east']);
+
+  await network.heal();
+  await protect();
+  await sleep(10_000);
+  await network.cut([west.machine], [east.machine, arbiter]);
+  await sleep(100_000);
+  expect([await homeAt(east), await homeAt(west)]).toEqual(['east', 'east']);
+
+  await network.heal();
+  await sleep(10_000);
+  await network.cut([east.machine], [west.machine, arbiter]);
+  await sleep(55_000);
+  expect(await homeAt(west)).toBe('east');
+  await expect.poll(() => homeAt(west), patiently).toBe('west');
+  await network.heal();
+  await expect.poll(() => homeAt(east), patiently).toBe('west');
+});
+
+test('no bucket is forced, the edge of such a bucket stays, and a replaced site is protected again', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, sites, arbiter, protect } = await startPair(network);
+  await east.client.createBucket('copied');
+  await east.admin.replicateBucket({ bucket: 'copied', sites: ['west'], standby: '' });
+  await east.admin.addEdge({ name: 'gpu', buckets: ['copied'] });
+  await protect();
+  await sleep(5_000);
+  await east.machine.killPrograms();
+  await expect.poll(() => homeAt(west), afterAMinute).toBe('west');
+  await sleep(30_000);
+  expect(await rolesAt(west, 'copied')).toBe('home east, standby none');
+  expect((await west.admin.status({})).edges ?? []).toEqual([]);
+
+  const rebuilt = await startSite(network, { name: 'rebuilt', arbiter: `etcd://${arbiter.address}:2379/copyset` });
+  const { invitation } = await west.admin.inviteSite({ name: 'east', replace: true, force: true });
+  await command(rebuilt, 'site', 'join', invitation);
+  await west.client.createBucket('later');
+  await expect.poll(() => rolesAt(west, 'later'), patiently).toBe(ofWest);
+
+  await joinGroup(sites[1], await startSite(network, { name: 'north' }));
+  expect(await copyset(west, 'site protect')).toContain('Name the two sites');
+  expect(await copyset(west, 'site protect west north')).toContain('Site west is paired with site east');
+});

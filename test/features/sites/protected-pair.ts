@@ -1,0 +1,39 @@
+/** Two sites and an arbiter on virtual machines, for the stories about `copyset site protect`. */
+import { expect } from 'vitest';
+import { launchSingleEtcd } from '../../store/cluster/machines/databases.ts';
+import { command, joinGroup } from '../../support/linked-sites.ts';
+import { type SiteNode, type SitePlan, startSite } from '../../support/machine-sites.ts';
+import type { VirtualNetwork } from '../../virtual/stories/network.ts';
+
+export const patiently = { timeout: 40_000, interval: 250 };
+
+/** East is the group's home. The sites are not protected yet. */
+export async function startPair(network: VirtualNetwork, plan: Omit<SitePlan, 'name'> = {}) {
+  const third = await network.add('arbiter');
+  const arbiter = launchSingleEtcd(third);
+  const sites = await Promise.all([
+    startSite(network, { name: 'east', arbiter, ...plan }),
+    startSite(network, { name: 'west', arbiter }),
+  ]);
+  await joinGroup(...sites);
+  const [east, west] = [sites[0].nodes[0], sites[1].nodes[0]];
+  const protect = async () => {
+    await command(sites[0], 'site', 'protect');
+    await expect.poll(async () => (await west.admin.listSites({})).sites[0]?.standby, patiently).toBe('west');
+  };
+  return { east, west, sites, arbiter: third, protect };
+}
+
+/** Returns a text such as `home east, standby west ready, automatic`, or undefined unless the bucket is replicated. */
+export async function rolesAt({ admin }: SiteNode, bucket: string): Promise<string | undefined> {
+  const found = (await admin.listReplication()).find((each) => each.bucket === bucket);
+  const standby = found?.standby === undefined ? 'none' : `${found.standby.site} ${found.standby.state}`;
+  return found && `home ${found.home}, standby ${standby}${found.failsOverAutomatically ? ', automatic' : ''}`;
+}
+
+export const ofEast = 'home east, standby west ready, automatic';
+export const ofWest = 'home west, standby east ready, automatic';
+
+export async function statusOf({ client }: SiteNode, method: string, bucket: string): Promise<number> {
+  return (await client.ask({ method, target: `/${bucket}` })).status;
+}
