@@ -49,7 +49,8 @@ const join = defineCommand({
           : '') +
         `\n${printGroup(group)}\n` +
         'To replicate a bucket, run this at the site that has it:\n\n' +
-        `  copyset bucket replicate BUCKET --sites ${group.home},${group.self}\n`,
+        `  copyset bucket replicate BUCKET --sites ${group.home},${group.self}\n\n` +
+        `With an arbiter, \`copyset site protect\` at site ${group.home} protects all buckets of two sites instead.\n`,
     );
     return exitCodes.ok;
   },

@@ -342,17 +342,17 @@ export const issueCodes = {
   'site.unreachable': problem(
     'Another site does not answer.',
     'Bring it back. If its data is lost, run `copyset site invite --replace`.',
-    { after: '5m', per: ['site'], unless: outagesOfRoles, see: 'site-down.md' },
+    { after: '5m', per: ['site'], unless: outagesOfRoles, see: 'failover.md#a-site-is-down' },
   ),
   'site.home_unreachable': problem(
     'The home of the group does not answer.',
     'Bring it back, or run `copyset failover --from`.',
-    { after: '5m', per: ['site'], unless: outagesOfRoles, see: 'site-down.md' },
+    { after: '5m', per: ['site'], unless: outagesOfRoles, see: 'failover.md#a-site-is-down' },
   ),
   'site.failed_over': warning(
     'A site is running, but other sites still have what they took over from it.',
     'Run `copyset failback` there.',
-    { see: 'site-down.md#the-return' },
+    { see: 'failover.md#the-return' },
   ),
   'site.duplicate': problem(
     'A site is running twice, with separate catalogs.',
@@ -389,7 +389,7 @@ export const issueCodes = {
   'replication.home_unreachable': problem(
     'The home of a bucket does not answer.',
     'Bring it back, or run `copyset failover --from`.',
-    { alert: 'critical', after: '5m', see: 'site-down.md' },
+    { alert: 'critical', after: '5m', see: 'failover.md#a-site-is-down' },
   ),
   'replication.home_restored': problem(
     'This site was restored from an old copy, and serves no requests for a bucket.',
@@ -399,17 +399,17 @@ export const issueCodes = {
   'replication.standby_unreachable': problem(
     'Writes fail, because the standby does not confirm them.',
     'Bring it back, or run the command in the message, which accepts writes without it.',
-    { alert: 'critical', after: '2m', see: 'site-down.md' },
+    { alert: 'critical', after: '2m', see: 'failover.md#a-site-is-down' },
   ),
   'replication.standby_not_ready': problem(
     'The standby may lack acknowledged writes.',
     'If its site is down, do what `copyset status` advises. Otherwise let it catch up, or choose another standby.',
-    { alert: 'critical', after: '2m', see: 'failover.md#a-synchronous-standby' },
+    { alert: 'critical', after: '2m', see: 'protect-a-pair.md#what-happens-by-itself' },
   ),
   'replication.unprotected': problem(
     'A bucket in a protected pair of sites has no standby.',
     'Remove the obstacle that the message names, or let the bucket opt out.',
-    { alert: 'critical', after: '5m', see: 'failover.md' },
+    { alert: 'critical', after: '5m', see: 'protect-a-pair.md#new-and-deleted-buckets' },
   ),
   'replication.dropped': problem(
     'A copy is read-only, because the other sites of its bucket go on without it.',
@@ -438,7 +438,7 @@ export const issueCodes = {
 
   'arbiter.failed': problem('The arbiter cannot be used.', 'Check its database, its address and its password.', {
     after: '5m',
-    see: 'failover.md#automatic-failover',
+    see: 'protect-a-pair.md#the-arbiter',
   }),
   'arbiter.disagrees': problem(
     'The arbiter has other roles for a bucket than this site.',

@@ -1,4 +1,4 @@
-/** Runs the commands of failover.md and site-down.md, and HAProxy as the third page has it. */
+/** Runs the commands of protect-a-pair.md and failover.md, and compares what they print with the first page. */
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,35 +10,45 @@ import { RunningProxy, tlsClient } from '../../project/deploy/proxy.ts';
 import { OperatedSites, patiently, readCommands } from './operated-sites.ts';
 
 const missing = whyNoEtcd() ?? installIfPossible('haproxy', 'haproxy');
-const runbook = await readCommands('site-down.md');
-const guide = await readCommands('failover.md');
-const afterRestore = 'A home that was restored from an old copy';
+const setup = await readCommands('protect-a-pair.md');
+const runbook = await readCommands('failover.md');
+const page = await readFile(new URL('../../../docs/operating/protect-a-pair.md', import.meta.url), 'utf8');
 
+/** Returns the lines of the page's block in this language. The state of the link and the arbiter's address can differ. */
+function linesOf(language: 'text' | 'haproxy'): string[] {
+  const block = page.split(`\`\`\`${language}\n`)[1]?.split('```')[0] ?? '';
+  return block.split('\n').map((line) => line.replace(/(→ west:|etcd:).*/, '$1'));
+}
+
+/** Runs the page's command with the addresses of the test, and without TLS. */
 async function startHaproxy(sites: OperatedSites): Promise<RunningProxy> {
-  const page = await readFile(new URL('../../../docs/operating/clients-and-failover.md', import.meta.url), 'utf8');
   const folder = await mkdtemp(join(tmpdir(), 'copyset-haproxy-'));
   onTestFinished(() => rm(folder, { recursive: true }));
-  const backend = /```haproxy\n([^`]+)```/.exec(page)?.[1] ?? '';
-  return RunningProxy.start('haproxy', {
-    folder,
-    backend,
-    servers: [sites.addresses('east'), sites.addresses('west')],
-  });
+  const write = async (listen: string) => {
+    const line = (/^copyset (balancer .*) \\$/m.exec(page)?.[1] ?? '')
+      .replace('https://east1:9003', await sites.adminUrl('east'))
+      .replace('https://west1:9003', await sites.adminUrl('west'));
+    const text = await sites.runAll([{ site: 'east', line: `${line} --listen ${listen}` }]);
+    expect(text.split('\n')).toEqual(expect.arrayContaining(linesOf('haproxy')));
+    return text;
+  };
+  return RunningProxy.start('haproxy', { folder, servers: [], isPlain: true, write });
 }
 
 describe.skipIf(missing)(`the pages about failover${missing ? `, skipped: ${missing}` : ''}`, () => {
-  test('clients behind HAProxy follow an automatic failover', async () => {
+  test('two empty sites become a protected pair, and clients behind HAProxy follow its failover', async () => {
     const etcd = await startEtcd();
     onTestFinished(() => etcd.stop());
-    await using sites = await OperatedSites.start('--arbiter', `etcd://${etcd.endpoint}`);
-    const printed = await sites.runAll([...guide].flatMap(([title, lines]) => (title === afterRestore ? [] : lines)));
-    expect(printed).toContain('standby west (ready), automatic failover');
+    const options = ['--arbiter', `etcd://${etcd.endpoint}`, '--admin-listen', '127.0.0.1:0'];
+    await using sites = await OperatedSites.startEmpty(...options);
+    const printed = await sites.runAll([...setup.values()].flat());
+    for (const line of linesOf('text')) expect(printed).toContain(line);
     await using proxy = await startHaproxy(sites);
-    const client = tlsClient(proxy.endpoint, { ...sites.addresses('east') }, 1);
+    const client = tlsClient(proxy.endpoint, { ...sites.addresses('east') }, 3);
     const put = (Key: string) => client.send(new PutObjectCommand({ Bucket: 'runs', Key, Body: Key }));
     await put('before');
     await sites.kill('east');
-    await expect.poll(() => put('after'), patiently).toBeDefined();
+    await put('after');
     client.destroy();
     expect([await sites.has('west', 'before'), await sites.has('west', 'after')]).toEqual([true, true]);
     const status = await sites.run({ site: 'west', line: 'status' });
@@ -48,7 +58,13 @@ describe.skipIf(missing)(`the pages about failover${missing ? `, skipped: ${miss
     await expect.poll(async () => (await sites.bucket('west'))?.standby?.state, patiently).toBe('ready');
     await sites.runAll(runbook.get('The return'));
     expect(await sites.bucket('east')).toMatchObject({ home: 'east' });
-    await expect.poll(async () => (await sites.bucket('east'))?.standby?.state, patiently).toBe('ready');
+  });
+
+  test('a bucket gets a standby, moves and returns, and goes on without the standby only by command', async () => {
+    await using sites = await OperatedSites.start();
+    await sites.runAll(runbook.get('Settings of one bucket'));
+    await sites.runAll(runbook.get('Planned moves'));
+    expect(await sites.bucket('east')).toMatchObject({ home: 'east', readsLatest: true, standby: { site: 'west' } });
     await sites.kill('west');
     await expect(sites.put('east', 'refused')).rejects.toThrow();
     await sites.runAll([{ site: 'east', line: 'failover --from west --force' }]);
@@ -66,13 +82,13 @@ describe.skipIf(missing)(`the pages about failover${missing ? `, skipped: ${miss
     await restore();
     await sites.start('east');
     await expect.poll(async () => (await sites.bucket('east'))?.hold, patiently).toBe('restored');
-    await sites.runAll(guide.get(afterRestore));
+    await sites.runAll(runbook.get('A home that was restored from an old copy'));
     await sites.runAll(runbook.get('The return'));
     expect(await sites.bucket('east')).toMatchObject({ home: 'east' });
     await sites.until('west', 'in-sync');
 
     await sites.kill('east');
-    await sites.runAll(runbook.get('The outage'));
+    await sites.runAll(runbook.get('A site is down'));
     await sites.erase('east');
     await sites.start('east');
     await sites.runAll(runbook.get("If the site's data is lost"));

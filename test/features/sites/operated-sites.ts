@@ -26,7 +26,6 @@ export async function readCommands(file: string): Promise<Map<string, PageComman
   return new Map(sections);
 }
 
-/** At the start, east is the home of the group and of the bucket `runs`, and west is in sync. */
 export class OperatedSites implements AsyncDisposable {
   readonly #root: string;
   readonly #args: readonly string[];
@@ -38,10 +37,19 @@ export class OperatedSites implements AsyncDisposable {
     this.#args = args;
   }
 
-  static async start(...args: readonly string[]): Promise<OperatedSites> {
+  /** These sites have no bucket, and do not know each other. */
+  static async startEmpty(...args: readonly string[]): Promise<OperatedSites> {
     await using starting = new AsyncDisposableStack();
     const sites = starting.use(new OperatedSites(await mkdtemp(join(tmpdir(), 'copyset-operated-')), args));
     await Promise.all([sites.start('east'), sites.start('west')]);
+    starting.move();
+    return sites;
+  }
+
+  /** East is the home of the group and of the bucket `runs`, and west is in sync. */
+  static async start(...args: readonly string[]): Promise<OperatedSites> {
+    await using starting = new AsyncDisposableStack();
+    const sites = starting.use(await OperatedSites.startEmpty(...args));
     await sites.runAll([
       { site: 'east', line: 'site invite west --as east' },
       { site: 'west', line: 'site join INVITATION' },
@@ -63,6 +71,10 @@ export class OperatedSites implements AsyncDisposable {
 
   addresses(site: Name): DevProcess['ready'] {
     return (this.#running.get(site) as DevProcess).ready;
+  }
+
+  async adminUrl(site: Name): Promise<string> {
+    return (await connectAdmin(this.#directory(site)).status()).admin ?? '';
   }
 
   /** Copies the data of a site that is down. The returned function puts the copy back. */

@@ -130,7 +130,7 @@ test('one command handles the outage of a site with ten buckets, and one its ret
   await expect.poll(() => keysIn(north.client(), 'writers'), patiently).toEqual(['early', 'late', 'merges']);
   for (const site of [east, west, north]) await expect.poll(() => advice(site), patiently).toEqual([]);
 
-  const runbook = [...(await readCommands('site-down.md')).values()].flat().map(({ line }) => `copyset ${line}`);
+  const runbook = [...(await readCommands('failover.md')).values()].flat().map(({ line }) => `copyset ${line}`);
   expect(runbook).toEqual(expect.arrayContaining([failover, 'copyset failback', 'copyset unreplicated']));
 });
 

@@ -42,8 +42,8 @@ export type ProxyOptions = {
   readonly settings?: Given;
   /** Whether clients use plain HTTP instead of TLS. */
   readonly isPlain?: boolean;
-  /** Replaces the section `backend` of HAProxy. In it, the servers are 10.0.0.1, 10.0.0.2 and so on. */
-  readonly backend?: string;
+  /** A configuration that `copyset balancer` has written for the port, in place of one for `servers`. */
+  readonly write?: (listen: string) => Promise<string>;
 };
 
 /** Starts a store of its own that has the same root key as all others, and an empty bucket named `bucket`. */
@@ -103,7 +103,7 @@ export class RunningProxy implements AsyncDisposable {
     await writeFile(tls.balancerCert, testCertificate.cert);
     await writeFile(tls.balancerKey, testCertificate.key);
     const given = { balancerListen: `127.0.0.1:${port}`, ...(options.isPlain ? {} : tls), ...options.settings };
-    await writeFile(file, await configure(name, given, options));
+    await writeFile(file, await (options.write?.(given.balancerListen) ?? configure(name, given, options)));
     const child = name === 'nginx' ? await startNginx(folder, file) : startHaproxy(file);
     while (!(await isListening(port))) {
       if (hasEnded(child)) throw new Error(`${name} has not started`);
@@ -138,7 +138,7 @@ async function isListening(port: number): Promise<boolean> {
   }
 }
 
-async function configure(name: ProxyName, given: Given, { servers, backend }: ProxyOptions): Promise<string> {
+async function configure(name: ProxyName, given: Given, { servers }: ProxyOptions): Promise<string> {
   const nodes = servers.map(
     ({ endpoint, metrics, name, weight = 100, isDrained = false }, at) =>
       ({
@@ -147,13 +147,7 @@ async function configure(name: ProxyName, given: Given, { servers, backend }: Pr
         backend: { endpoint, metrics, weight },
       }) as const,
   );
-  const text = { nginx, haproxy }[name].render(await poolOf(nodes), resolveOptions(settingNames, given, {}));
-  if (backend === undefined) return text;
-  const local = backend.replaceAll(/10\.0\.0\.(\d):9000 check port 9101/g, (_, number) => {
-    const { endpoint, metrics } = servers[Number(number) - 1] as Upstream;
-    return `${new URL(endpoint).host} check port ${new URL(metrics).port}`;
-  });
-  return text.replace(/^backend .*/ms, local);
+  return { nginx, haproxy }[name].render(await poolOf(nodes), resolveOptions(settingNames, given, {}));
 }
 
 async function startNginx(folder: string, file: string): Promise<ChildProcess> {
