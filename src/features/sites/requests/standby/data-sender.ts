@@ -20,6 +20,7 @@ import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import { isHome } from '../../../../store/catalog/replicated.ts';
 import { maxSmallBytes } from '../../blocks/carrier.ts';
 import { patiently } from '../../blocks/download.ts';
+import { partNumbers } from '../../blocks/intake.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { haveRolesChanged } from '../../protocol/problems.ts';
 import { type Partner, withCurrentRoles } from '../../roles/agree.ts';
@@ -39,9 +40,19 @@ const sharePerTeam = 7 / 8;
 export class DataSender {
   readonly #parts: SiteParts;
   readonly #calls = new Map<string, TeamSemaphore>();
+  #wholeNumber: number | undefined;
 
   constructor(parts: SiteParts) {
     this.#parts = parts;
+  }
+
+  /**
+   * Numbers an early part. Writes of the same content need different numbers, because the link uses up one early part
+   * for each. Each node counts from a random start, so the equal parts of an upload hardly ever share a number.
+   */
+  nextWholeNumber(): number {
+    this.#wholeNumber = ((this.#wholeNumber ?? this.#parts.context.random.integer(partNumbers)) + 1) % partNumbers;
+    return this.#wholeNumber;
   }
 
   /** Returns the standby to which this site sends the bucket's data first, if there is one. */

@@ -8,7 +8,6 @@ import { findBucket } from '../../../../store/catalog/buckets.ts';
 import { hasNoBlocks } from '../../../../store/catalog/early-parts.ts';
 import type { PendingBlock, SizedContent, StandbyTransfer } from '../../../../store/object/standby-transfer.ts';
 import type { ObjectPath } from '../../../../store/object/store.ts';
-import { partNumbers } from '../../blocks/intake.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import type { DataSender } from './data-sender.ts';
 import { dataOf } from './messages.ts';
@@ -64,8 +63,7 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
     if (hasNoBlocks(content)) return;
     await this.#waiting(async () => {
       await this.#drainTo(0, options);
-      // Writes of the same content need different numbers, because the link uses up one early part for each version.
-      await this.#send(content, this.#parts.context.random.integer(partNumbers), options);
+      await this.#send(content, this.#sender.nextWholeNumber(), options);
     });
   }
 
