@@ -170,7 +170,8 @@ function failoverRows({ costs, movePausesMs, resumeMs }: FailoverTimes): string[
   const longestPauseMs = Math.max(...movePausesMs);
   const costRow = (what: string, { localMs, protectedMs }: Cost, accepted?: number) => {
     const roundTrips = Math.max(0, protectedMs - localMs) / (2 * quality.delayMs);
-    const shown = `${formatFixed(roundTrips, 1)} (${formatFixed(protectedMs, 1)} ms against ${formatFixed(localMs, 1)} ms)`;
+    const times = `${formatFixed(protectedMs, 1)} ms against ${formatFixed(localMs, 1)} ms`;
+    const shown = `${formatFixed(roundTrips, 1)} (${times})`;
     return [
       what,
       shown,

@@ -112,11 +112,19 @@ async function resolve(world: World, node: Node, issue: Issue, remedies: readonl
     (!line.includes('volume add PATH') || message === issue.message);
   const hasEnded = async () => (await node.status())?.issues.some(isSame) === false || undefined;
   for (const remedy of remedies) {
-    const { code, out, err } = await applyRemedy(world, node, issue, remedy);
+    let result = await applyRemedy(world, node, issue, remedy);
+    // The advice says: "If the move would abort open uploads, the command names them: let them finish, or add --force."
+    if (remedy.line === 'copyset failback' && result.code !== 0 && isOnlyAboutUploads(result.err + result.out))
+      result = await applyRemedy(world, node, issue, { ...remedy, line: 'copyset failback --force' });
+    const { code, out, err } = result;
     // The issue may have ended by itself just before the command.
     if (code !== 0 && !(await hasEnded())) return fail(`\`${remedy.line}\` ends with ${code}: ${err || out}`);
   }
   return (await insist(patienceMs, hasEnded)) ?? fail(`it still says so after \`${line}\`.`);
+}
+
+function isOnlyAboutUploads(refusal: string): boolean {
+  return /abort\w* \d+ open upload/.test(refusal) && !refusal.includes('takes it by force');
 }
 
 /** While a site is out, the operator does what `status` offers on one of the nodes `outside` it. */

@@ -14,7 +14,9 @@ const setup = await readCommands('protect-a-pair.md');
 const runbook = await readCommands('failover.md');
 const page = await readFile(new URL('../../../docs/operating/protect-a-pair.md', import.meta.url), 'utf8');
 
-/** Returns the lines of the page's block in this language. The state of the link and the arbiter's address can differ. */
+/**
+ * Returns the lines of the page's block in this language. The state of the link and the arbiter's address can differ.
+ */
 function linesOf(language: 'text' | 'haproxy'): string[] {
   const block = page.split(`\`\`\`${language}\n`)[1]?.split('```')[0] ?? '';
   return block.split('\n').map((line) => line.replace(/(→ west:|etcd:).*/, '$1'));

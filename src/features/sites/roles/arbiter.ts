@@ -45,7 +45,7 @@ const fields = {
    * The highest position that the standby has reported. A standby that is behind it was restored, and so was a home
    * whose log does not have it.
    */
-  applied: optional(6, logPositionField),
+  applied: optional(9, logPositionField),
   /** A random id, so that every heartbeat changes the record. */
   nonce: required(7, idField<string>()),
   /**
