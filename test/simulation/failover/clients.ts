@@ -32,6 +32,7 @@ export class Clients {
   readonly #random: Random;
   readonly #forwarding: Forwarding;
   #lockFiles = 0;
+  readonly #openUploads: { readonly first: string; readonly complete: (site: string) => Promise<void> }[] = [];
   /** The acknowledged versions of the conditional creates, by the number in their key. */
   readonly #commits: Version[][] = [];
 
@@ -42,6 +43,8 @@ export class Clients {
   }
 
   async sendAny(site: string): Promise<void> {
+    const moved = this.#openUploads.findLastIndex(({ first }) => first !== this.#group.home);
+    if (moved >= 0) return await this.#openUploads.splice(moved, 1)[0]?.complete(site);
     const names = ['put', 'put', 'delete', 'conditional create', ...Object.keys(this.#operations)];
     const name = pick(this.#random, names);
     await this.#operations[name]?.(site, pick(this.#random, keys));
@@ -113,7 +116,7 @@ export class Clients {
   }
 
   /**
-   * Uploads slowly and through any site, so that the home can change meanwhile. An upload may be lost, but a home that
+   * With a standby, half of the uploads stay open until the home has changed. An upload may be lost, but a home that
    * still has it must have every part that was acknowledged.
    */
   async #upload(site: string, key: string): Promise<void> {
@@ -122,27 +125,25 @@ export class Clients {
     const { site: first } = await this.#send(site, key, async (store, call) => {
       upload.id = await store.createUpload(bucket, key, { ...call, headers });
     });
-    const nextSite = async () => {
-      if (this.#random.float() < 0.2) await group.world.clock.sleep(this.#random.integer(5_000));
-      return group.rolesIn(first)?.writers === undefined && this.#random.float() < 0.5 ? group.home : first;
-    };
     const parts: CompletedPart[] = [];
     for (const number of [1, 2, 1])
-      await this.#send(await nextSite(), key, async (store, call) => {
+      await this.#send(first, key, async (store, call) => {
         const { etag } = await store.putPart(upload, number, randomBody(this.#random, [1_024, 2_500]), call);
         parts[number - 1] = { number, etag };
       });
-    const completing = this.#send(await nextSite(), key, (store, call) =>
-      store.completeUpload(upload, { parts }, call),
-    );
-    const last = await completing.catch((error: unknown) => {
-      const { restored, wasStandbyDismissed } = group.ledger.risks;
-      const mayLackParts = restored.size > 0 || wasStandbyDismissed;
-      if (isCopysetError(error, 'not_found') && error.details.what === 'part' && !mayLackParts)
-        group.fail(`the upload ${upload.id} has survived without all its parts`);
-      throw error;
-    });
-    if (last.site !== first) group.tally.operated('inherited upload');
+    const complete = async (at: string) => {
+      const work: Work = (store, call) => store.completeUpload(upload, { parts }, call);
+      const last = await this.#send(at, key, work).catch((error: unknown) => {
+        const { restored, wasStandbyDismissed } = group.ledger.risks;
+        const mayLackParts = restored.size > 0 || wasStandbyDismissed;
+        if (isCopysetError(error, 'not_found') && error.details.what === 'part' && !mayLackParts)
+          group.fail(`the upload ${upload.id} has survived without all its parts`);
+        throw error;
+      });
+      if (last.site !== first) group.tally.operated('inherited upload');
+    };
+    if (group.rolesIn(first)?.standby === undefined || this.#random.float() < 0.5) await complete(first);
+    else this.#openUploads.push({ first, complete });
   }
 
   /**
