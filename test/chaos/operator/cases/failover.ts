@@ -131,7 +131,10 @@ export const failover: Topic = {
   },
 };
 
-/** These cases move the tenants' buckets. No move is forced, so the judge excuses nothing. */
+/**
+ * These cases move the tenants' buckets, which needs `--force` because they have open uploads. The moves are still
+ * planned ones, so the judge excuses nothing.
+ */
 export const moves: Topic = {
   drillsOn: ['three sites', 'two sites'],
   fits: (_, { sites }) => sites.length > 1,
@@ -140,7 +143,7 @@ export const moves: Topic = {
       'a bucket in use, there and back': dangerous(async (desk) => {
         const { home, sites } = required(await rolesOf(desk, publishedBucket), 'a replicated bucket');
         for (const site of [...sites.filter((each) => each !== home), home]) {
-          await desk.inSite(site).change(`failover ${publishedBucket}`);
+          await desk.inSite(site).change(`failover ${publishedBucket} --force`);
           await checkHome(desk.inSite(site), publishedBucket);
           await sleep(2_000);
         }
@@ -156,10 +159,10 @@ export const moves: Topic = {
             return { homes: homes.length, names: [...targets, ...edges].map(({ name }) => name) };
           };
           const before = await duties(east);
-          await west.change('failover --from east');
+          await west.change('failover --from east --force');
           checkEqual(await duties(west), before, 'the duties of west');
           await sleep(5_000);
-          await east.change('failback');
+          await east.change('failback --force');
           checkEqual(await duties(east), before, 'the duties of east');
         }),
       ),
