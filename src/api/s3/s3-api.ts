@@ -165,8 +165,11 @@ export class S3Api {
   }
 
   /** Waits while the bucket fails over. Resolves with the name of its home, unless that is this site. */
-  async awaitHome(bucket: string, { signal }: CallOptions): Promise<string | undefined> {
-    return (await this.#store.headBucket(bucket, { signal, awaitsHome: true })).replicaOf?.home;
+  async awaitHome(
+    bucket: string,
+    options: CallOptions & { readonly hasFailed?: boolean },
+  ): Promise<string | undefined> {
+    return (await this.#store.headBucket(bucket, { ...options, awaitsHome: true })).replicaOf?.home;
   }
 
   /** Sends the request to another site. `head` must be exactly what the client sent. */

@@ -60,13 +60,22 @@ defaults
     option idle-close-on-response
 `;
 
+/** HAProxy 2.6 cannot delay a complete request. boto3 sends a body after a second without `100 Continue`. */
+const delayOfRetries = `    # A repeated upload waits for its body, so that it misses a site that is just dying.
+    tcp-request inspect-delay 2s
+    tcp-request content accept if { req.fhdr(amz-sdk-request) -m reg attempt=[2-9] } WAIT_END
+`;
+
 function frontend(settings: Settings): string {
   const { balancerCert: cert } = settings;
   return `frontend s3
     bind ${address.print(proxyAddress(settings))}${cert === undefined ? '' : ` ssl crt ${quoted(cert)}`}
-    # These replace whatever the client sent, so that it cannot claim another address.
+${settings.checkedBucket === undefined ? '' : delayOfRetries}    # These replace whatever the client sent, so that it cannot claim another address.
     http-request set-header X-Forwarded-For %[src]
     http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)]
+    # A client that is refused before it sends its body must not reuse the connection, on which that body is still due.
+    http-request set-var(txn.expect) req.hdr(expect)
+    http-response set-header Connection close if { var(txn.expect) -m found } { status ge 300 }
 `;
 }
 
@@ -102,47 +111,45 @@ ${indented(4, backups)}
 `;
 }
 
-/** Returns the end of the frontend, and the backends. */
+/**
+ * Returns the end of the frontend, and the backends. boto3 makes three attempts within a fraction of a second, so a
+ * request that HAProxy ends must not find the same site again. Quick checks therefore choose the site, and only a
+ * slower one ends requests.
+ */
 function twoSites(pool: Pool, settings: Settings): string {
   const first = pool.nodes.filter(({ isInSecondSite }) => isInSecondSite !== true);
   const second = pool.nodes.filter(({ isInSecondSite }) => isInSecondSite === true);
-  const method = indented(4, methods[settings.balancerPolicy]);
-  // A node may wait 3 s for the other site. One failed check may only mean that a node of that site has died.
-  const timing = 'inter 1s fastinter 500ms downinter 1s fall 3 rise 2';
-  const path = `/readyz?bucket=${settings.checkedBucket}`;
-  const bucketCheck = checking({ path, timeout: '4s', timing }, pool, settings);
-  const ready = servers(pool.nodes, settings).map((line, at) =>
-    pool.nodes[at]?.isInSecondSite ? line : `${line} backup`,
-  );
-  const unready = pool.nodes.map(
-    (node) => `server ${node.name} ${address.print(node.address)}${tlsOf(pool, settings)}`,
-  );
+  const checkWith = (path: string, failures: number) => {
+    const timing = `inter 1s fastinter 500ms downinter 1s fall ${failures} rise 2`;
+    return checking({ path, timeout: '2s', timing }, pool, settings);
+  };
+  const watch = (name: string, nodes: readonly PoolNode[], path: string) =>
+    `backend ${name}\n${checkWith(path, 2)}\n${indented(4, servers(nodes, settings))}\n`;
+  const serve = (name: string, nodes: readonly PoolNode[]) => `backend ${name}
+${indented(4, methods[settings.balancerPolicy])}
+    # A refused connection is tried again at the same node each second, until the quick checks have chosen a site.
+    no option redispatch
+${checkAdvice}
+${checkWith('/readyz', 5)}
+${indented(4, servers(nodes, settings))}
+`;
+  const ofBucket = `/readyz?bucket=${settings.checkedBucket}`;
+  const tls = tlsOf(pool, settings);
+  const unready = pool.nodes.map((node) => `server ${node.name} ${address.print(node.address)}${tls}`);
   return `    # Each request is routed by itself, so the clients move even if they keep their connections open.
+    use_backend first_site if { nbsrv(first_writes) gt 0 } { nbsrv(first_site) gt 0 }
+    use_backend second_site if { nbsrv(second_writes) gt 0 } { nbsrv(second_site) gt 0 }
+    # During a failover, no site can write. The second one is usually the standby, where requests can wait.
+    use_backend second_site if { nbsrv(second_ready) gt 0 } { nbsrv(second_site) gt 0 }
     use_backend first_site if { nbsrv(first_site) gt 0 }
-    use_backend second_site if { nbsrv(second_site) gt 0 }
-    use_backend ready if { nbsrv(ready) gt 0 }
     default_backend unready
 
-# The nodes of the first site that can acknowledge or forward the writes to bucket ${settings.checkedBucket}.
-backend first_site
-${method}
-${checkAdvice}
-${bucketCheck}
-${indented(4, servers(first, settings))}
-
-# The same for the second site.
-backend second_site
-${method}
-${bucketCheck}
-${indented(4, servers(second, settings))}
-
-# During a failover, no site passes that check. The second site is usually the standby, where requests can wait.
-backend ready
-${method}
-${checking({ ...readyCheck, timing }, pool, settings)}
-    option allbackups
-${indented(4, ready)}
-
+# These three backends get no requests. Their quick checks choose the site.
+${watch('first_writes', first, ofBucket)}
+${watch('second_writes', second, ofBucket)}
+${watch('second_ready', second, '/readyz')}
+${serve('first_site', first)}
+${serve('second_site', second)}
 # All nodes again, for the time when none is ready. A store that rejects writes can still serve reads.
 backend unready
     balance roundrobin

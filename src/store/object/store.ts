@@ -414,6 +414,8 @@ type HeadBucketOptions = CallOptions & {
    * If the bucket's home does not answer, the call first waits for an automatic failover, and rejects if none comes.
    */
   readonly awaitsHome?: boolean;
+  /** With `awaitsHome`, says that the caller has just failed to reach the home. */
+  readonly hasFailed?: boolean;
 };
 
 export type ObjectStore = AppLocks & CheckpointCalls<CallOptions & Charged> & LimitCalls & ServerCalls & ObjectCalls;

@@ -53,13 +53,13 @@ test.each(['killed', 'cut off'])('requests wait for the failover of a home that 
   expect((await west.client.get(bucket, 'large'))?.body.equals(large)).toBe(true);
 });
 
-test('a write that may have reached the old home is not repeated', async () => {
+test('a write that may have reached the old home is not repeated, and fails when the failover has ended', async () => {
   await using network = new VirtualNetwork();
   const { arbiter, east, west } = await startPair(network);
   await create(west, 'before');
   await network.dropPackets([east.machine], [west.machine, arbiter]);
   expect((await create(west, 'key')).status).toBe(503);
-  await west.client.put(bucket, 'after', Buffer.from('after'));
+  expect(await west.replication()).toMatchObject([{ home: 'west' }]);
   expect(await west.client.get(bucket, 'key')).toBeUndefined();
 });
 

@@ -3,7 +3,7 @@
  * needs the home waits for it during an automatic failover.
  *
  * The answer comes from a *probe*, a call to the site on which the writes depend. It guarantees nothing, because that
- * site may fail a moment later. So a request waits only before it is sent, and one that fails later is not repeated.
+ * site may fail a moment later. A request that fails after it was sent is not repeated. Only its error waits.
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
@@ -60,9 +60,11 @@ export class Availability {
     if (unfit !== undefined) return unfit;
     const site = neededSite(bucket);
     if (site === undefined) return undefined;
-    // A site that has failed gets little time, so that a load balancer soon has enough failed checks.
-    const waitMs = this.#contactOf(bucket, site).last?.isGood === false ? 2 * pauseMs : reachMs;
-    if (await this.#reaches(bucket, { site, waitMs }, options)) return undefined;
+    // A load balancer asks often and waits briefly, so while a probe hangs, it gets the result of the previous one.
+    const contact = this.#contactOf(bucket, site);
+    const isRecent = () => this.#ageMs(contact) < 2 * reachMs;
+    await this.#reaches(bucket, { site, waitMs: isRecent() ? 2 * pauseMs : reachMs }, options);
+    if (isRecent() && contact.last?.isGood === true) return undefined;
     const role = site === bucket.sites.home ? 'home' : 'standby';
     return `writes to bucket ${name} need its ${role} site ${site}, which cannot serve them`;
   }
@@ -115,10 +117,9 @@ export class Availability {
   async #reaches(bucket: ReplicatedBucket, { site, waitMs }: { site: string; waitMs: number }, options: CallOptions) {
     const { clock } = this.#parts.context;
     const contact = this.#contactOf(bucket, site);
-    const ageMs = () => clock.monotonicMs() - (contact.last?.atMs ?? Number.NEGATIVE_INFINITY);
-    const isGood = () => contact.last?.isGood === true && ageMs() < trustMs;
+    const isGood = () => contact.last?.isGood === true && this.#ageMs(contact) < trustMs;
     // The probe begins before the last one is outdated, so that a steady stream of requests never waits for one.
-    if (ageMs() >= pauseMs)
+    if (this.#ageMs(contact) >= pauseMs)
       contact.running ??= runForTeam(serverTeam, async () => {
         const outcome = await probe(this.#parts, bucket, site).catch((error: unknown) => {
           if (toCopysetError(error).code === 'bug') this.#parts.log.error('A probe of a site failed.', { site, error });
@@ -130,6 +131,10 @@ export class Availability {
     if (!isGood() && contact.running !== undefined && waitMs > 0)
       await settlesWithin(contact.running, waitMs, { clock, ...options });
     return isGood();
+  }
+
+  #ageMs({ last }: Contact): number {
+    return this.#parts.context.clock.monotonicMs() - (last?.atMs ?? Number.NEGATIVE_INFINITY);
   }
 
   #contactOf({ id, sites }: ReplicatedBucket, site: string): Contact {

@@ -2,7 +2,7 @@
 
 import { assignRequestTo } from '../../../../base/async/current-team.ts';
 import type { ByteSource } from '../../../../base/byte-source.ts';
-import { isCopysetError } from '../../../../base/errors.ts';
+import { isCopysetError, throwIfBug } from '../../../../base/errors.ts';
 import { anonymousTeam } from '../../../../base/team.ts';
 import type { AuthorizedRequest, RequestToForward } from '../../authorizer.ts';
 import { type Destination, hasMoved } from '../../forwarding.ts';
@@ -37,6 +37,25 @@ export async function followFailover(request: RunningRequest, routed: RequestToF
   request.admission.stopCountingAsLoad();
   if ((await context.s3Api.awaitHome(target.bucket, { signal })) === destination.site) return routed;
   return await context.s3Api.authorizer.authorize(head, { signal, client, form });
+}
+
+/**
+ * Forwards a request that has passed `followFailover`. If the home fails now, the request may have reached it, and only
+ * the client can decide to repeat it. The error waits for the failover, so that the client's next attempt succeeds.
+ */
+export async function forwardOnce(
+  request: RunningRequest,
+  { target, destination }: RequestToForward,
+  body: ByteSource,
+) {
+  try {
+    return await forward(request, destination, body);
+  } catch (error) {
+    if (!isCopysetError(error, 'site.unreachable') || !destination.isHome || target.level === 'service') throw error;
+    const { signal } = request.transport;
+    await request.context.s3Api.awaitHome(target.bucket, { signal, hasFailed: true }).catch(throwIfBug);
+    throw error;
+  }
 }
 
 /**

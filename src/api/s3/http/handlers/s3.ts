@@ -6,7 +6,7 @@ import type { AuthorizedRequest } from '../../authorizer.ts';
 import { actionOf, type Reply } from '../../operation.ts';
 import type { IncomingBody } from '../../s3-api.ts';
 import type { RunningRequest } from '../running-request.ts';
-import { followFailover, forward, serveOrForward } from './forward.ts';
+import { followFailover, forwardOnce, serveOrForward } from './forward.ts';
 
 export async function serveS3Request(request: RunningRequest): Promise<Reply> {
   const { context, admission, client, form, outcome } = request;
@@ -29,7 +29,7 @@ export async function serveS3Request(request: RunningRequest): Promise<Reply> {
   const requester = request.chargeTo(authorized.identity);
   const sizes = 'destination' in authorized ? undefined : authorized.formSizes;
   const source = form?.file(sizes) ?? admission.readBody();
-  if ('destination' in authorized) return await forward(request, authorized.destination, source);
+  if ('destination' in authorized) return await forwardOnce(request, authorized, source);
   const { method, authorizesKeys, isUrgent } = authorized.operation;
   const audit = method === 'GET' || method === 'HEAD' || isUrgent ? undefined : request.openAudit();
   const room = authorizesKeys ? undefined : audit?.begin();
