@@ -8,12 +8,12 @@ import { seedsToRun } from '../../support/seeds.ts';
 import { sized } from '../../support/size.ts';
 import { VirtualNetwork } from '../../virtual/stories/network.ts';
 import { forceFailover } from './failover/force-failover.ts';
-import { harmlessFaults, homeFaults, type Plan, surviveFailovers } from './failover/survive-failovers.ts';
+import { harmlessFaults, homeFaults, type Plan, siteLosses, surviveFailovers } from './failover/survive-failovers.ts';
 
-const [seed = 0] = seedsToRun(1, 1);
+const [firstSeed = 0] = seedsToRun(1, 1);
 const [a, b, c] = [{ name: 'a' }, { name: 'b' }, { name: 'c' }];
 
-async function expectLinearizable({ faults, ...plan }: Omit<Plan, 'seed'>): Promise<void> {
+async function expectLinearizable({ faults, ...plan }: Omit<Plan, 'seed'>, seed = firstSeed): Promise<void> {
   await using network = new VirtualNetwork();
   const { violations } = await surviveFailovers(network, {
     ...plan,
@@ -36,10 +36,27 @@ test('a site of three nodes stays linearizable as the home and as the standby', 
   await expectLinearizable({ arbiter: 'etcd', sites: [{ ...a, catalog: 'etcd', nodes: 3 }, b], faults });
 });
 
+// The checker's work grows quickly with the writes that got no answer, so 20 faults need several histories.
+test.for(Array.from({ length: sized({ sample: 1, full: 5 }) }, (_, at) => at))(
+  'two sites of three nodes stay linearizable while either is destroyed and returns (%i)',
+  async (history) => {
+    const faults = [...siteLosses, ...siteLosses].slice((4 * history) % siteLosses.length).slice(0, 4);
+    const sites = [a, b].map((site) => ({ ...site, catalog: 'etcd', nodes: 3 }) as const);
+    await expectLinearizable({ arbiter: 'etcd', sites, faults }, firstSeed + history);
+  },
+);
+
 test('the checker finds the stale reads of buckets with `reads: local`', async () => {
   await using network = new VirtualNetwork();
-  const plan = { seed, arbiter: 'etcd', sites: [a, b], faults: ['only the link is cut'], reads: 'local' } as const;
+  const plan = {
+    seed: firstSeed,
+    arbiter: 'etcd',
+    sites: [a, b],
+    faults: ['only the link is cut'],
+    reads: 'local',
+  } as const;
   expect((await surviveFailovers(network, plan)).violations).not.toEqual([]);
 });
 
-test('after a forced failover, the old home sets aside exactly what the new home lacks', () => forceFailover(seed));
+test('after a forced failover, the old home sets aside exactly what the new home lacks', () =>
+  forceFailover(firstSeed));

@@ -1,10 +1,12 @@
 /**
- * Cuts off or pauses the home again and again, while clients use all sites, including the one that is cut off. Each
- * round has these steps:
+ * Cuts off, pauses or kills the home again and again, while clients use all sites, including the one that is cut off.
+ * Each round has these steps:
  *
  * 1. The home fails, and the standby must take over by itself.
  * 2. The clients go on working. The old home must acknowledge nothing.
  * 3. The fault ends. The old home must become the standby by itself, and no acknowledged write may be missing.
+ *
+ * A round can also fail the standby, which the home must release, and take back when it returns.
  *
  * At the end, the history of the clients must be linearizable. They use buckets in all versioning states, with
  * conditions, copies and multipart uploads. The seed chooses the faults and the requests.
@@ -34,7 +36,16 @@ export const homeFaults = [
   'paused',
   'paused, then cut off',
 ] as const;
-type HomeFault = (typeof homeFaults)[number];
+/** The faults that end the processes of a site. After a kill, its machines refuse connections. */
+const crashes = ['killed', 'power cut'] as const;
+type HomeFault = (typeof homeFaults | typeof crashes)[number];
+
+/** The faults after which the home must go on alone. */
+const standbyFaults = ['standby killed', 'standby loses power', 'standby cut off'] as const;
+type StandbyFault = (typeof standbyFaults)[number];
+
+/** The ways in which either site can be lost. */
+export const siteLosses = [...crashes, 'packets dropped', ...standbyFaults] as const;
 
 /** The faults that must not cause a failover. */
 export const harmlessFaults = ['only the link is cut', 'only the arbiter is down'] as const;
@@ -44,7 +55,7 @@ export type Plan = {
   readonly arbiter: keyof typeof launchDatabase;
   /** The first site begins as the home, and the second as the standby. */
   readonly sites: readonly SitePlan[];
-  readonly faults: readonly (HomeFault | (typeof harmlessFaults)[number])[];
+  readonly faults: readonly (HomeFault | StandbyFault | (typeof harmlessFaults)[number])[];
   readonly reads?: 'latest' | 'local';
 };
 
@@ -91,7 +102,7 @@ async function runRounds(group: Group, plan: Plan): Promise<Verdict> {
     trace(`round ${round + 1}, with the home in ${group.home.name}: ${fault}`);
     if (fault === 'only the link is cut') await cutLink(run);
     else if (fault === 'only the arbiter is down') await stopArbiter(group);
-    else outagesMs.push(await failHome(run, fault));
+    else outagesMs.push(await (isOfStandby(fault) ? failStandby(run, fault) : failHome(run, fault)));
     trace('the fault has ended');
     await group.untilProtected();
     trace('the standby is ready');
@@ -122,7 +133,9 @@ async function failHome(run: Run, fault: HomeFault): Promise<number> {
   if (isPaused) signal('SIGSTOP');
   else if (fault === 'routes removed') await network.removeRoutes(inside, outside);
   else if (fault === 'answers dropped') await network.dropPackets(outside, inside);
-  else await network.cut(inside, outside);
+  else if (fault !== 'killed') await network.cut(inside, outside);
+  const hasCrashed = fault === 'killed' || fault === 'power cut';
+  if (hasCrashed) await kill(failed);
   const failedMs = performance.now();
   run.failed = failed;
 
@@ -145,8 +158,42 @@ async function failHome(run: Run, fault: HomeFault): Promise<number> {
   // new home lacks that write at the end of the round.
   if (fault === 'paused') signal('SIGCONT');
   await network.heal();
+  if (hasCrashed) await restart(failed);
   run.failed = [];
   return outageMs;
+}
+
+function isOfStandby(fault: string): fault is StandbyFault {
+  return standbyFaults.some((each) => each === fault);
+}
+
+/** Returns the time until all buckets accepted writes again. */
+async function failStandby(run: Run, fault: StandbyFault): Promise<number> {
+  const { group, clients } = run;
+  const { network, home, standby } = group;
+  const outside = [group.arbiter, ...machinesOf(home, ...group.others)];
+  if (fault !== 'standby killed') await network.cut(machinesOf(standby), outside);
+  if (fault !== 'standby cut off') await kill([standby]);
+  const failedMs = performance.now();
+  run.failed = [standby];
+
+  await group.untilWritable([home]);
+  const outageMs = Math.round(performance.now() - failedMs);
+  await clients.progress(writesPerStep, patiently.timeout);
+  expect(group.acknowledgedBy([standby], failedMs), 'writes that the lost standby has acknowledged').toEqual([]);
+
+  await network.heal();
+  if (fault !== 'standby cut off') await restart([standby]);
+  run.failed = [];
+  return outageMs;
+}
+
+async function kill(sites: readonly Site[]): Promise<void> {
+  await Promise.all(machinesOf(...sites).map((machine) => machine.killPrograms()));
+}
+
+async function restart(sites: readonly Site[]): Promise<void> {
+  await Promise.all(sites.flatMap(({ nodes }) => nodes).map((node) => node.start()));
 }
 
 /** Both sites still reach the arbiter, so the home must go on without its standby, which must not take over. */

@@ -1,0 +1,98 @@
+/** The programs that work through the night, on the machine of the clients. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect } from 'vitest';
+import { awsEnvironment, type PythonTool } from '../../../api/s3/stock-clients/python-tool.ts';
+import { edited, exampleWith } from '../../../clients/python/guide.ts';
+import { createTrainerKey } from '../../../clients/python/trainer-key.ts';
+import { pythonProject } from '../../../clients/python/wheel.ts';
+import type { S3Target } from '../../../support/client.ts';
+import { endpoint, type Places } from './places.ts';
+
+export const lastStep = 1000;
+
+/** A line that writers.py or failed_attempts.py prints. */
+type Report = Partial<Record<'key' | 'body' | 'outcome' | 'failedAttempt', string>> & {
+  readonly durationMs?: number;
+  readonly isUploadOpen?: boolean;
+};
+
+export class Program {
+  /** Resolves with the exit code. */
+  readonly ended: Promise<unknown>;
+  readonly closeInput: () => void;
+  hasEnded = false;
+  out = '';
+  err = '';
+
+  constructor([program = '', ...args]: readonly string[], env: NodeJS.ProcessEnv) {
+    const child = spawn(program, args, { env });
+    child.stdout.on('data', (text) => (this.out += text));
+    child.stderr.on('data', (text) => (this.err += text));
+    this.ended = once(child, 'close').then(([code]) => {
+      this.hasEnded = true;
+      return code;
+    });
+    this.closeInput = () => child.stdin.end();
+  }
+
+  get reports(): Report[] {
+    return (this.out.match(/^\{.*\}$/gm) ?? []).map((line) => JSON.parse(line) as Report);
+  }
+}
+
+const copyset = [process.execPath, join(import.meta.dirname, '../../../../bin/copyset.mjs')];
+
+function start({ clients, certificate }: Places, key: Omit<S3Target, 'endpoint'>, command: readonly string[]) {
+  return new Program([...clients.under, ...command], {
+    ...awsEnvironment({ ...key, endpoint }),
+    AWS_CA_BUNDLE: certificate,
+    NODE_EXTRA_CA_CERTS: certificate,
+    PYTHONPATH: `${join(pythonProject, 'src')}:${import.meta.dirname}`,
+    PYTHONDONTWRITEBYTECODE: '1',
+    GLOO_SOCKET_IFNAME: 'lo',
+    OMP_NUM_THREADS: '1',
+  });
+}
+
+export async function startWriters(places: Places, { python }: PythonTool): Promise<Program> {
+  return start(places, await createTrainerKey(places.east.dir, 'writers'), [
+    python,
+    join(import.meta.dirname, 'writers.py'),
+  ]);
+}
+
+const preamble = `import os, time, failed_attempts, s3fs
+# With parts of this size, a small checkpoint already needs a multipart upload.
+s3fs.S3FileSystem.default_block_size = 5 * 2**20
+# DCP would flush all disks of the machine after each file that it sends to S3.
+os.sync = lambda: None
+`;
+
+/** Each checkpoint gets three parts, each step takes some time, and the end does not wait long for a lost site. */
+const edits = [
+  ['"step": step}', '"step": step, "ballast": torch.rand(2_700_000)}'],
+  ['    step += 1\n', '    step += 1\n    time.sleep(0.01)\n'],
+  ['timeout=600', 'timeout=1'],
+] as const;
+
+/**
+ * Runs the training loop of docs/ml-teams.md with two ranks, under `copyset lock` and with the guide's key.
+ * Nothing restarts it.
+ */
+export async function startJob(places: Places, { python }: PythonTool): Promise<Program> {
+  const { files, local } = places.clients;
+  const code = edits.reduce((text, [from, to]) => edited(text, from, to), exampleWith('# train.py'));
+  await writeFile(join(files, 'train.py'), preamble + code);
+  const rule = ['checkpoint', 'rule', 's3://runs/*/step-{step}/', '--last-file', '.metadata', '--yes'];
+  const adding = start(places, places.east.nodes[0].target, [...copyset, ...rule]);
+  expect(await adding.ended, adding.err).toBe(0);
+  return start(places, await createTrainerKey(places.east.dir, 'large'), [
+    ...[...copyset, 'lock', 's3://runs/large/job', '--'],
+    // The job shares its cores with the servers, and must not starve them.
+    ...['nice', python, '-m', 'torch.distributed.run', '--standalone', '--nproc-per-node', '2'],
+    ...[join(local, 'train.py'), 's3://runs/large/', `${lastStep}`],
+  ]);
+}
