@@ -61,16 +61,18 @@ defaults
 `;
 
 /** HAProxy 2.6 cannot delay a complete request. boto3 sends a body after a second without `100 Continue`. */
-const delayOfRetries = `    # A repeated upload waits for its body, so that it misses a site that is just dying.
-    tcp-request inspect-delay 2s
-    tcp-request content accept if { req.fhdr(amz-sdk-request) -m reg attempt=[2-9] } WAIT_END
-`;
+const delayOfRetries = `${indented(4, [
+  '# A repeated upload waits for its body, so that it misses a site that is just dying.',
+  'tcp-request inspect-delay 2s',
+  'tcp-request content accept if { req.fhdr(amz-sdk-request) -m reg attempt=[2-9] } WAIT_END',
+])}\n`;
 
 function frontend(settings: Settings): string {
-  const { balancerCert: cert } = settings;
+  const { balancerCert: cert, checkedBucket } = settings;
+  const delay = checkedBucket === undefined ? '' : delayOfRetries;
   return `frontend s3
     bind ${address.print(proxyAddress(settings))}${cert === undefined ? '' : ` ssl crt ${quoted(cert)}`}
-${settings.checkedBucket === undefined ? '' : delayOfRetries}    # These replace whatever the client sent, so that it cannot claim another address.
+${delay}    # These replace whatever the client sent, so that it cannot claim another address.
     http-request set-header X-Forwarded-For %[src]
     http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)]
     # A client that is refused before it sends its body must not reuse the connection, on which that body is still due.
