@@ -170,6 +170,7 @@ async function startInto(
     losses,
     isSpaceNeeded,
     isCatalogReadOnly,
+    isCatalogFull: () => catalog.isFull(),
     canWrite,
     blockThreads,
     blockAnswerBytes: shares.blockAnswerBytes,

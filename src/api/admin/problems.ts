@@ -14,6 +14,7 @@ import { bucketsOf } from '../../clients/admin/replication-status.ts';
 import type { NodeStatus } from '../../clients/admin/site-status.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { kindOf } from '../../store/catalog/records/volume-entry.ts';
+import { isReplicated } from '../../store/catalog/replicated.ts';
 import { byOwnClass } from '../../store/catalog/used-classes.ts';
 import { printRule } from '../../store/layout/layout.ts';
 import { spaceProblem } from '../../store/startup/catalog/shared-catalog.ts';
@@ -66,7 +67,7 @@ export function storeProblems({
   const lostNodes = nodes.flatMap(({ name, state, disks }) => (disks === 'lost' && state === 'down' ? name : []));
   return [
     ...(readOnly === undefined ? [] : [readOnly]),
-    ...(lost === undefined ? [searching(searchFailure)] : lostData(lost, backupUrl)),
+    ...(lost === undefined ? [searching(searchFailure)] : lostData(lost, buckets, backupUrl)),
     ...nodeProblems(nodes, volumes),
     ...(topology === undefined ? [] : [issue('node.labels', {}, topology)]),
     ...shortClasses(storage, buckets),
@@ -112,16 +113,21 @@ function searching(failure: CopysetError | undefined): Issue {
   );
 }
 
-function lostData(lost: LostData, backupUrl = 'URL'): Issue[] {
+function lostData(lost: LostData, all: ProblemSources['buckets'], backupUrl = 'URL'): Issue[] {
   if (lost.objects === 0) return [];
   const buckets = bucketsOf(lost.examples);
   const [bucket = 'BUCKET'] = buckets;
+  const isElsewhere = all.some((each) => buckets.includes(each.name) && isReplicated(each));
   return [
     issue(
       'data.lost',
       { buckets },
       (offer, show) =>
-        `${describeLoss(lost)}. ${show('copyset object lost')} lists them. Bring back a volume or node that has a ` +
+        `${describeLoss(lost)}. ${show('copyset object lost')} lists them. ` +
+        (isElsewhere
+          ? `First try ${show('copyset site verify --repair')}, which fetches them from other sites. `
+          : '') +
+        'Bring back a volume or node that has a ' +
         `copy, or run ${offer(`copyset backup restore ${shellWord(backupUrl)} s3://${bucket}`)}, or upload these ` +
         `objects again with ${offer(`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +
         'A restore also brings back objects that were deleted after the backup; a prefix limits that. ' +

@@ -54,7 +54,7 @@ describe.skipIf(missing)(`the pages about failover${missing ? `, skipped: ${miss
     client.destroy();
     expect([await sites.has('west', 'before'), await sites.has('west', 'after')]).toEqual([true, true]);
     const status = await sites.run({ site: 'west', line: 'status' });
-    expect(status).toEqual({ code: 3, text: expect.stringContaining('the standby of s3://runs is not ready') });
+    expect(status).toEqual({ code: 3, text: expect.stringContaining('s3://runs are unprotected') });
 
     await sites.start('east');
     await expect.poll(async () => (await sites.bucket('west'))?.standby?.state, patiently).toBe('ready');

@@ -11,10 +11,12 @@ const bucket = 'models';
 const patiently = { timeout: 60_000, interval: 250 };
 const bodies = [Buffer.alloc(5 * MiB, 'first'), Buffer.from('last')];
 
-async function startPair(network: VirtualNetwork, { hasStandby }: { readonly hasStandby: boolean }) {
+type Plan = { readonly hasStandby: boolean; readonly catalog?: 'sqlite' | 'etcd' };
+
+async function startPair(network: VirtualNetwork, { hasStandby, catalog = 'sqlite' }: Plan) {
   const arbiter = launchDatabase.etcd(await network.add('arbiter'));
   const sites = await Promise.all([
-    startSite(network, { name: 'a', arbiter }),
+    startSite(network, { name: 'a', arbiter, catalog }),
     startSite(network, { name: 'b', arbiter }),
   ]);
   const [a, b] = [sites[0].nodes[0], sites[1].nodes[0]];
@@ -119,3 +121,25 @@ test.each([`failover ${bucket}`, 'failover --from a'])(
     expect((await copyset(a, 'failback --force')).code).toBe(0);
   },
 );
+
+test('completions that share a transaction of etcd can each be repeated at the new home', async () => {
+  await using network = new VirtualNetwork();
+  const { a, b } = await startPair(network, { hasStandby: true, catalog: 'etcd' });
+  const prepare = async (key: string) => {
+    const created = await a.client.ask({ method: 'POST', target: `/${bucket}/${key}?uploads=` });
+    const query = `uploadId=${/<UploadId>([^<]*)/.exec(String(created.body))?.[1]}`;
+    const part = { method: 'PUT', target: `/${bucket}/${key}?partNumber=1&${query}`, body: Buffer.from(key) };
+    const line = `<Part><PartNumber>1</PartNumber><ETag>${(await a.client.ask(part)).etag}</ETag></Part>`;
+    const body = Buffer.from(`<CompleteMultipartUpload>${line}</CompleteMultipartUpload>`);
+    return async ({ client }: SiteNode) => {
+      const answer = await client.ask({ method: 'POST', target: `/${bucket}/${key}?${query}`, body });
+      return `${answer.status} ${/<ETag>([^<]*)/.exec(String(answer.body))?.[1]}`;
+    };
+  };
+  const completions = await Promise.all(Array.from({ length: 12 }, (_, at) => prepare(`shard-${at}`)));
+  const first = await Promise.all(completions.map((complete) => complete(a)));
+  expect(new Set(first).size).toBe(12);
+  await expect.poll(async () => (await a.replication())[0]?.links[0]?.state, patiently).toBe('in-sync');
+  await a.machine.killPrograms();
+  expect(await Promise.all(completions.map((complete) => complete(b)))).toEqual(first);
+});

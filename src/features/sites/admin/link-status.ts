@@ -44,9 +44,10 @@ export async function readStatus(
     const links = [...(await linksTo(parts, bucket, options)), ...linksFrom(parts, source)];
     const writers = sites.writers?.map(({ site }) => site).filter((site) => site !== self || isWriter(sites));
     const verifications = await readResults(parts, bucket, options);
-    const issues = [problemOf(parts, bucket, links), arbiterProblems.get(bucket.id)].filter(
-      (each) => each !== undefined,
-    );
+    const ofArbiter = arbiterProblems.get(bucket.id) ?? problemOfStandby(source, links);
+    const issues = [problemOf(parts, bucket, links), ofArbiter].filter((each) => each !== undefined);
+    // A standby that is cut off hears of its release only from the arbiter.
+    const isReleased = ofArbiter?.code === 'replication.standby_not_ready';
     return {
       bucket: bucket.name,
       home,
@@ -56,7 +57,7 @@ export async function readStatus(
       writers,
       hold,
       formerHome: sites.former?.home,
-      standby: standby && { site: standby.site, state: standby.state },
+      standby: standby && { site: standby.site, state: isReleased ? 'behind' : standby.state },
       ...(verifications.length > 0 && { verifications }),
       readsLatest: sites.readsLatest === true,
       failsOverAutomatically: sites.failsOverAutomatically === true,
@@ -65,6 +66,14 @@ export async function readStatus(
       problem: issues.map(({ message }) => message).join(' ') || undefined,
     };
   });
+}
+
+/** Only the standby can tell that it would not take over, so the home repeats what it has reported. */
+function problemOfStandby({ bucket, reports }: Source, links: readonly LinkStatus[]): Issue | undefined {
+  const site = bucket.sites.standby?.site ?? '';
+  const problem = reports.get(site)?.record.arbiterProblem;
+  if (problem === undefined || links.some(({ to, state }) => to === site && state === 'unreachable')) return undefined;
+  return issue('arbiter.failed', { site, buckets: [bucket.name] }, `Site ${site} reports: ${problem}`);
 }
 
 function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): Issue | undefined {

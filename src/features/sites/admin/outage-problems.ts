@@ -175,8 +175,8 @@ function describeReturn(site: string, facts: OutageFacts): Issue[] {
         'lacks. The command sets them aside.';
   const text = (offer: Offer) =>
     `Other sites have taken over ${taken.join(', ')} from site ${site}. To bring that site back, run ` +
-    `${offer('copyset failback', { site })} ${isSelf ? 'here' : 'there'}.${state} With --stay, it moves nothing back. ` +
-    'If the move would abort open uploads, the command names them: let them finish, or add --force.';
+    `${offer('copyset failback', { site })} ${isSelf ? 'here' : 'there'}.${state} With --stay, it moves nothing ` +
+    'back. If the move would abort open uploads, the command names them: let them finish, or add --force.';
   return [
     issue(
       diverged.length > 0 ? 'replication.stopped' : 'site.failed_over',

@@ -99,7 +99,8 @@ function describeBlocked(site: string, buckets: Buckets): Issue {
     { site, buckets: bucketsOf(buckets) },
     (offer) =>
       `Writes to ${nameBuckets(buckets)} fail, because the standby, site ${site}, does not confirm them. To accept ` +
-      `writes that can be lost with this site, run ${offer(command)}${andOthers(buckets)}.`,
+      `writes that can be lost with this site, run ${offer(command)}${andOthers(buckets)}. That ` +
+      'removes the standby for good, so set it again when that site works.',
   );
 }
 

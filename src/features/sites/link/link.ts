@@ -33,6 +33,8 @@ export type LinkOptions = Omit<LinkParts, 'onProgress' | 'onSaved' | 'candidates
   readonly self: Peer;
   /** Returns how often the link should report while nothing changes. */
   readonly periodMs: () => number;
+  /** Returns why this site would not take over by itself, although it is the standby. */
+  readonly arbiterProblem: () => string | undefined;
   readonly start: Pick<JobRules, 'firstPauseMs'>;
 };
 
@@ -143,7 +145,8 @@ export class Link {
     const { leftVersions = 0, leftBytes = 0 } = link?.scan ?? {};
     // A copy that needs a rejoin has diverged from the home, so its earlier watermark no longer holds.
     const watermarkMs = link?.rejoin?.isRunning === true ? undefined : before?.watermarkMs;
-    const progress = { ...own, watermarkMs, leftVersions, leftBytes, isUnfit: unfit !== undefined || undefined };
+    const ofStandby = { isUnfit: unfit !== undefined || undefined, arbiterProblem: this.#options.arbiterProblem() };
+    const progress = { ...own, ...ofStandby, watermarkMs, leftVersions, leftBytes };
     try {
       const partner = { parts: this.#options, bucket, site: source };
       const answer = await askAbout(partner, reportProgress, progress, { signal }).catch((error: unknown) => {

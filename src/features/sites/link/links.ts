@@ -78,7 +78,9 @@ export class Links {
     for (const bucket of buckets.toSorted((left, right) => rankOf(left) - rankOf(right))) {
       const { id, sites } = bucket;
       const part = [self.number, id, hex(rolesCodec.encode(sites)), sites.ticket, sites.hold === 'restored'].join(' ');
-      wanted.set(`roles ${part} ${sites.hold}`, () => ({
+      const keeper = `roles ${part} ${sites.hold}`;
+      const arbiterProblem = () => (this.#running.get(keeper)?.job as RoleKeeper | undefined)?.problem?.message;
+      wanted.set(keeper, () => ({
         bucket: id,
         job: new RoleKeeper(parts, bucket, nextKeeper()),
       }));
@@ -87,7 +89,7 @@ export class Links {
       for (const source of parts.isCoordinator() ? sourcesOf(sites) : []) {
         const smallMemory = getOrCreate(this.#smallMemory, source, newSmallMemory);
         const findWatch = () => this.#running.get(`watch ${source}`)?.job as LogWatch | undefined;
-        const link = { self, periodMs, findWatch, smallMemory, source, bucket };
+        const link = { self, periodMs, arbiterProblem, findWatch, smallMemory, source, bucket };
         wanted.set(`link ${part} ${source}`, () => ({
           bucket: id,
           job: new Link({ ...parts, ...link, start: nextLink() }),

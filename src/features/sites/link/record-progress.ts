@@ -59,6 +59,7 @@ export async function recordProgress(
       problem,
       remedy,
       savedBytes: progress.savedBytes,
+      arbiterProblem: progress.arbiterProblem,
     };
   });
   return { watermarkMs: report.watermarkMs, ...pendingOf(report, head.record.end) };

@@ -186,6 +186,7 @@ const progressFields = {
   remedy: optional(11, textField),
   /** The reader cannot store the bucket; see roles/fitness.ts. */
   isUnfit: optional(12, flagField),
+  arbiterProblem: optional(13, textField),
 };
 
 export type Progress = RecordOf<typeof progressFields>;

@@ -42,7 +42,8 @@ export class ArbiterWatch {
   }
 
   /**
-   * Every node calls this once per heartbeat, so that each can report `problem`. Only the coordinator changes anything.
+   * Every node calls this once per heartbeat, so that each can report `problem`. In the home, only the coordinator
+   * writes. In the standby, any node may take over, because the coordinator may be the one that lacks the arbiter.
    */
   async round(options: CallOptions): Promise<void> {
     const parts = this.#parts;
@@ -51,11 +52,8 @@ export class ArbiterWatch {
       const entry = await readEntry(parts, this.#bucket, options);
       const quietMs = this.#noteValue(entry);
       this.problem = this.#findDisagreement(entry.record, quietMs);
-      if (!parts.isCoordinator()) return;
-      const { record: current } = await findUnchanged(parts.context.kv, this.#bucket, options);
-      if (!(await isFit(parts, current, options))) return;
-      if (sites.home === sites.self) await this.#beat(entry, quietMs, options);
-      else await this.#watch(entry, quietMs, options);
+      if (sites.home !== sites.self) await this.#watch(entry, quietMs, options);
+      else if (parts.isCoordinator() && (await this.#isFit(options))) await this.#beat(entry, quietMs, options);
     } catch (error) {
       throwIfBug(error);
       if (haveRolesChanged(error)) return;
@@ -63,6 +61,14 @@ export class ArbiterWatch {
       const message = `Bucket ${name} cannot fail over automatically at the moment: ${toCopysetError(error).message}.`;
       this.problem = issue('arbiter.failed', { buckets: [name] }, message);
     }
+  }
+
+  /**
+   * Rejects with `conflict` if the roles have changed. The bucket is read again, because its class may have changed.
+   */
+  async #isFit(options: CallOptions): Promise<boolean> {
+    const { record } = await findUnchanged(this.#parts.context.kv, this.#bucket, options);
+    return await isFit(this.#parts, record, options);
   }
 
   /** Notes the record's value, and returns for how long it has been unchanged. */
@@ -98,6 +104,7 @@ export class ArbiterWatch {
   async #beat({ record, replace }: Entry, quietMs: number, options: CallOptions): Promise<void> {
     const bucket = this.#bucket;
     const { sites } = bucket;
+    if (record?.isClaim !== true && successorIn(record, sites) !== undefined) return await this.#stopWrites(options);
     if (record !== undefined && compareRoles(record, sites) > 0 && !(await this.#isVoidClaim(record, options))) {
       // New roles make a claim void once the standby has them. They also end a release whose own roles were never
       // stored: the heartbeats resume, and a late commit of that change fails.
@@ -117,6 +124,18 @@ export class ArbiterWatch {
     await replace({ ...sites, standby, applied });
   }
 
+  /**
+   * An operator may force a failover to a standby that this home has released. The home then waits for that standby
+   * again. It will confirm nothing, and cannot be released a second time, so all writes fail.
+   */
+  async #stopWrites(options: CallOptions): Promise<void> {
+    const plan = (own: BucketSites) =>
+      own.standby?.state === 'behind'
+        ? { sites: { ...own, standby: { ...own.standby, state: 'arming' as const }, changeCount: own.changeCount + 1 } }
+        : undefined;
+    await changeSites(this.#parts, this.#bucket, plan, options);
+  }
+
   /** Whether the record is a claim whose site has stored later roles of this epoch, and so can no longer use it. */
   async #isVoidClaim(record: ArbiterRecord, options: CallOptions): Promise<boolean> {
     const bucket = this.#bucket;
@@ -133,6 +152,7 @@ export class ArbiterWatch {
     const bucket = this.#bucket;
     const { record } = entry;
     if (record === undefined || !this.#mayClaim(record) || (quietMs < maxSilenceMs && record.isClaim !== true)) return;
+    if (!(await this.#isFit(options))) return;
     // The home is asked even if this site has already claimed the bucket. The claim may date from before a crash, and
     // the home may have returned since.
     const query = { site: bucket.sites.home, buckets: [bucket], isForFailover: true };
@@ -145,11 +165,11 @@ export class ArbiterWatch {
 
 function wasReleased(bucket: string, { home, self }: BucketSites): Issue {
   return issue(
-    'arbiter.disagrees',
-    { site: home, buckets: [bucket] },
+    'replication.standby_not_ready',
+    { site: self, buckets: [bucket] },
     `The arbiter says that site ${home} has gone on without site ${self}, so bucket ${bucket} is unprotected. Site ` +
       `${self} will not take over by itself, and a forced failover may lose acknowledged writes. It gets ready again ` +
-      `when it reaches site ${home}.`,
+      `when it reaches site ${home}. That site may well be running, so check the link before you force anything.`,
   );
 }
 

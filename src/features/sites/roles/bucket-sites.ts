@@ -24,7 +24,7 @@ import { hasSameSiteRole, haveSameRoles, onlyRoles, takesBack, ticketOf } from '
 import { offerBucket } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { independentCopy, nameTaken, replicatedElsewhere, rolesChanged } from '../protocol/problems.ts';
-import type { ForcedOptions, RoleChange } from '../replication.ts';
+import { type ForcedOptions, needsArbiter, type RoleChange } from '../replication.ts';
 import { withCurrentRoles } from './agree.ts';
 import { releaseStandby, standbyRisks } from './arbiter.ts';
 import { catchUpWith } from './catch-up.ts';
@@ -79,7 +79,9 @@ export async function trySetRoles(
         // A new replica must accept. An existing replica may be unreachable, and its refusal counts only if the command
         // names it.
         const isNeeded = needsAll || added.includes(site);
-        const isNamed = change.sites !== undefined || site === change.standby;
+        const isNamed =
+          change.sites !== undefined ||
+          site === (change.failsOverAutomatically ? planned.standby?.site : change.standby);
         if (isNeeded || !isCopysetError(error) || (isNamed && error.code !== 'site.unreachable')) throw error;
       },
     );
@@ -188,6 +190,8 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
   if (offered.sites?.home !== from || !offered.sites.replicas.includes(self.name))
     throw new CopysetError('site.refused', `Site ${from} offered a bucket that it does not replicate to ${self.name}`);
   const roles = onlyRoles(offered.sites);
+  if (roles.failsOverAutomatically === true && roles.standby?.site === self.name && parts.arbiter === undefined)
+    throw new CopysetError('request.invalid', `Site ${self.name} has no arbiter. ${needsArbiter}`);
   // If the roles list this site as a writer, the ticket belongs to an earlier copy, whose log is gone.
   const spentTicket = ticketOf(roles, self.name);
   const sites = { ...roles, self: self.name, selfNumber: self.number, spentTicket, isIncomplete: true };

@@ -75,7 +75,8 @@ export async function endLost(target: Partner, options: CallOptions & { readonly
   const call = { signal: options.signal };
   const { uploads, keys, logged, locks } = await findLost(target, call);
   if (uploads > 0 && !options.abortsUploads) {
-    const names = `${keys.join(', ')}${uploads > keys.length ? ' and others' : ''}`;
+    // Clients choose the keys, so they must neither control a terminal nor look like a command that we recommend.
+    const names = `${keys.map((key) => encodeURI(key)).join(', ')}${uploads > keys.length ? ' and others' : ''}`;
     const problem = `The move would abort ${counted(uploads, 'open upload')} that site ${site} cannot continue`;
     throw new CopysetError('precondition_failed', `${problem}: ${names}. Wait until they end, or add --force`);
   }

@@ -20,7 +20,6 @@ import { becomeWriter } from './become-writer.ts';
 import { confirmAt, explainNeed } from './catch-up.ts';
 import { askForCopies } from './copies.ts';
 import { finishDeletion } from './delete-bucket.ts';
-import { mayAnswer } from './link-reports.ts';
 import { untilDoneOrReleased } from './lost-standby.ts';
 import { cancelMove, maxMoveMs } from './move-home.ts';
 import { changeSites, findUnchanged } from './store-roles.ts';
@@ -46,9 +45,10 @@ export class RoleKeeper {
       this.#jobs.every(name, { ...rules, withOldCatalog: 'run', isUrgent: true }, (call) =>
         work(call).catch(ignorePassing),
       );
+    const reports = new Reports();
     if (hasWork(bucket.sites))
       start('roles', { on: 'coordinator', pauseMs, stalledAfterMs: dayMs }, (options) =>
-        advance(parts, bucket, options),
+        advance(parts, bucket, reports, options),
       );
     // The other sites would hear of new roles within seconds anyway, but their clients should not wait for that.
     if (home === self && parts.isCoordinator()) {
@@ -63,11 +63,9 @@ export class RoleKeeper {
     start('heartbeat at the arbiter', { on: 'every-node', pauseMs: heartbeatMs }, (options) => watch.round(options));
     if (home !== self || standby === undefined || standby.state === 'behind' || !releasesLostStandby(bucket.sites))
       return;
-    const sinceMs = parts.wallMs();
-    let periodMs = heartbeatMs;
-    start('check of the standby', { on: 'coordinator', pauseMs: () => periodMs }, async (options) => {
-      periodMs = await checkStandby({ parts, bucket, site: standby.site }, sinceMs, options);
-    });
+    start('check of the standby', { on: 'coordinator', pauseMs: () => reports.periodMs }, (options) =>
+      checkStandby({ parts, bucket, site: standby.site }, reports, options),
+    );
   }
 
   get problem(): Issue | undefined {
@@ -79,27 +77,39 @@ export class RoleKeeper {
   }
 }
 
+/** Tells for how long a standby has sent no report. It ignores their dates, which may be from another node's clock. */
+class Reports {
+  /** The time between two reports of an idle link. */
+  periodMs = heartbeatMs;
+  #last: { readonly contactMs: number | undefined; readonly seenMs: number } | undefined;
+
+  async read({ parts, bucket, site }: Partner, options: CallOptions) {
+    const { kv, clock } = parts.context;
+    const report = (await readLinkReports(kv, bucket, options)).get(site)?.record;
+    const nowMs = clock.monotonicMs();
+    if (this.#last === undefined || this.#last.contactMs !== report?.contactMs)
+      this.#last = { contactMs: report?.contactMs, seenMs: nowMs };
+    this.periodMs = Math.max(heartbeatMs, report?.periodMs ?? 0);
+    const quietMs = nowMs - this.#last.seenMs;
+    return { report, quietMs, isOverdue: quietMs >= 3 * this.periodMs };
+  }
+}
+
 /**
  * Has the standby confirm if its report is overdue or shows trouble. A bucket without requests thus releases a lost
- * standby, too. Resolves with the time after which the next report is due.
+ * standby, too.
  */
-async function checkStandby(standby: Partner, sinceMs: number, options: CallOptions): Promise<number> {
-  const { parts, bucket, site } = standby;
-  const readReport = async () => (await readLinkReports(parts.context.kv, bucket, options)).get(site)?.record;
-  const report = await readReport();
-  const periodMs = Math.max(heartbeatMs, report?.periodMs ?? 0);
-  const isRecent = Math.abs(parts.wallMs() - (report?.contactMs ?? 0)) < 3 * periodMs;
-  if (isRecent && report?.problem === undefined && report?.isScanning !== true) return periodMs;
+async function checkStandby(standby: Partner, reports: Reports, options: CallOptions): Promise<void> {
+  const { report, isOverdue } = await reports.read(standby, options);
+  if (!isOverdue && report?.problem === undefined && report?.isScanning !== true) return;
   const probe = async (call: CallOptions) => {
     await confirmAt(standby, call).catch(explainNeed(standby));
-    // A standby that answers but cannot call this site confirms an idle log, and yet can fetch no data. Its silence
-    // counts only from `sinceMs`, because this site may have been down before.
-    const contactMs = Math.max(sinceMs, (await readReport())?.contactMs ?? 0);
-    if (parts.wallMs() - contactMs > Math.max(maxSilenceMs, 3 * periodMs))
-      throw new CopysetError('site.unreachable', `Site ${site} sends no reports about bucket ${bucket.name}`);
+    // A standby that answers but cannot call this site confirms an idle log, and yet can fetch no data.
+    const now = await reports.read(standby, call);
+    if (now.isOverdue && now.quietMs >= maxSilenceMs)
+      throw new CopysetError('site.unreachable', `Site ${standby.site} sends no reports`);
   };
   await untilDoneOrReleased(standby, probe, options);
-  return periodMs;
 }
 
 function hasWork(sites: BucketSites): boolean {
@@ -109,13 +119,18 @@ function hasWork(sites: BucketSites): boolean {
   return sites.standby !== undefined && sites.standby.state !== 'ready';
 }
 
-async function advance(parts: SiteParts, known: ReplicatedBucket, options: CallOptions): Promise<void> {
+async function advance(
+  parts: SiteParts,
+  known: ReplicatedBucket,
+  reports: Reports,
+  options: CallOptions,
+): Promise<void> {
   const { record: bucket } = await findUnchanged(parts.context.kv, known, options);
   const { home, self, isIncomplete, hold, holdUntilMs = 0 } = bucket.sites;
   if (home !== self) return isIncomplete === true ? undefined : becomeWriter(parts, bucket, options);
   if (hold === 'taking-over') return finishTakeOver(parts, bucket, options);
   if (hold === undefined && bucket.sites.isDeleting === true) return finishDeletion(parts, bucket, options);
-  if (hold === undefined) return armStandby(parts, bucket, options);
+  if (hold === undefined) return armStandby(parts, bucket, reports, options);
   // A move that has passed its deadline was left by a process that crashed. A deadline too far in the future means that
   // the clock was set back, and must not keep the bucket held either.
   const leftMs = holdUntilMs - parts.wallMs();
@@ -127,14 +142,19 @@ async function advance(parts: SiteParts, known: ReplicatedBucket, options: CallO
  * waits for the standby. One more confirmation then covers all earlier writes, so the standby is ready. A standby whose
  * disks were replaced still has the records of those writes, so it must also know that it has lost no objects.
  */
-async function armStandby(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
-  const { kv, clock } = parts.context;
+async function armStandby(
+  parts: SiteParts,
+  bucket: ReplicatedBucket,
+  reports: Reports,
+  options: CallOptions,
+): Promise<void> {
+  const { clock } = parts.context;
   const { standby } = bucket.sites;
   if (standby === undefined || standby.state === 'ready') return;
   const { site } = standby;
   if (standby.state === 'behind') {
-    const report = (await readLinkReports(kv, bucket, options)).get(site)?.record;
-    if (report?.isScanning !== false || !mayAnswer(report, parts.wallMs())) return;
+    const { report, isOverdue } = await reports.read({ parts, bucket, site }, options);
+    if (report?.isScanning !== false || isOverdue) return;
     using limit = deadline(clock, maxStandbyLagMs, 'catching up', options);
     await confirmAt({ parts, bucket, site }, { signal: limit.signal });
   } else await confirmAt({ parts, bucket, site }, { ...options, needsAllData: true });

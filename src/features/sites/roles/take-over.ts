@@ -177,6 +177,7 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
     return { ...ends, from: rival.site, silentSites: others, kind: 'forced', isLossless: false };
   }
   if (isWriting(home)) requireReturningStandby(found);
+  if (isWriting(home) && home !== self && (await parts.mayHaveLostObjects?.(options)) === true) throw lacksData(bucket);
   if (isWriting(home) && !isStuck) return { ...ends, kind: home === self ? 'none' : 'planned', isLossless: true };
   const successor = home === self ? self : chooseSuccessor(found);
   return {
@@ -194,6 +195,15 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
   function isWriting(site: string): boolean {
     return copies.get(site)?.state === 'writing';
   }
+}
+
+/** A site whose disks were replaced has the records of all writes, so only it can tell that it lacks their data. */
+function lacksData({ name, sites: { self } }: ReplicatedBucket): CopysetError {
+  return new CopysetError(
+    'precondition_failed',
+    `Site ${self} cannot become the home of bucket ${name}, because it has lost objects or is still searching for ` +
+      'them. Run `copyset site verify --repair` to fetch them, and then see `copyset status` there',
+  );
 }
 
 /** Throws if a move to this site would make writes wait for a standby that does not answer. */

@@ -108,6 +108,8 @@ const reportFields = {
   savedBytes: optional(13, uintField),
   /** The code of what `problem` advises; see `LinkRemedy`. */
   remedy: optional(14, textField),
+  /** In the source, why a standby would not take over by itself, as full sentences. */
+  arbiterProblem: optional(20, textField),
   /** In the source, this is set while the reader lacks tombstones that come close to their limit in bytes. */
   holdsTombstones: optional(15, flagField),
   /** The source has dropped tombstones up to this revision. The field is removed when `revision` reaches it. */

@@ -3,6 +3,7 @@ import type { FailoverStep } from '../../../../clients/admin/failover-service.ts
 import type { GroupStatus } from '../../../../clients/admin/group-service.ts';
 import { sitesOf } from '../../../../store/catalog/replicated.ts';
 import type { Attachment } from '../../group/attachments/attachments.ts';
+import { releasesLostStandby } from '../../protocol/core/change-roles.ts';
 import type { GroupSurvey, SurveyedBucket } from '../../replication.ts';
 
 export type Situation = GroupSurvey & {
@@ -57,7 +58,8 @@ function stepsWithout(from: string, bucket: SurveyedBucket, { group, answering }
     `Site ${from} ${becomesStandby ? 'becomes' : 'is'} its standby, so writes fail while that site is down. If you ` +
     'stop it, run this command again with --force.';
   const note = { ...step, what: 'standby', kind: 'none', result: 'skipped', reason } as const;
-  return [...(home === from ? [step] : []), ...(waitsForIt || becomesStandby ? [note] : [])];
+  const wouldFail = (waitsForIt || becomesStandby) && !releasesLostStandby(roles);
+  return [...(home === from ? [step] : []), ...(wouldFail ? [note] : [])];
 }
 
 /** Says what fails in a multi-primary bucket while a writer is down. Returns undefined if nothing does. */

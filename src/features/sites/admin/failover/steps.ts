@@ -120,7 +120,9 @@ function explain({ name, from, to }: FailoverStep) {
     if (!isCopysetError(error) || !Array.isArray(error.details.losses)) throw error;
     const command = `copyset bucket replicate ${name} --standby none --force`;
     const advice = `If you are sure that site ${from} is down, run \`${command}\` in site ${to}`;
-    throw new CopysetError(error.code, `${error.details.losses.join(' ')} ${advice}`);
+    const undo = `copyset bucket replicate ${name} --standby ${from} --failover automatic`;
+    const later = `The bucket then stays unprotected until you run \`${undo}\``;
+    throw new CopysetError(error.code, `${error.details.losses.join(' ')} ${advice}. ${later}`);
   };
 }
 

@@ -1,5 +1,5 @@
 /** Selects the operations of a commit that belong in the logs of buckets, and turns them into changes. */
-import { compareBytes, equalBytes, hex } from '../../../../base/bytes.ts';
+import { compareBytes, hex } from '../../../../base/bytes.ts';
 import { type BucketId, idBytes, type UploadId } from '../../../../base/ids.ts';
 import { keyPrefixes, type RecordKind } from '../../../../store/catalog/codec/keys.ts';
 import { appLockCodec } from '../../../../store/catalog/records/app-lock.ts';
@@ -9,7 +9,7 @@ import { finishedUploadCodec } from '../../../../store/catalog/records/finished-
 import { partCodec } from '../../../../store/catalog/records/part.ts';
 import { tombstoneCodec } from '../../../../store/catalog/records/tombstone.ts';
 import { uploadCodec, uploadKey } from '../../../../store/catalog/records/upload.ts';
-import { versionCodec } from '../../../../store/catalog/records/version.ts';
+import { versionCodec, versionKey } from '../../../../store/catalog/records/version.ts';
 import type { Change, Put, Revision } from '../../../../store/kv/kv.ts';
 
 /** A record that a commit wrote or deleted, and that belongs in the log of `bucket` if the bucket has one. */
@@ -41,20 +41,33 @@ function isOfKind(key: Uint8Array, kind: RecordKind): boolean {
  * deletes of versions are ignored, because every removal that matters has a tombstone.
  */
 export function loggedPuts({ revision, puts, deletes }: Change): LoggedPut[] {
-  const result = puts.find(({ key }) => isOfKind(key, 'finished'));
-  const finished = result && finishedUploadCodec.decode(result.value);
   // A completion is a single change, so that no commit of a standby can have the version without the end of the upload.
-  const completed = finished && uploadKey(finished.bucketId, finished.key, finished.uploadId);
-  const completion = finished && { id: finished.uploadId, key: finished.key, request: finished.request };
+  const completions = completionsIn(puts);
+  const completed = new Set(completions.values().map(({ ofUpload }) => ofUpload));
   const ends = deletes
     .filter((key) => isOfKind(key, 'upload') || (isOfKind(key, 'appLock') && key.byteLength > nameOffset))
-    .filter((key) => completed === undefined || !equalBytes(key, completed))
+    .filter((key) => !completed.has(hex(key)))
     .map((key) => ({ key, value: undefined }));
   return [...puts.filter(isLogged), ...ends].sort(inLogOrder).map(({ key, value }, index) => {
-    const endedUpload = isOfKind(key, 'object') ? completion : undefined;
+    const endedUpload = completions.size === 0 ? undefined : completions.get(hex(key))?.endedUpload;
     const bytes = (value ?? key).byteLength + (endedUpload === undefined ? 0 : key.byteLength);
     return { key, value, endedUpload, bytes, bucket: bucketOf({ key, value }), revision, index };
   });
+}
+
+/**
+ * Returns the completions of a revision by the keys of their versions, in hex. A revision can have several, because
+ * etcd gets independent commits in one transaction.
+ */
+function completionsIn(puts: readonly Put[]) {
+  const entries = puts
+    .filter(({ key }) => isOfKind(key, 'finished'))
+    .map(({ value }) => {
+      const { bucketId, key, uploadId: id, request, version } = finishedUploadCodec.decode(value);
+      const completion = { endedUpload: { id, key, request }, ofUpload: hex(uploadKey(bucketId, key, id)) };
+      return [hex(versionKey(bucketId, versionCodec.decode(version))), completion] as const;
+    });
+  return new Map(entries);
 }
 
 const partFlags = partCodec.only('isLogged', 'bucketId');
