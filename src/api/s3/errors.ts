@@ -76,7 +76,10 @@ export const s3Codes = {
   NoSuchObjectLockConfiguration: { status: 404, text: 'The version has no such object lock setting' },
   NoSuchPublicAccessBlockConfiguration: { status: 404, text: 'The bucket has no public access block' },
   NoSuchTagSet: { status: 404, text: 'The bucket has no tags' },
-  NoSuchUpload: { status: 404, text: 'The upload does not exist; it may have been completed or aborted' },
+  NoSuchUpload: {
+    status: 404,
+    text: 'The upload does not exist; it may have been completed or aborted, or have ended when the home moved',
+  },
   NoSuchVersion: { status: 404, text: 'The object has no such version' },
   NoSuchWebsiteConfiguration: { status: 404, text: 'The bucket has no website configuration' },
   NotImplemented: { status: 501, text: 'Not supported' },

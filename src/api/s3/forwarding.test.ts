@@ -161,7 +161,7 @@ test('an upload stays in the site where it began, whichever site gets its reques
   expect((await a.delete(target)).text).toMatch(/ServiceUnavailable.*began in site b, which cannot be reached/);
 });
 
-test('after the home has moved, an open upload fails clearly, and its parts are deleted', async () => {
+test('after a move without a standby, an open upload fails clearly, and its parts are deleted', async () => {
   const { a, b, c } = await start({});
   const { target, completion } = await beginUpload(a, c);
   const parts = async () => (await a.storage.kv.range({ ...allParts, limit: 10 })).entries;
@@ -170,7 +170,7 @@ test('after the home has moved, an open upload fails clearly, and its parts are 
   for (const site of [a, b, c]) await site.setRoles({ home: 'b' });
   for (const site of [a, b, c]) {
     const reply = await site.post(target, completion);
-    expect([errorCode(reply), reply.text]).toEqual(['NoSuchUpload', expect.stringContaining('Start the upload again')]);
+    expect([errorCode(reply), reply.text]).toEqual(['NoSuchUpload', expect.stringContaining('home moved')]);
   }
   await a.storage.collector.collect();
   expect(await parts()).toEqual([]);

@@ -217,7 +217,8 @@ export async function listUploadParts(
 ): Promise<{ readonly upload: UploadInfo; readonly parts: readonly PartInfo[] }> {
   const { kv } = context;
   const bucket = (await findBucket(kv, path.bucket, options)).record;
-  if (isPassive(bucket)) requireHome(bucket);
+  // A standby's copies of uploads may be outdated.
+  if (isPassive(bucket)) requireSiteOfUploads(bucket);
   const upload = await findUpload(kv, bucket, path.key, { ...options, id: path.id }).then(
     ({ record }) => record,
     async (error: unknown) => {
