@@ -213,3 +213,20 @@ test('no bucket is forced, the edge of such a bucket stays, and a replaced site 
   expect(await copyset(west, 'site protect')).toContain('Name the two sites');
   expect(await copyset(west, 'site protect west north')).toContain('Site west is paired with site east');
 });
+
+test('a site that returns attracts no clients before it has the buckets that were created meanwhile', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, protect } = await startPair(network);
+  await protect();
+  await east.client.createBucket('health');
+  await expect.poll(() => rolesAt(west, 'health'), patiently).toBe(ofEast);
+  await east.client.put('health', 'key', Buffer.from('data'));
+  await east.machine.killPrograms();
+  await west.client.put('health', 'key', Buffer.from('data'));
+  const names = Array.from({ length: 20 }, (_, at) => `job-${at}`);
+  await Promise.all(names.map((name) => west.client.createBucket(name)));
+  await east.start();
+  const readiness = async () => (await fetch(`http://${east.machine.address}:9101/readyz?bucket=health`)).status;
+  await expect.poll(readiness, { ...patiently, interval: 20 }).toBe(200);
+  expect(await Promise.all(names.map((name) => statusOf(east, 'HEAD', name)))).toEqual(names.map(() => 200));
+});

@@ -5,8 +5,8 @@ import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts'
 import { nameBuckets } from '../../../clients/admin/replication-status.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated } from '../../../store/catalog/replicated.ts';
+import { pairStateOf } from '../protocol/core/change-roles.ts';
 import { needsArbiter } from '../replication.ts';
-import { protectionOf } from '../roles/protect.ts';
 import type { AdminParts } from './parts.ts';
 
 type PairHealth = { readonly issues: readonly Issue[]; readonly optedOut?: string[]; readonly degradation?: string };
@@ -20,7 +20,7 @@ export async function judgePair(
   const partner = group?.sites.find(({ standby }) => standby === group.self);
   if (partner === undefined) return { issues: [] };
   const site = partner.name;
-  const { missing = [], 'opted-out': others = [] } = Object.groupBy(buckets, (bucket) => protectionOf(bucket, site));
+  const { missing = [], 'opted-out': others = [] } = Object.groupBy(buckets, (bucket) => pairStateOf(bucket, site));
   const optedOut = others.map(({ name }) => name);
   const issues = arbiter === undefined ? [issue('arbiter.failed', {}, `${needsArbiter}.`)] : [];
   const [first] = missing;

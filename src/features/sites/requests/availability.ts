@@ -18,6 +18,7 @@ import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { acceptsWrites, isReplica, isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { haveSameEpoch } from '../protocol/core/roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
+import type { Partner } from '../roles/agree.ts';
 import { couldReleaseStandby } from '../roles/arbiter.ts';
 import { reachMs } from '../roles/catch-up.ts';
 import { askForCopies } from '../roles/copies.ts';
@@ -35,6 +36,8 @@ const pauseMs = 250;
 
 /** What the probes of one bucket have found. */
 type Contact = { last?: { readonly isGood: boolean; readonly atMs: number }; running?: Promise<void> | undefined };
+
+type Asking = { readonly site: string; readonly waitMs: number; readonly isForBalancer?: boolean };
 
 /** The requests that wait for one bucket. They share one loop, which ends when `count` is 0. */
 type Waiters = { count: number; readonly ended: Promise<void> };
@@ -61,12 +64,14 @@ export class Availability {
     const site = neededSite(bucket);
     if (site === undefined) return undefined;
     // A load balancer asks often and waits briefly, so while a probe hangs, it gets the result of the previous one.
-    const contact = this.#contactOf(bucket, site);
+    const contact = this.#contactOf(bucket, site, true);
     const isRecent = () => this.#ageMs(contact) < 2 * reachMs;
-    await this.#reaches(bucket, { site, waitMs: isRecent() ? 2 * pauseMs : reachMs }, options);
+    await this.#reaches(bucket, { site, waitMs: isRecent() ? 2 * pauseMs : reachMs, isForBalancer: true }, options);
     if (isRecent() && contact.last?.isGood === true) return undefined;
-    const role = site === bucket.sites.home ? 'home' : 'standby';
-    return `writes to bucket ${name} need its ${role} site ${site}, which cannot serve them`;
+    const isOfHome = site === bucket.sites.home;
+    const role = isOfHome ? 'home' : 'standby';
+    const problem = `writes to bucket ${name} need its ${role} site ${site}, which cannot serve them`;
+    return isOfHome ? `${problem}, or has buckets with which this site has yet to catch up` : problem;
   }
 
   /**
@@ -114,14 +119,14 @@ export class Availability {
   }
 
   /** Whether a recent probe was good. If none was, it waits up to `waitMs` for the next one. */
-  async #reaches(bucket: ReplicatedBucket, { site, waitMs }: { site: string; waitMs: number }, options: CallOptions) {
+  async #reaches(bucket: ReplicatedBucket, { site, waitMs, isForBalancer = false }: Asking, options: CallOptions) {
     const { clock } = this.#parts.context;
-    const contact = this.#contactOf(bucket, site);
+    const contact = this.#contactOf(bucket, site, isForBalancer);
     const isGood = () => contact.last?.isGood === true && this.#ageMs(contact) < trustMs;
     // The probe begins before the last one is outdated, so that a steady stream of requests never waits for one.
     if (this.#ageMs(contact) >= pauseMs)
       contact.running ??= runForTeam(serverTeam, async () => {
-        const outcome = await probe(this.#parts, bucket, site).catch((error: unknown) => {
+        const outcome = await probe({ parts: this.#parts, bucket, site }, isForBalancer).catch((error: unknown) => {
           if (toCopysetError(error).code === 'bug') this.#parts.log.error('A probe of a site failed.', { site, error });
           return false;
         });
@@ -137,8 +142,9 @@ export class Availability {
     return this.#parts.context.clock.monotonicMs() - (last?.atMs ?? Number.NEGATIVE_INFINITY);
   }
 
-  #contactOf({ id, sites }: ReplicatedBucket, site: string): Contact {
-    return getOrCreate(this.#contacts, `${id} ${sites.epoch} ${sites.home} ${site}`, (): Contact => ({}));
+  #contactOf({ id, sites }: ReplicatedBucket, site: string, isForBalancer = false): Contact {
+    const key = [id, sites.epoch, sites.home, site, isForBalancer].join(' ');
+    return getOrCreate(this.#contacts, key, (): Contact => ({}));
   }
 }
 
@@ -156,12 +162,16 @@ function neededSite({ sites }: ReplicatedBucket): string | undefined {
 /**
  * Resolves with whether the site can do its part. A home that could release its standby does not depend on it. Its
  * writes only wait, and a load balancer that took its clients away would end them.
+ *
+ * A load balancer sends the requests for all buckets to a site that passes. So in a protected pair, a site that only
+ * forwards must also have the home's other buckets. After an outage, it would not even know the new ones.
  */
-async function probe(parts: SiteParts, bucket: ReplicatedBucket, site: string): Promise<boolean> {
+async function probe({ parts, bucket, site }: Partner, isForBalancer: boolean): Promise<boolean> {
   const call = { signal: parts.stopping };
   const isOfHome = site === bucket.sites.home;
   const askSite = async () => {
-    const [copy] = (await askForCopies(parts, { site, buckets: [bucket], isForFailover: true }, call)) ?? [];
+    const query = { site, buckets: [bucket], isForFailover: true, needsAllBuckets: isForBalancer && isOfHome };
+    const [copy] = (await askForCopies(parts, query, call)) ?? [];
     if (copy === undefined) return false;
     await adoptNewerRoles(parts, bucket, copy.roles, call).catch(throwIfBug);
     return isOfHome ? copy.state === 'writing' : haveSameEpoch(copy.roles, bucket.sites);

@@ -7,8 +7,9 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
 import { isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
-import { isReplica, isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import { isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { type GroupView, isSiteFailure } from '../peers.ts';
+import { pairStateOf } from '../protocol/core/change-roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { trySetRoles } from './bucket-sites.ts';
@@ -20,17 +21,6 @@ const pollMs = 50;
 const maxAttemptMs = 10_000;
 const maxExplanationMs = 1_000;
 
-/**
- * Says what a pair with `partner` means for a bucket. It is `foreign` if it is internal, or if another site decides
- * its roles. An operator who has made it multi-primary or has chosen another standby has opted out, too.
- */
-export function protectionOf(bucket: BucketRecord, partner: string): 'foreign' | 'opted-out' | 'missing' | 'set' {
-  const { hasOptedOut, writers, standby, failsOverAutomatically, dropped } = bucket.sites ?? {};
-  if (bucket.isRootOnly === true || isReplica(bucket) || dropped !== undefined) return 'foreign';
-  if (hasOptedOut === true || writers !== undefined || (standby?.site ?? partner) !== partner) return 'opted-out';
-  return failsOverAutomatically === true ? 'set' : 'missing';
-}
-
 /** Whether the bucket is protected by the pair and is in no third site. Clients may delete only such a bucket. */
 export function belongsToPair({ sites }: ReplicatedBucket, { self, partner }: GroupView): boolean {
   const { home, replicas, failsOverAutomatically } = sites;
@@ -41,9 +31,7 @@ export function belongsToPair({ sites }: ReplicatedBucket, { self, partner }: Gr
 export async function protectBuckets(parts: SiteParts, group: GroupView, options: CallOptions): Promise<void> {
   const { partner } = group;
   if (partner === undefined) return;
-  const missing = (await parts.context.buckets.all(options)).filter(
-    (each) => protectionOf(each, partner) === 'missing',
-  );
+  const missing = (await parts.context.buckets.all(options)).filter((each) => pairStateOf(each, partner) === 'missing');
   // The buckets that are replicated already come first, because the limit does not stop them.
   for (const bucket of missing.toSorted((left, right) => Number(isReplicated(right)) - Number(isReplicated(left)))) {
     using limit = deadline(parts.context.clock, maxAttemptMs, `the answer of site ${partner}`, options);
@@ -69,7 +57,7 @@ export async function protectNewBucket(
   using limit = deadline(clock, maxCreationMs, 'waiting for the standby', options);
   const call = { signal: limit.signal };
   const wait = async () => {
-    if (protectionOf(bucket, partner) === 'missing') await protect(parts, bucket, { ...group, partner }, call);
+    if (pairStateOf(bucket, partner) === 'missing') await protect(parts, bucket, { ...group, partner }, call);
     const readStandby = async () => (await findSame(kv, bucket, call))?.record.sites?.standby?.state ?? 'none';
     while (['behind', 'arming'].includes(await readStandby())) await clock.sleep(pollMs, call);
   };

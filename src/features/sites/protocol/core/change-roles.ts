@@ -1,9 +1,10 @@
 /** Computes the roles that follow an operator's change, a planned move or a forced failover. */
 
 import { CopysetError } from '../../../../base/errors.ts';
+import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import type { BucketSites, SiteRoles } from '../../../../store/catalog/records/bucket-sites.ts';
 import type { LogPosition } from '../../../../store/catalog/records/log-position.ts';
-import { sitesOf } from '../../../../store/catalog/replicated.ts';
+import { isReplica, sitesOf } from '../../../../store/catalog/replicated.ts';
 import type { GroupView, Peer } from '../../peers.ts';
 import { needsArbiter, type RoleChange } from '../../replication.ts';
 import { haveSameRoles, independent } from './roles.ts';
@@ -180,6 +181,17 @@ export function forcedRoles(own: BucketSites, { inherited, survivors, ticket, is
   const others = own.writers.filter(({ site }) => survivors.includes(site));
   const hold = others.length > 0 ? 'taking-over' : undefined;
   return { ...sites, writers: [{ site: own.self, ticket }, ...others], ticket, hold };
+}
+
+/**
+ * Says what a pair with `partner` means for a bucket. It is `foreign` if it is internal, or if another site decides
+ * its roles. An operator who has made it multi-primary or has chosen another standby has opted out, too.
+ */
+export function pairStateOf(bucket: BucketRecord, partner: string): 'foreign' | 'opted-out' | 'missing' | 'set' {
+  const { hasOptedOut, writers, standby, failsOverAutomatically, dropped } = bucket.sites ?? {};
+  if (bucket.isRootOnly === true || isReplica(bucket) || dropped !== undefined) return 'foreign';
+  if (hasOptedOut === true || writers !== undefined || (standby?.site ?? partner) !== partner) return 'opted-out';
+  return failsOverAutomatically === true ? 'set' : 'missing';
 }
 
 /** Whether the home stops waiting for a standby that keeps failing; see roles/lost-standby.ts. */
