@@ -170,7 +170,6 @@ async function startInto(
     losses,
     isSpaceNeeded,
     isCatalogReadOnly,
-    isCatalogFull: () => catalog.isFull(),
     canWrite,
     blockThreads,
     blockAnswerBytes: shares.blockAnswerBytes,

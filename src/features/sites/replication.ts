@@ -68,8 +68,6 @@ export type ReplicationOptions = {
   readonly isSpaceNeeded: () => boolean;
   /** Whether the catalog can be read, but has lost the journals that any commit needs. */
   readonly isCatalogReadOnly?: (() => boolean) | undefined;
-  /** Whether the catalog accepts only the commits that free space or change roles. */
-  readonly isCatalogFull?: (() => boolean) | undefined;
   /** Whether this site has found objects without an intact copy, or is still searching for them. */
   readonly mayHaveLostObjects?: ((options: CallOptions) => Promise<boolean>) | undefined;
   /** The system time in milliseconds since the epoch. Watermarks use it, because people compare them with clocks. */

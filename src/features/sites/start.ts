@@ -107,7 +107,6 @@ type SitesHost = Host<SiteSettings> & {
   /** Whether the volumes are so full that garbage collection must free space. */
   readonly isSpaceNeeded: () => boolean;
   readonly isCatalogReadOnly: () => boolean;
-  readonly isCatalogFull: () => boolean;
   readonly losses: Pick<LossSearch, 'current'>;
   /** Whether this node reaches enough volumes for a write. */
   readonly canWrite: () => boolean;
@@ -193,7 +192,6 @@ function optionsOf(host: SitesHost, arbiter: Arbiter | undefined): SitesOptions 
     whyUnfit: () => cluster?.clockProblem?.message ?? cluster?.isolation(host.canWrite),
     isSpaceNeeded: host.isSpaceNeeded,
     isCatalogReadOnly: host.isCatalogReadOnly,
-    isCatalogFull: host.isCatalogFull,
     mayHaveLostObjects: async (each) => (await host.losses.current(each))?.objects !== 0,
     findAddresses: () => findAddresses(options),
   };

@@ -7,7 +7,6 @@ import { present } from '../../../src/base/assert.ts';
 import { command, joinGroup } from '../../support/linked-sites.ts';
 import { launchDatabase, type SiteNode, type SitePlan, startSite } from '../../support/machine-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
-import { mountDisk, unmountDisk } from '../../virtual/files/disk.ts';
 import { VirtualNetwork } from '../../virtual/stories/network.ts';
 
 const bucket = 'runs';
@@ -79,19 +78,6 @@ test('a standby that has lost its disks is not ready until it has new ones and t
   expect((await run(west, 'status')).text).toContain('First try `copyset site verify --repair`');
   await run(east, 'site verify --repair');
   await expect.poll(() => standbyAt(east), patiently).toBe('ready');
-});
-
-test('a home whose catalog is full is replaced', async () => {
-  await using network = new VirtualNetwork();
-  const disk = mountDisk('/machines/east-1', 1_000);
-  // The network can delete its machines' folders only if no disk is mounted there.
-  using _ = { [Symbol.dispose]: () => unmountDisk('/machines/east-1') };
-  const volumes = [1, 2, 3].map((number) => `/disks/east-${number}`);
-  for (const path of volumes) mountDisk(path, 1_000);
-  const { east, west } = await startPair(network, { east: { options: { volumes } } });
-  disk.setFull(true);
-  await expect(east.client.put(bucket, 'refused', content)).rejects.toThrow();
-  await expect.poll(() => homeAt(west), patiently).toBe('west');
 });
 
 test('the standby takes over although its coordinator cannot reach the arbiter', async () => {

@@ -172,6 +172,19 @@ describe('a standby that is cut off from its home', () => {
     }));
 });
 
+test('an arbiter that fails every few seconds does not prevent a takeover', () =>
+  tellRoles(automatic, async (sites) => {
+    await sites.clock.sleep(2_000);
+    sites.home.crash();
+    for (let round = 0; round < 4; round++) {
+      await sites.clock.sleep(4_000);
+      sites.withoutArbiter.add('b');
+      await sites.clock.sleep(2_000);
+      sites.withoutArbiter.clear();
+    }
+    expect((await sites.status('b')).home).toBe('b');
+  }));
+
 describe('a claim whose site has not taken over', () => {
   /** Lets site b claim the bucket, and holds back the arbiter's answer until the result is called. */
   async function claimSlowly(sites: RolesStory): Promise<() => void> {

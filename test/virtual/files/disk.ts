@@ -132,11 +132,6 @@ export function mountDisk(path: string, sizeMiB: number): VirtualDisk {
   return point.mounted;
 }
 
-export function unmountDisk(path: string): void {
-  mountPoint(path).mounted = undefined;
-  mounts.delete(path);
-}
-
 /**
  * Shows one machine an empty folder in place of this one, as if a mount were missing. Returns a function that undoes
  * this.

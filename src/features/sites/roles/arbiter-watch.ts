@@ -57,7 +57,6 @@ export class ArbiterWatch {
     } catch (error) {
       throwIfBug(error);
       if (haveRolesChanged(error)) return;
-      this.#seen = undefined;
       const message = `Bucket ${name} cannot fail over automatically at the moment: ${toCopysetError(error).message}.`;
       this.problem = issue('arbiter.failed', { buckets: [name] }, message);
     }

@@ -3,8 +3,8 @@
  * unfit site still answers, but is as good as down: it sends no heartbeat, counts as silent in a failover, confirms
  * nothing, and neither takes over nor releases a standby.
  *
- * Full volumes do not make a site unfit. The standby of a full home holds the same data, so a failover would not help.
- * A full catalog counts only with automatic failover, because it would otherwise turn a planned move into a forced one.
+ * Full volumes or a full catalog do not make a site unfit. The standby of a full home holds the same data, so the home
+ * would only move back and forth.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -18,7 +18,6 @@ export async function whyUnfitFor(parts: SiteParts, bucket: ReplicatedBucket, { 
   const because = (reason: string) =>
     `Site ${sites.self} cannot store bucket ${name}, because ${reason}. \`copyset status\` there says what to repair`;
   if (parts.isCatalogReadOnly?.() === true) return because('its catalog is read-only');
-  if (sites.failsOverAutomatically === true && parts.isCatalogFull?.() === true) return because('its catalog is full');
   const canWrite = await parts.context.blocks.canWrite(classOf(bucket), { quorum, signal });
   return canWrite ? undefined : because('too few of its volumes work');
 }
