@@ -54,6 +54,8 @@ export class Gate {
     // The keys that are already known must keep working while the catalog does not answer.
     await settlesWithin(this.#refresh(), handshakeMs / 10, { clock });
     if (socket.destroyed) return;
+    // Node fails a socket whose reads somebody else has started, so they must begin before `Handshakes` takes over.
+    socket.read(0);
     this.#handshakes.begin(socket);
     socket.once('data', (first: Buffer) => {
       if (first[0] === frameKinds.attach) return this.#readAttach(socket, newcomer, first);
