@@ -1,7 +1,6 @@
 /** The S3 operations on objects. */
 
-import { fileRoles } from '../../src/base/checkpoints/file-roles.ts';
-import { readLayouts } from './checkpoints.ts';
+import { isLastFile, lastFilesAround } from '../../src/base/last-files/names.ts';
 import { errorIn, pathOf, s3, s3Xml } from './s3.ts';
 import { childrenOf, textOf, toXml } from './xml.ts';
 
@@ -121,14 +120,13 @@ export async function readServerTime({ bucket, prefix }: Prefix): Promise<number
 
 /**
  * Deletes the current objects under a prefix that were written before a time, and stops at the first one that is
- * refused. Resolves with the number of later objects. Last files go first, and a checkpoint that was finished later
- * stays whole, so that none looks complete without its shards.
+ * refused. Resolves with the number of later objects. Last files go first, and a folder that was finished later
+ * stays whole, so that none looks complete without its files.
  */
 export async function deletePrefix(
   { bucket, prefix, beforeMs }: Prefix & { readonly beforeMs: number },
   { signal, onDeleted }: { readonly signal: AbortSignal; readonly onDeleted: (count: number) => void },
 ): Promise<number> {
-  const roleOf = fileRoles(await readLayouts(bucket, prefix, signal));
   const deleteWhere = async (isDue: (object: ListedObject) => boolean) => {
     for (let after: Cursor | undefined = {}; after !== undefined; ) {
       const page: Listing = await listObjects({ bucket, prefix, after }, signal);
@@ -140,15 +138,13 @@ export async function deletePrefix(
   };
   const finishedLater = new Set<string>();
   await deleteWhere(({ key, modifiedAtMs }) => {
-    const { last } = roleOf(key);
-    if (last !== undefined && modifiedAtMs >= beforeMs) finishedLater.add(last.of);
-    return last !== undefined && modifiedAtMs < beforeMs;
+    if (isLastFile(key) && modifiedAtMs >= beforeMs) finishedLater.add(key);
+    return isLastFile(key) && modifiedAtMs < beforeMs;
   });
   let kept = 0;
   await deleteWhere(({ key, modifiedAtMs }) => {
     kept += Number(modifiedAtMs >= beforeMs);
-    const { last, checkpoints } = roleOf(key);
-    return modifiedAtMs < beforeMs && last === undefined && !checkpoints.some(({ path }) => finishedLater.has(path));
+    return modifiedAtMs < beforeMs && !lastFilesAround(key).some((last) => finishedLater.has(last));
   });
   return kept;
 }

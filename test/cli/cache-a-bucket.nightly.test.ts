@@ -167,13 +167,4 @@ describeClient('MinIO', await programsOf('minio', [minioService.condaPackage]), 
     const { chunks } = await site.get({ bucket: 'tight', key: 'run/weights' });
     expect(await digestOf(chunks)).toBe(await digestOf([content]));
   });
-
-  test('a job resumes from the highest imported step', async () => {
-    for (const step of [800, 900, 1000, 1100])
-      for (const name of ['__0_0.distcp', '.metadata'])
-        await minio.put(atSource(`runs/step-${step}/${name}`), randomBytes(name === '.metadata' ? 10 : MiB));
-    expect(await runHere(...importOf('runs'))).toMatchObject({ code: 0 });
-    await site.changeCheckpointRules('runs', { put: { pattern: '*/step-{step}/', lastFile: '.metadata' } });
-    expect(await site.latestCheckpoint('runs', 'run/')).toMatchObject({ checkpoint: { step: 1100 } });
-  });
 });

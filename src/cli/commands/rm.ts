@@ -1,9 +1,9 @@
 /** `rm` deletes objects, or their versions. */
 
-import { DeleteOrder, lastFileStays } from '../../base/checkpoints/delete-order.ts';
 import type { Values } from '../../base/config/options.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { DeleteOrder, lastFileStays } from '../../base/last-files/delete-order.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import {
   type Call,
@@ -132,7 +132,7 @@ async function removeAll(
   const { bucket, confirmed, versions, oldVersions } = selection;
   const namesEtags = triesEtags && confirmed !== undefined && !versions && !oldVersions;
   let [failed, kept] = [0, 0];
-  const order = new DeleteOrder(selection.recursive ? await client.checkpointLayouts(bucket, selection.key) : []);
+  const order = new DeleteOrder();
   for await (const listed of order.batches(batchesOf(client, selection))) {
     const agreed = new Set(confirmed?.among(listed) ?? listed);
     kept += listed.length - agreed.size;

@@ -22,14 +22,14 @@ import { tokenPrefix } from '../../clients/hub/format/tokens.ts';
 import { HubClient } from '../../clients/hub/hub-client.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { Verifier } from '../../clients/transfer/checksums.ts';
-import type { Connection, Transfer, TransferContext } from '../../clients/transfer/transfer.ts';
+import type { Transfer, TransferContext } from '../../clients/transfer/transfer.ts';
 import { defaultStateDirectory } from '../../clients/transfer/upload-states.ts';
 import { connectS3 } from '../connect-s3.ts';
 import { toCommandError, withHint } from '../report-error.ts';
 import { parseLocation, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
-import { runInOrder } from '../transfer/checkpoints/run-in-order.ts';
 import { downloadFile, type RemoteFile } from '../transfer/download.ts';
 import { infoOf, isDirectory, keyFor, lastName } from '../transfer/plan-transfers.ts';
+import { runInOrder } from '../transfer/run-in-order.ts';
 import { contextOf, filterOf, runAll, runOne, type transferOptionNames } from '../transfer/run-transfers.ts';
 import { openSource } from '../transfer/source-file.ts';
 import { pathBelow, TargetDirectory } from '../transfer/target-directory.ts';
@@ -69,23 +69,20 @@ export async function copyFromHub(call: CopyCall, context: CommandContext): Prom
     .toSorted((left, right) => (left.name < right.name ? -1 : 1))
     .filter(({ name }) => filter.includes(name));
   const progress = new TransferProgress(context, systemClock);
-  let client: Connection | undefined;
   let transfers: readonly Transfer[];
   if (to.kind === 'local') {
     const isBelow = recursive || (await isDirectory(to.path));
     transfers = downloads(sources, { path: to.path, isBelow }, (bytes) => progress.advance(bytes));
   } else {
-    client = cleanup.use(await connectS3(call, context, options.parallel + 2));
+    const client = cleanup.use(await connectS3(call, context, options.parallel + 2));
     transfers = await uploads(sources, to, { ...options, ...contextOf(options, client, progress) });
   }
   const chosen = force ? transfers.map((transfer) => ({ ...transfer, isUnchanged: undefined })) : transfers;
   if (!recursive) return await runAll(chosen, progress, { ...options, isOnly: true });
-  const list = (folder: string) =>
-    all.filter(({ name }) => name.startsWith(folder)).map(({ name, file }) => ({ name, bytes: file.size }));
-  const source = { prefix: prefixBelow(from.path), layouts: [], list };
+  const canDownload = (name: string) => sources.some((source) => source.name === name);
   const run = (transfer: Transfer) => runOne(transfer, progress, { ...options, isOnly: to.kind !== 'local' });
   for (const transfer of chosen) progress.expect(transfer);
-  await runInOrder(chosen, { ...options, source, to, client, filter, progress, run }).finally(() => progress.clear());
+  await runInOrder(chosen, { ...options, to, canDownload, run }).finally(() => progress.clear());
   progress.end(options.dryRun);
   return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
 }

@@ -2,11 +2,12 @@
  * Copies the objects that were set aside to an empty prefix, for `copyset unreplicated --copy-to`. The data passes
  * through this command: a copy within the store would be made by the target's home, which lacks the source.
  */
-import { type CopyPosition, copyInOrder } from '../../base/checkpoints/copy-order.ts';
+
 import { systemClock } from '../../base/clock.ts';
 import { options as optionTable } from '../../base/config/options.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { copyInOrder } from '../../base/last-files/copy-order.ts';
 import type { UnreplicatedWrite } from '../../clients/admin/unreplicated-service.ts';
 import { type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { printBytes } from '../../clients/terminal/print.ts';
@@ -104,16 +105,16 @@ async function requireEmpty(client: Connection, to: S3Location): Promise<void> {
     );
 }
 
-/** The last file of a checkpoint is copied after the others, and only if they were all copied. */
+/** A last file is copied after the other files of its folder, and only if they were all copied. */
 async function copyObjects(client: Connection, { from, to }: Ends, progress: TransferProgress): Promise<void> {
   const source = openS3Source(client, { ...from, key: '' }, { versioning: 'never', hasMd5Etags: true });
   const transfer = contextOf({ ...settings, stateDir: undefined }, client, progress);
-  const copy = async (object: SourceObject, position: CopyPosition) => {
+  const copy = async (object: SourceObject, heldBack: CopysetError | undefined) => {
     const [name, version] = [from.key + object.name, object.versions[0] as SourceVersion];
     const target = { bucket: to.bucket, key: to.key + name };
     const file = { from: source.urlOf(name), to: printS3Location(target), bytes: version.bytes };
     try {
-      await position.beforeWrite();
+      if (heldBack !== undefined) throw heldBack;
       const origin = originOf(version, target);
       const condition = { ifNoneMatch: '*' } as const;
       // The source is read decrypted, so the copy must ask for the same encryption.
@@ -121,7 +122,7 @@ async function copyObjects(client: Connection, { from, to }: Ends, progress: Tra
       const encryptedAs = { encryption, kmsKeyId };
       const copied = await copyVersion({ source, name, version, target, origin, condition, encryptedAs }, transfer);
       progress.finish(file, { ...copied, bytes: version.bytes });
-      return 'written';
+      return 'done';
     } catch (thrown) {
       const error = toCommandError(thrown);
       if (endsAll(error)) throw error;
@@ -130,10 +131,8 @@ async function copyObjects(client: Connection, { from, to }: Ends, progress: Tra
     }
   };
   await copyInOrder(currentObjects(client, from.bucket, from.key), {
-    layouts: await client.checkpointLayouts(to.bucket, to.key),
     atOnce: settings.parallel,
-    describe: ({ name, versions }) => ({ key: to.key + from.key + name, modifiedAtMs: versions[0]?.modifiedAtMs }),
+    keyOf: ({ name }) => from.key + name,
     copy,
-    onDoubt: (text) => progress.note(text),
   });
 }

@@ -1,10 +1,12 @@
 /** Finds and deletes the copies of what the source no longer has. */
 import { eachBounded } from '../../base/async/promises.ts';
+import { isLastFile } from '../../base/last-files/names.ts';
 import { versionIdIn } from '../../clients/transfer/source.ts';
 import { printS3Location } from '../s3-location.ts';
+import { isInCommitFolder } from '../transfer/commits.ts';
 import { boundsOf, type Comparison, type ImportJob, pathOf, reportFailure } from './import-job.ts';
 
-type LastFiles = { folderOf(name: string): string | undefined; removeAround(name: string): Promise<void> };
+type LastFiles = { removeAround(name: string): Promise<void> };
 
 /**
  * The requests that delete an object: one for each version, or one for the current object if the source is unversioned.
@@ -19,6 +21,7 @@ export async function findGone(
   { source, options, findings }: ImportJob,
   { name, path, versions, held, plan }: Comparison,
 ): Promise<Deletion | undefined> {
+  if (isInCommitFolder(path.key)) return undefined;
   const isGone = versions.length === 0;
   const newest = held.at(-1);
   const isOurs = newest !== undefined && newest.origin !== '';
@@ -41,9 +44,7 @@ export async function findGone(
 /** Deletes last files first, so that an interruption leaves no folder that looks complete. */
 export async function deleteGone(job: ImportJob, deletions: readonly Deletion[], lastFiles: LastFiles): Promise<void> {
   const { progress, findings } = job;
-  const { first = [], rest = [] } = Object.groupBy(deletions, ({ name }) =>
-    lastFiles.folderOf(name) === undefined ? 'rest' : 'first',
-  );
+  const { first = [], rest = [] } = Object.groupBy(deletions, ({ name }) => (isLastFile(name) ? 'first' : 'rest'));
   if (progress.failed > 0 && deletions.length > 0) progress.note('Deletions were skipped, because there were errors.');
   for (const group of [first, rest]) {
     // A cache is about to replace other files, so its old last files must go even after a failure.

@@ -211,9 +211,9 @@ test('unfit sources and buckets are refused, but rules for other prefixes are no
   expect(await target.run('import', 'hdfs://host:1/a', target.url(), '--as-cache')).toMatchObject(refusal('HDFS'));
   expect(await runImport('--all-buckets')).toMatchObject(refusal('--all-buckets'));
   await expire('other/');
-  await keep('other/{step}.pt');
+  await keep('other/*/');
   await expectEqual();
-  await keep('*/{step}.pt');
+  await keep('*/');
   expect(await runImport()).toMatchObject(refusal('--keep'));
   await expire('home/logs/');
   expect(await runImport()).toMatchObject(refusal('lifecycle'));

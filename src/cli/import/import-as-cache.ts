@@ -3,7 +3,6 @@
  * docs/operating/cache-a-bucket.md.
  */
 import { utf8 } from '../../base/bytes.ts';
-import { mayMatchBelow, parsePattern } from '../../base/checkpoints/pattern.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketStatus } from '../../clients/admin/contract.ts';
@@ -96,9 +95,10 @@ async function refuseUnfitBucket(client: S3Client, { bucket, key }: S3Location, 
       return childrenOf(parseXml(utf8(document ?? '<None/>')), 'Rule').some((rule) => mayExpire(rule, prefix));
     },
     'a checkpoint rule with --keep for these objects': async () =>
-      (await client.listCheckpointRules(bucket)).some(
-        ({ pattern, keep }) => keep !== undefined && mayMatchBelow(parsePattern(pattern), prefix),
-      ),
+      (await client.listCheckpointRules(bucket)).some(({ pattern, keep }) => {
+        const [fixed = ''] = pattern.split('*');
+        return keep !== undefined && (fixed.startsWith(prefix) || prefix.startsWith(fixed));
+      }),
   };
   for (const [setting, check] of Object.entries(checks)) {
     const isSet = await check().catch(unlessDenied);

@@ -2,16 +2,16 @@
  * Copies the objects that the target does not have yet or that have changed since the last import. An interrupted
  * import is therefore resumed simply by running it again.
  */
-import { type CopyPosition, type CopyResult, copyInOrder } from '../../base/checkpoints/copy-order.ts';
-import { fileRoles } from '../../base/checkpoints/file-roles.ts';
+
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { type CopyResult, copyInOrder } from '../../base/last-files/copy-order.ts';
+import { isLastFile } from '../../base/last-files/names.ts';
 import type { S3Condition, S3Tags } from '../../clients/s3/client.ts';
 import { type Copied, copyVersion, type VersionCopy } from '../../clients/transfer/copy-version.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
 import { isSourceChanged, originOf, type SourceVersion } from '../../clients/transfer/source.ts';
 import { withHint } from '../report-error.ts';
 import { printS3Location } from '../s3-location.ts';
-import { BucketTarget } from '../transfer/checkpoints/copy-target.ts';
 import { type Deletion, deleteGone, findGone } from './delete-gone.ts';
 import {
   bytesOf,
@@ -22,7 +22,6 @@ import {
   listAgain,
   listBoth,
   mayOverwrite,
-  pathOf,
   readStored,
   reportFailure,
   versionOption,
@@ -41,38 +40,23 @@ type RunningImport = ImportJob & {
 
 export async function importObjects(given: ImportJob, listing: ListingFile): Promise<void> {
   const { source, transfer, progress, cache } = given;
-  const { bucket, key: prefix } = pathOf(given, '');
-  const layouts = given.targetState === 'missing' ? [] : await transfer.client.checkpointLayouts(bucket, prefix);
-  const lastFiles = new LastFiles(given, layouts);
+  const lastFiles = new LastFiles(given);
   const job: RunningImport = { ...given, lastFiles, deletions: [], skipped: new Set() };
   await listing.write(source.objects(), (object) => {
     progress.expect({ bytes: bytesOf(object.versions) });
     lastFiles.noteListed(object);
   });
-  for (const text of (await source.warnings?.()) ?? []) progress.note(text);
   if (cache) await makeRoom({ ...job, cache }, listing, lastFiles);
   if (job.options.delete)
     for await (const object of listBoth(job, listing)) if (object.versions.length === 0) lastFiles.noteListed(object);
-  const runs = new BucketTarget(transfer.client, given.target, fileRoles(layouts));
   await copyInOrder(listBoth(job, listing), {
-    layouts,
     atOnce: transfer.pieces.capacity,
-    describe: ({ name, versions, problem }) => ({
-      // A directory that cannot be listed stands for its files.
-      key: prefix + name + (problem === undefined ? '' : '*'),
-      modifiedAtMs: currentOf(versions)?.modifiedAtMs,
-    }),
-    copy: async (object, position) => {
-      const result = await importObject(job, object, position);
-      if (result === 'written') runs.noteWrite(position);
-      return result;
-    },
-    remove: (object) => lastFiles.remove(object),
-    onDoubt: (text) => progress.note(text),
+    // A directory that cannot be listed stands for its files.
+    keyOf: ({ name, problem }) => name + (problem === undefined ? '' : '*'),
+    copy: (object, heldBack) => importObject(job, object, heldBack),
   });
   await deleteGone(job, job.deletions, lastFiles);
   if (job.options.dryRun) return;
-  for await (const text of runs.conflicts()) progress.note(text);
   await findChanges(job, listing);
 }
 
@@ -93,7 +77,7 @@ function currentOf<Version extends SourceVersion>(versions: readonly Version[]):
   return versions.at(-1)?.isDeleteMarker ? undefined : versions.at(-1);
 }
 
-async function importObject(job: RunningImport, listed: Listed, position: CopyPosition): Promise<CopyResult> {
+async function importObject(job: RunningImport, listed: Listed, heldBack?: CopysetError): Promise<CopyResult> {
   const { source, target, progress, lastFiles } = job;
   const { name, versions, problem } = listed;
   if (problem !== undefined) {
@@ -102,18 +86,16 @@ async function importObject(job: RunningImport, listed: Listed, position: CopyPo
     return 'failed';
   }
   try {
-    if (versions.length === 0 && (job.cache || (await lastFiles.wasRemoved(name)))) return { keptAtMs: 0 };
-    const object = await compare(
-      job,
-      (await lastFiles.wasRemoved(name)) ? await listAgain(job, listed) : listed,
-      position,
-    );
+    if (versions.length === 0 && (job.cache || (await lastFiles.wasRemoved(name)))) return 'done';
+    const object = await compare(job, (await lastFiles.wasRemoved(name)) ? await listAgain(job, listed) : listed, {
+      isLastFile: isLastFile(name),
+    });
     // The failure of a tag must not keep the content from being copied.
     if (!job.cache)
       await updateTags(job, object).catch((error: unknown) => {
         if (!isSourceChanged(error)) reportFailure(job, listed, error);
       });
-    const result = versions.length === 0 ? { keptAtMs: 0 } : await updateContent(job, object, position);
+    const result = versions.length === 0 ? 'done' : await updateContent(job, object, heldBack);
     const deletion = await findGone(job, object);
     if (deletion !== undefined) job.deletions.push(deletion);
     return result;
@@ -125,7 +107,7 @@ async function importObject(job: RunningImport, listed: Listed, position: CopyPo
   }
 }
 
-async function updateContent(job: RunningImport, object: Comparison, position: CopyPosition): Promise<CopyResult> {
+async function updateContent(job: RunningImport, object: Comparison, heldBack?: CopysetError): Promise<CopyResult> {
   const { progress, findings, options, lastFiles } = job;
   const { name, path, versions, held, plan } = object;
   const marker = await lastFiles.ownMarker(object);
@@ -133,20 +115,16 @@ async function updateContent(job: RunningImport, object: Comparison, position: C
   if (obstacle !== undefined && marker === undefined) {
     if (!mayOverwrite(job, object)) {
       findings.add(options.overwrite ? 'newer' : obstacle, printS3Location(path));
-      return keep(job, object, position);
+      return keep(job, object);
     }
     findings.add('overwritten', printS3Location(path));
   }
   const copy = currentCopyOf(object);
-  const isTooOld = copy !== undefined && copy.origin !== '' && position.mustRewrite(copy.modifiedAtMs);
-  const isRewritten = plan.missing.length === 0 && copy !== undefined && (marker !== undefined || isTooOld);
-  if (plan.missing.length === 0 && plan.hiding.length === 0 && !isRewritten) return keep(job, object, position);
+  const isRewritten = plan.missing.length === 0 && copy !== undefined && marker !== undefined;
+  if (plan.missing.length === 0 && plan.hiding.length === 0 && !isRewritten) return keep(job, object);
 
-  const isDeleted = currentOf(versions) === undefined;
-  // A last file may be held back, and a shard may be unreadable. Each is checked before anything is removed for it.
-  if (!isDeleted && position.isLastFile) await position.beforeWrite();
+  if (heldBack !== undefined && currentOf(versions) !== undefined) throw heldBack;
   if (job.cache || currentOf(held) !== undefined) await lastFiles.removeAround(name, versions);
-  if (!isDeleted && !position.isLastFile) await position.beforeWrite();
   const missing = isRewritten ? versions.slice(-1) : plan.missing;
   progress.skip(bytesOf(versions) - bytesOf(missing), missing.length === 0);
   if (missing.length === 0) await deleteVersions(job, object, plan.hiding);
@@ -163,7 +141,7 @@ async function updateContent(job: RunningImport, object: Comparison, position: C
     ).catch(throwIfBug);
   }
   lastFiles.noteImported(name, Number.POSITIVE_INFINITY);
-  return isDeleted ? { keptAtMs: 0 } : 'written';
+  return 'done';
 }
 
 /** The copy of the source's current version, unless a client has written another version over it. */
@@ -175,16 +153,15 @@ function currentCopyOf({ versions, held, plan }: Comparison) {
     : undefined;
 }
 
-/** Leaves an object as it is. A checkpoint must not be completed if a client has changed one of its files. */
-function keep({ progress, lastFiles }: RunningImport, object: Comparison, { checkpoint }: CopyPosition): CopyResult {
+/** Leaves an object as it is. A folder must not get its last file if a client has changed one of its files. */
+function keep({ progress, lastFiles }: RunningImport, object: Comparison): CopyResult {
   const { name, versions, held, plan } = object;
   progress.skip(bytesOf(versions), true);
   const copy = currentOf(held) && currentCopyOf(object);
-  const keptAtMs = copy?.origin ? copy.modifiedAtMs : 0;
   const last = plan.same.at(-1)?.target;
-  lastFiles.noteImported(name, last?.isDeleteMarker ? last.modifiedAtMs : keptAtMs);
-  const differs = copy === undefined && currentOf(versions) !== undefined;
-  return differs && (checkpoint !== undefined || plan.conflict !== undefined) ? 'failed' : { keptAtMs };
+  const imported = last?.isDeleteMarker ? last : copy?.origin ? copy : undefined;
+  lastFiles.noteImported(name, imported?.modifiedAtMs ?? 0);
+  return copy === undefined && currentOf(versions) !== undefined ? 'failed' : 'done';
 }
 
 async function deleteVersions(

@@ -1,4 +1,4 @@
-/** Every kind of import leaves checkpoints from which a job can resume, also if it is interrupted. */
+/** Every kind of import leaves no folder that only looks complete, also if it is interrupted. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { contentOf } from '../../../test/support/bucket-content.ts';
 import { CommandSandbox } from '../../../test/support/command-sandbox.ts';
@@ -15,16 +15,15 @@ afterEach(async () => {
   for (const box of [source, target]) await box[Symbol.asyncDispose]();
 });
 
-const steps = [800, 900, 1000, 1100];
-const save = (step: number, last = '.metadata') =>
-  source.putObjects({ [`step-${step}/shard`]: `weights ${step}`, [`step-${step}/${last}`]: `index ${step}` });
-const addRule = (pattern: string, lastFile?: string) =>
-  target.client.changeCheckpointRules('bucket', { put: { pattern, lastFile } });
+const saved = (text: string) => ({ 't/A': text, 't/b': text, 't/_SUCCESS': text });
 
-async function expectLatest(step: number): Promise<void> {
-  expect(await target.client.latestCheckpoint('bucket', 'home/')).toMatchObject({ checkpoint: { step } });
-  const { checkpoints } = await target.client.listCheckpoints('bucket', { prefix: 'home/' });
-  expect(checkpoints.filter((each) => each.state !== 'complete' || each.keptBecause === 'conflict')).toEqual([]);
+async function importWith(...flags: readonly string[]) {
+  const from = ['--from-endpoint', source.proxy.endpoint, '--from-credentials', await source.credentialsFile()];
+  return target.run('import', source.url(), target.url(), ...from, ...flags);
+}
+
+function denyAtSource(ending: string): void {
+  source.proxy.decide = (asked) => (asked.target.endsWith(ending) ? 'deny' : undefined);
 }
 
 /** A full disk ends an import at once, and it cleans up no more than a killed one. */
@@ -46,83 +45,76 @@ describe.each([
     for (const { client } of versioned?.() ?? []) await setVersioning(client, 'bucket', 'Enabled');
   });
 
-  async function runImport(...more: readonly string[]) {
-    const from = ['--from-endpoint', source.proxy.endpoint, '--from-credentials', await source.credentialsFile()];
-    return target.run('import', source.url(), target.url(), ...from, ...flags, ...more);
-  }
+  const runImport = (...more: readonly string[]) => importWith(...flags, ...more);
 
-  test('orders folders for a later rule, also when it replaces a shard and is interrupted', async () => {
-    for (const step of steps) await save(step);
+  test('hides a last file while the others are replaced, also if it is interrupted', async () => {
+    await source.putObjects(saved('old'));
     expect((await runImport()).code).toBe(0);
-    await addRule('*/step-{step}/', '.metadata');
-    await expectLatest(1100);
-    await source.putObjects({ 'step-900/shard': 'other weights' });
-    for (const name of ['step-900/shard', 'step-900/.metadata']) {
+    await source.putObjects({ 't/A': 'new' });
+    for (const name of ['t/A', 't/_SUCCESS']) {
       stopAt('PUT', name);
       expect((await runImport()).code).toBe(3);
-      expect(await target.api.keys()).not.toContain('home/step-900/.metadata');
+      expect(await target.api.keys()).not.toContain('home/t/_SUCCESS');
     }
-    stopAt('PUT', 'step-1100/.metadata');
-    expect((await runImport()).code).toBe(3);
     expect((await runImport()).code).toBe(0);
-    await expectLatest(1100);
+    expect(await target.objects()).toEqual(await source.objects());
     expect(await runImport()).toMatchObject({ code: 0, last: { copied: 0, hidden: 0, gone: 0 } });
     if (flags.length === 0)
       expect(await contentOf(target.client, 'bucket')).toEqual(await contentOf(source.client, 'bucket'));
   });
 
-  test("holds back a rule's last file after a failed shard, and deletes it first", async () => {
-    await addRule('*/step-{step}/', 'whole');
-    for (const step of steps) await save(step, 'whole');
-    source.proxy.next(1, 'deny', (asked) => asked.method === 'HEAD' && asked.target.includes('step-900/shard'));
+  test('holds back a last file after a failure, and deletes it first', async () => {
+    await source.putObjects({ ...saved('old'), other: '' });
+    source.proxy.next(1, 'deny', (asked) => asked.method === 'HEAD' && asked.target.includes('t/b'));
     expect((await runImport()).code).toBe(3);
-    expect(await target.api.keys()).not.toContain('home/step-900/whole');
+    expect(await target.api.keys()).not.toContain('home/t/_SUCCESS');
     expect((await runImport()).code).toBe(0);
-    await expectLatest(1100);
-    for (const name of ['shard', 'whole']) await source.client.delete(source.object(`step-1100/${name}`));
-    stopAt('DELETE', 'step-1100/whole');
+    for (const name of Object.keys(saved(''))) await source.client.delete(source.object(name));
+    stopAt('DELETE', 't/_SUCCESS');
     expect((await runImport('--delete')).code).toBe(3);
-    expect(await target.api.keys()).toContain('home/step-1100/shard');
+    expect(await target.objects()).toEqual({ ...saved('old'), other: '' });
     expect((await runImport('--delete')).code).toBe(0);
-    await expectLatest(1000);
+    expect(await target.objects()).toEqual({ other: '' });
   });
+});
 
-  test('orders single objects, also if old versions cannot be removed', async () => {
-    target.proxy.decide = (asked) =>
-      asked.method === 'DELETE' && asked.target.includes('versionId') ? 'deny' : undefined;
-    for (const step of steps) await source.putObjects({ [`step-${step}.pt`]: 'weights' });
-    source.proxy.next(1, 'deny', (asked) => asked.method === 'HEAD' && asked.target.includes('step-900'));
-    for (const code of [3, 0]) expect((await runImport('--parallel', '1')).code).toBe(code);
-    await addRule('*/step-{step}.pt');
-    await expectLatest(1100);
-    await source.putObjects({ 'step-1100.pt': 'changed' });
-    expect((await runImport()).code).toBe(0);
-    await expectLatest(1100);
-  });
+test.each(['--delete', '--as-cache'])('%s deletes no commit', async (flag) => {
+  const commit = 'run/.copyset/commits/999999999999.json';
+  await source.putObjects({ [commit]: '{}', gone: '', other: '' });
+  await importWith();
+  for (const name of [commit, 'gone']) await source.client.delete(source.object(name));
+  expect((await importWith(flag)).code).toBe(0);
+  expect(await target.objects()).toEqual({ [commit]: '{}', other: '' });
+});
 
-  test('keeps a rollback visible until it is accepted, and still knows its own last files then', async () => {
-    await addRule('*/step-{step}/', '.metadata');
-    for (const step of [900, 1000]) await save(step);
-    await runImport();
-    await save(900);
-    expect((await runImport()).err).toContain(`copyset checkpoint accept ${target.url()}`);
-    await runImport();
-    expect(await target.client.latestCheckpoint('bucket', 'home/')).toMatchObject({ outcome: 'unclear' });
-    await target.run('checkpoint', 'accept', target.url(), '--yes');
-    await expectLatest(1000);
-    for (const name of ['shard', '.metadata']) await source.client.delete(source.object(`step-1000/${name}`));
-    expect((await runImport('--delete')).code).toBe(0);
-    await expectLatest(900);
-  });
+test.each(['t/A', 't/_SUCCESS'])('a folder stays whole if the source cannot send %s', async (name) => {
+  await source.putObjects(saved('old'));
+  await importWith();
+  await source.putObjects(saved('new'));
+  denyAtSource(name);
+  expect((await importWith('--parallel', '1')).code).toBe(3);
+  expect(await target.objects()).toEqual(saved('old'));
+});
 
-  test('hides the _SUCCESS of any folder while its files are replaced', async () => {
-    await source.putObjects({ 'A.bin': 'old', _SUCCESS: '' });
-    await runImport();
-    await source.putObjects({ 'A.bin': 'new' });
-    stopAt('PUT', 'A.bin');
-    await runImport();
-    expect(await target.objects()).toEqual({ 'A.bin': 'old' });
-    expect((await runImport()).code).toBe(0);
-    expect(await target.objects()).toEqual(await source.objects());
-  });
+test.each([
+  { denied: '/b', left: { a: 'new', b: 'b' } },
+  { denied: '/_SUCCESS', left: { a: 'old', b: 'b', _SUCCESS: '' } },
+])('a deleted _SUCCESS vouches for no new file if the check of $denied fails', async ({ denied, left }) => {
+  await source.putObjects({ a: 'old', b: 'b', _SUCCESS: '' });
+  await importWith();
+  for (const name of ['b', '_SUCCESS']) await source.client.delete(source.object(name));
+  await source.putObjects({ a: 'new' });
+  denyAtSource(denied);
+  for (const flag of ['--delete', '--as-cache']) {
+    expect((await importWith(flag, '--parallel', '1')).code).toBe(3);
+    expect(await target.objects()).toEqual(left);
+  }
+});
+
+test('an import fails if a listed object never arrives', async () => {
+  await source.putObjects({ a: 'a' });
+  source.proxy.before = async (asked) => {
+    if (asked.target.includes('list-type')) source.proxy.changeHeaders = () => ({ etag: '"other"' });
+  };
+  expect(await importWith()).toMatchObject({ code: 3, last: { failed: 1 } });
 });

@@ -60,7 +60,7 @@ export function planObject(
 }
 
 /**
- * Leaves out the earlier copy of a last file that an import or `checkpoint accept` has written again. If the source's
+ * Leaves out the earlier copy of a last file that an import has written again. If the source's
  * delete marker lies between the two, a client has restored the file, and both copies count.
  */
 export function withoutRewritten(

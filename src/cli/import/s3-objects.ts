@@ -14,7 +14,6 @@ import {
 } from '../../clients/transfer/source.ts';
 import { normalEndpoint } from '../connect-s3.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
-import { warningsBelow } from '../transfer/checkpoints/source-checks.ts';
 
 export type Versioning = 'never' | 'Enabled' | 'Suspended';
 
@@ -52,7 +51,6 @@ export function openS3Source(
     server: normalEndpoint(client.endpoint),
     urlOf: (name) => printS3Location(pathOf(name)),
     objects: () => (hasVersions ? objectsWithVersions(client, bucket, prefix) : currentObjects(client, bucket, prefix)),
-    warnings: () => warningsBelow(client, bucket, prefix),
     has: (name, versionId) =>
       client.head(pathOf(name), optionOf({ versionId })).then(
         () => true,

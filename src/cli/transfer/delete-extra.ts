@@ -5,13 +5,13 @@
 
 import { access, lstat, unlink } from 'node:fs/promises';
 import { relative } from 'node:path';
-import { DeleteOrder, lastFileStays } from '../../base/checkpoints/delete-order.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { DeleteOrder, lastFileStays } from '../../base/last-files/delete-order.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import type { CommandContext } from '../../clients/terminal/command.ts';
 import { toCommandError } from '../report-error.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
-import type { CopySource } from './checkpoints/source-checks.ts';
+import { isInCommitFolder } from './commits.ts';
 import { localFiles } from './local-files.ts';
 import { removeEmptyTree } from './obstacles.ts';
 import type { TransferPlan } from './plan-transfers.ts';
@@ -79,7 +79,6 @@ function notConfirmed(): CopysetError {
 type Deletion = Pick<CommandContext, 'isConfirmed'> & {
   readonly postponed: readonly PostponedDownload[];
   readonly client: S3Client;
-  readonly source: CopySource | undefined;
   readonly names: SourceNames;
   readonly dryRun: boolean;
   readonly progress: TransferProgress;
@@ -103,7 +102,7 @@ async function deleteFiles(root: string, plan: TransferPlan, deletion: Deletion)
   const extra = new Set<string>();
   for await (const entry of localFiles(root, { filter: plan.filter, deletes: true })) {
     const { path, name } = entry;
-    if (entry.kind === 'skipped') continue;
+    if (entry.kind === 'skipped' || isInCommitFolder(name)) continue;
     if (entry.kind === 'unreadable' && !entry.isLink) fail(path, entry.error);
     else if (!(await plan.directory.isAllocated(name)) && !(await isInSource(name, plan, deletion))) extra.add(path);
   }
@@ -116,9 +115,8 @@ async function deleteFiles(root: string, plan: TransferPlan, deletion: Deletion)
       );
   }
   if (progress.failed > 0) return progress.note(nothingDeleted);
-  const { prefix = '', layouts = [] } = deletion.source ?? {};
-  const order = new DeleteOrder(layouts);
-  const files = [...extra].map((path) => ({ path, key: prefix + relative(root, path) }));
+  const order = new DeleteOrder();
+  const files = [...extra].map((path) => ({ path, key: relative(root, path) }));
   for (const { path, key } of (await Array.fromAsync(order.batches([files]))).flat()) {
     try {
       if (order.isNeeded(key)) throw new CopysetError('conflict', lastFileStays);
@@ -140,7 +138,7 @@ async function deleteFiles(root: string, plan: TransferPlan, deletion: Deletion)
 async function deleteObjects({ bucket, key }: S3Location, plan: TransferPlan, deletion: Deletion): Promise<void> {
   const { client, dryRun, progress } = deletion;
   const prefix = prefixBelow(key);
-  const order = new DeleteOrder(await client.checkpointLayouts(bucket, prefix));
+  const order = new DeleteOrder();
   const fail = (object: { readonly key: string }, error: CopysetError) => {
     const url = printS3Location({ bucket, key: object.key });
     order.stays(object.key);
@@ -151,7 +149,8 @@ async function deleteObjects({ bucket, key }: S3Location, plan: TransferPlan, de
       const extra: { readonly key: string }[] = [];
       for (const object of objects) {
         const name = object.key.slice(prefix.length);
-        if (!plan.filter.includes(name) || (await isInSource(name, plan, deletion))) continue;
+        if (isInCommitFolder(object.key) || !plan.filter.includes(name) || (await isInSource(name, plan, deletion)))
+          continue;
         if (deletion.isConfirmed?.(objectAtStake(name, object)) ?? true) extra.push(object);
         else fail(object, notConfirmed());
       }

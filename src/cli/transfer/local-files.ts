@@ -18,7 +18,6 @@ type NamedPath = { readonly path: string; readonly name: string };
 type LocalFile = NamedPath & {
   readonly kind: 'file';
   readonly bytes: number;
-  readonly modifiedAtMs: number;
 };
 
 export type LocalEntry =
@@ -69,7 +68,7 @@ async function describeFile(named: NamedPath, isLink: boolean): Promise<LocalEnt
   if (partialFile.test(named.name)) return { ...named, kind: 'skipped', reason: 'an unfinished download' };
   try {
     const stats = await stat(named.path);
-    if (stats.isFile()) return { ...named, kind: 'file', bytes: stats.size, modifiedAtMs: stats.mtimeMs };
+    if (stats.isFile()) return { ...named, kind: 'file', bytes: stats.size };
     return { ...named, kind: 'skipped', reason: stats.isDirectory() ? 'a link to a directory' : 'not a regular file' };
   } catch (error) {
     const advice = isLink ? '; repair or remove the link, or use --exclude' : '';

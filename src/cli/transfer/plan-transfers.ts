@@ -16,6 +16,7 @@ import {
   refuseOverlap,
   type S3Location,
 } from '../s3-location.ts';
+import type { AddedFiles } from './commits.ts';
 import { copyWithinEndpoint } from './copy-remote.ts';
 import { downloadObject } from './download.ts';
 import { localFiles } from './local-files.ts';
@@ -36,6 +37,8 @@ export type TransferPlan = {
   readonly filter: NameFilter;
   /** Chooses the local path for each object of a recursive download. */
   readonly directory: TargetDirectory;
+  /** Is told of the files that a recursive upload finds missing in the bucket. */
+  readonly added?: AddedFiles;
   /** Called for entries that have no content to copy, such as sockets and unfinished downloads. */
   readonly onSkipped: (skipped: { readonly path: string; readonly name: string; readonly reason: string }) => void;
 };
@@ -63,7 +66,7 @@ async function* uploads(
       await using source = await openSource(path);
       return await uploadFile(source, target, { ...context, mustWrite });
     };
-    const isUnchanged = recursive && !mustWrite ? () => isUploaded(path, target, context) : undefined;
+    const isUnchanged = recursive && !mustWrite ? () => isUploaded(path, target, context, plan.added) : undefined;
     return { from: path, to: printS3Location(target), bytes, isUnchanged, run };
   };
   if (!recursive) {
@@ -75,7 +78,7 @@ async function* uploads(
     const { path, name } = entry;
     const transfer = { ...upload(path, prefixBelow(to.key) + name, entry.kind === 'file' ? entry.bytes : 0), name };
     if (entry.kind === 'skipped') plan.onSkipped(entry);
-    else if (entry.kind === 'file') yield { ...transfer, modifiedAtMs: entry.modifiedAtMs };
+    else if (entry.kind === 'file') yield transfer;
     else yield { ...transfer, check: () => Promise.reject(entry.error) };
   }
 }
@@ -112,8 +115,7 @@ async function* downloads(
     // Some tools create empty objects as markers for directories.
     const isMarker = object.key.endsWith('/') && object.bytes === 0;
     if (isMarker || !filter.includes(name)) continue;
-    const { modifiedAtMs } = object;
-    yield { ...download(object, join(to.path, name)), name, modifiedAtMs, check: () => directory.allocate(name) };
+    yield { ...download(object, join(to.path, name)), name, check: () => directory.allocate(name) };
   }
 }
 
@@ -150,12 +152,12 @@ async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: Tran
     return;
   }
   refuseOverlap(from, to);
-  for await (const { key, bytes, name, modifiedAtMs } of objectsBelow(from, context)) {
+  for await (const { key, bytes, name } of objectsBelow(from, context)) {
     const toKey = prefixBelow(to.key) + name;
     // The directory marker of the source itself has no counterpart if the target is a whole bucket.
     if (toKey === '')
       plan.onSkipped({ path: printS3Location({ ...from, key }), name, reason: 'its key would be empty' });
-    else if (filter.includes(name)) yield { ...copy(key, toKey, bytes), name, modifiedAtMs };
+    else if (filter.includes(name)) yield { ...copy(key, toKey, bytes), name };
   }
 }
 
@@ -206,9 +208,12 @@ export async function isDirectory(path: string): Promise<boolean> {
  * Whether the object already has the file's content. An object without a usable checksum counts as different, so it is
  * uploaded again and gets a checksum.
  */
-async function isUploaded(file: string, path: S3Path, context: TransferContext): Promise<boolean> {
+async function isUploaded(file: string, path: S3Path, context: TransferContext, added?: AddedFiles): Promise<boolean> {
   const info = await infoOf(path, context);
-  if (info === undefined || info.bytes !== (await stat(file)).size) return false;
+  // If `stat` fails, the upload reports what is wrong with the file.
+  const found = await stat(file).catch(() => undefined);
+  if (info === undefined && found !== undefined) added?.add(path.key, found.mtimeMs);
+  if (info === undefined || info.bytes !== found?.size) return false;
   return (await hasSameContent(context.client, file, { path, info })) ?? false;
 }
 

@@ -5,10 +5,11 @@
 
 import { mapBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import type { CopyPosition } from '../../base/checkpoints/copy-order.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { OptionName, Values } from '../../base/config/options.ts';
 import { CopysetError, type ErrorCode } from '../../base/errors.ts';
+import type { CopyResult } from '../../base/last-files/copy-order.ts';
+import { isLastFile } from '../../base/last-files/names.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { isDenied } from '../../clients/transfer/denied.ts';
@@ -19,8 +20,7 @@ import { currentObjects } from '../import/s3-objects.ts';
 import { toCommandError } from '../report-error.ts';
 import { parseLocation, prefixBelow } from '../s3-location.ts';
 import { refuseMountedOverlap } from './bucket-mounts.ts';
-import { runInOrder, type TransferResult } from './checkpoints/run-in-order.ts';
-import { openCopySource } from './checkpoints/source-checks.ts';
+import { AddedFiles } from './commits.ts';
 import {
   deleteExtra,
   fileAtStake,
@@ -33,6 +33,7 @@ import { localFiles } from './local-files.ts';
 import { type NameFilter, nameFilter } from './name-filter.ts';
 import { filesInTheWay } from './obstacles.ts';
 import { planTransfers, type TransferPlan } from './plan-transfers.ts';
+import { runInOrder } from './run-in-order.ts';
 import { refuseStoreFiles } from './store-files.ts';
 import { TargetDirectory } from './target-directory.ts';
 import { TransferProgress } from './transfer-progress.ts';
@@ -63,7 +64,7 @@ export async function runTransfers(
 ): Promise<ExitCode> {
   const { options } = call;
   const { parallel } = options;
-  const { dryRun = false, force = false } = task;
+  const { dryRun = false } = task;
   const progress = new TransferProgress(context, systemClock);
   const names = new SourceNames();
   const plan = planOf(call.args, task, ({ path, name, reason }) => {
@@ -74,61 +75,78 @@ export async function runTransfers(
   using client = await connectS3(call, context, { maxConnections: parallel + 2, stallTimeoutMs: 90_000 });
   await checkLocalEnd(plan, task, client);
   const transferContext = contextOf(options, client, progress);
-  const source = plan.recursive ? await openCopySource(plan, client) : undefined;
-  const transfers = planTransfers(plan, transferContext);
+  const added = new AddedFiles();
+  const transfers = planTransfers({ ...plan, added }, transferContext);
   const counting = count({ ...plan, onSkipped: () => undefined }, transferContext, progress);
-  const runNow = (transfer: Transfer) => runOne(transfer, progress, { isOnly: !source, dryRun });
+  const runNow = (transfer: Transfer) => runOne(transfer, progress, { isOnly: !plan.recursive, dryRun });
   const postponed: PostponedDownload[] = [];
-  const run = (transfer: Transfer, position: CopyPosition) => {
+  const run = (transfer: Transfer) => {
     if (task.delete && transfer.name !== undefined) names.add(transfer.name);
     const mayPostpone = task.delete && plan.to.kind === 'local';
-    return mayPostpone ? runOrPostpone(transfer, position, { postponed, progress, runNow }) : runNow(transfer);
+    return mayPostpone ? runOrPostpone(transfer, { postponed, progress, runNow }) : runNow(transfer);
   };
+  const canDownload = (name: string) => plan.filter.includes(name) && canSend(client, plan.from, name);
   try {
-    if (source === undefined) for await (const transfer of transfers) await runNow(transfer);
-    else await runInOrder(transfers, { ...plan, source, client, parallel, force, progress, run });
+    if (plan.recursive) await runInOrder(transfers, { to: plan.to, parallel, canDownload, run });
+    else for await (const transfer of transfers) await runNow(transfer);
   } finally {
     await counting.stop();
     progress.clear();
   }
   if (task.delete && progress.failed === 0) {
-    await deleteExtra(plan, { client, source, names, dryRun, progress, postponed, isConfirmed: context.isConfirmed });
+    await deleteExtra(plan, { client, names, dryRun, progress, postponed, isConfirmed: context.isConfirmed });
   } else if (task.delete) {
     // Each postponed download now fails with an error that names what is in its way.
     for (const download of postponed) await download.run();
     progress.note(nothingDeleted);
   }
+  const warning = plan.to.kind === 'remote' ? await added.warning(client, plan.to) : undefined;
+  if (warning !== undefined) progress.note(warning);
   progress.end(dryRun);
   return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
+}
+
+/** A listing says whether the object exists, because HEAD may be denied for a missing one. */
+async function canSend(client: S3Client, from: TransferPlan['from'], name: string): Promise<boolean> {
+  if (from.kind === 'local') return false;
+  const path = { bucket: from.bucket, key: prefixBelow(from.key) + name };
+  for await (const { objects } of client.list(path.bucket, { prefix: path.key, pageKeys: 1 })) {
+    const [first] = objects;
+    if (first === undefined) continue;
+    if (first.key !== path.key) return false;
+    await client.getBytes(path, { maxBytes: 1, ...(first.bytes > 0 && { range: { from: 0, to: 1 } }) });
+    return true;
+  }
+  return false;
 }
 
 type Postponing = {
   readonly postponed: PostponedDownload[];
   readonly progress: TransferProgress;
-  readonly runNow: (transfer: Transfer) => Promise<TransferResult>;
+  readonly runNow: (transfer: Transfer) => Promise<CopyResult>;
 };
 
-/** Postpones a download if extra files are in its way. Last files then wait too, because it may be their shard. */
-async function runOrPostpone(
-  transfer: Transfer,
-  { isLastFile }: CopyPosition,
-  how: Postponing,
-): Promise<TransferResult> {
+/** Postpones a download if extra files are in its way. Last files then wait too, because it may be in their folder. */
+async function runOrPostpone(transfer: Transfer, how: Postponing): Promise<CopyResult> {
   const { postponed, progress, runNow } = how;
-  const obstacles = (await filesInTheWay(transfer.to)) ?? (isLastFile && postponed.length > 0 ? [] : undefined);
+  const isLast = isLastFile(transfer.name ?? '');
+  const obstacles = (await filesInTheWay(transfer.to)) ?? (isLast && postponed.length > 0 ? [] : undefined);
   if (obstacles === undefined) return await runNow(transfer);
+  // The check reserves the name of the file, so it must run only once.
+  const checked = Promise.resolve(transfer.check?.());
+  const check = () => checked;
   try {
-    await transfer.check?.();
+    await checked;
   } catch {
     // This reports an invalid name before anything is deleted.
-    return await runNow(transfer);
+    return await runNow({ ...transfer, check });
   }
   const run = async () => {
-    if (!isLastFile || progress.failed === 0) return await transfer.run();
+    if (!isLast || progress.failed === 0) return await transfer.run();
     throw new CopysetError('conflict', 'not copied, because it marks its folder as complete, and there were errors');
   };
-  postponed.push({ path: transfer.to, obstacles, run: () => runNow({ ...transfer, run }) });
-  return 'written';
+  postponed.push({ path: transfer.to, obstacles, run: () => runNow({ ...transfer, check, run }) });
+  return 'done';
 }
 
 /** Yields the files that only the target has, which `sync --delete` deletes. The source may go on growing. */
@@ -232,7 +250,7 @@ export async function runOne(
   transfer: Transfer,
   progress: TransferProgress,
   { isOnly = false, dryRun = false } = {},
-): Promise<TransferResult> {
+): Promise<CopyResult> {
   progress.begin(transfer);
   try {
     await transfer.check?.();
@@ -240,7 +258,7 @@ export async function runOne(
     if (isUnchanged) progress.skip(transfer.bytes, true);
     else if (dryRun) progress.plan(transfer);
     else progress.finish(transfer, await transfer.run(), transfer.endState);
-    return isUnchanged ? 'unchanged' : 'written';
+    return 'done';
   } catch (thrown) {
     const error = toCommandError(thrown);
     if (isOnly || endsAll(error)) throw error;

@@ -18,7 +18,7 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockMemory } from '../../base/block-memory.ts';
-import type { CheckpointCalls, CheckpointLayout, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
+import type { CheckpointCalls, CheckpointRuleChange } from '../../base/checkpoints/contract.ts';
 import type { ChecksumKind } from '../../base/checksum.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
@@ -163,17 +163,6 @@ type S3DeleteOptions = S3VersionOptions & {
 /** With `atHome`, a replica passes the question on to the bucket's home. */
 export type S3SiteOptions = CallOptions & { readonly atHome?: boolean };
 
-/** Writes an object again with its tags and encryption, and with the lock and the ACL that the access key may read. */
-export type S3Rewrite = {
-  readonly metadata: Readonly<Record<string, string>>;
-  /** The time by the store's clock, in whole seconds. */
-  readonly answeredAtMs: number;
-  /** Rejects if the access key lacks a permission for `write`. Changes nothing. */
-  check(): Promise<void>;
-  /** Rejects with `precondition_failed` or `not_found` if the object has other content by now, or is gone. */
-  write(metadata: Readonly<Record<string, string>>): Promise<void>;
-};
-
 export type S3Client = CheckpointCalls<S3SiteOptions> & {
   listBuckets(options?: CallOptions): Promise<readonly S3Bucket[]>;
   createBucket(bucket: string, options?: CallOptions): Promise<void>;
@@ -191,12 +180,8 @@ export type S3Client = CheckpointCalls<S3SiteOptions> & {
     document: string | undefined,
     options?: CallOptions,
   ): Promise<void>;
-  /** Returns the rules that may match below a prefix. There are none if the endpoint refuses the question. */
-  checkpointLayouts(bucket: string, prefix: string, options?: CallOptions): Promise<readonly CheckpointLayout[]>;
   /** Stores or removes one checkpoint rule. Removing a rule that does not exist is not an error. */
   changeCheckpointRules(bucket: string, change: CheckpointRuleChange, options?: CallOptions): Promise<void>;
-  /** Prepares to give an object of a Copyset store a new date. */
-  prepareRewrite(path: S3Path, options?: CallOptions): Promise<S3Rewrite>;
 
   /** Returns the ETag. */
   put(path: S3Path, body: S3Body, options?: S3PutOptions): Promise<string>;

@@ -42,8 +42,6 @@ export type ImportSource = {
   urlOf(name: string): string;
   /** Lists the objects, sorted by the UTF-8 bytes of their names. */
   objects(options?: CallOptions): AsyncIterable<SourceObject>;
-  /** Names the checkpoints from which the source itself would not resume. */
-  warnings?(): Promise<readonly string[]>;
   /** Whether a version exists. The import uses this to double-check a version that is missing from the listing. */
   has(name: string, versionId: string): Promise<boolean>;
   /** Reads the headers, tags and stored checksum of a version. */

@@ -31,8 +31,6 @@ export type Transfer = {
   readonly bytes: number;
   /** In a recursive transfer, the name relative to the source directory or prefix. */
   readonly name?: string;
-  /** When the source was written. */
-  readonly modifiedAtMs?: number | undefined;
   /** A check that runs before the copy, even in a dry run. It rejects if this object cannot be copied. */
   readonly check?: () => Promise<unknown>;
   /** Checks whether the target already has the same content. Without this function, the object is always copied. */

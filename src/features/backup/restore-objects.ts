@@ -50,8 +50,6 @@ export type RestoreReport = {
   readonly lostSettings: readonly string[];
   /** The last files that were not written, because another file of their folder was not restored. */
   readonly heldBack: readonly Damage[];
-  /** Sentences about overwrites and rollbacks of checkpoints that the new dates hide. */
-  readonly doubts: readonly string[];
   readonly damage: readonly Damage[];
   readonly damagedVersions: number;
 };
@@ -97,7 +95,8 @@ export async function restoreObjects(
     pairs.push({ saved, restored: bucket.record });
     const damagedBefore = restore.damage.count;
     const versions = () => savedVersions(records, saved, options);
-    const findSaved = (key: string) => findSavedVersion(records, saved, key, call);
+    const findSaved = async (key: string) =>
+      key.startsWith(prefix) ? findSavedVersion(records, saved, key, call) : undefined;
     if (state === 'existing') await restore.writeCurrent(bucket, versions(), { hasIds: false, findSaved });
     else if (state === 'partial') {
       // Clients may have written since. A version with an id cannot collide with theirs, but a null version can.
@@ -121,7 +120,6 @@ export async function restoreObjects(
     spared: spared.named,
     sparedVersions: spared.count,
     heldBack: restore.heldBack.named,
-    doubts: restore.doubts,
     lostSettings: describeLostSettings(pairs),
     missingKeys: keys.missing.size === 0 ? undefined : keys.describeMissing(),
   };

@@ -5,15 +5,18 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { give } from '../../base/block-memory.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
 import { type PooledBuffer, unpooled } from '../../base/byte-source.ts';
 import { hex } from '../../base/bytes.ts';
-import { type CopyPosition, type CopyResult, copyInOrder } from '../../base/checkpoints/copy-order.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
+import { type CopyResult, copyInOrder } from '../../base/last-files/copy-order.ts';
+import { heldBackReason, IncompleteFolders } from '../../base/last-files/incomplete-folders.ts';
+import { isLastFile, lastFilesAround } from '../../base/last-files/names.ts';
+import { getOrCreate } from '../../base/memoize.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { describeKeys } from '../../clients/admin/backup-service.ts';
 import { findNullVersions, findReplaceable, stillCurrent } from '../../store/catalog/find-version.ts';
-import { heldBackReason, IncompleteFolders, isLastFile } from '../../store/catalog/last-files.ts';
 import { bindingRetention } from '../../store/catalog/object-lock.ts';
 import { adding, planVersions } from '../../store/catalog/plan-versions.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
@@ -31,7 +34,6 @@ import { chooseEncryption, wrapContentKey } from '../../store/object/encryption/
 import { encryptionInfo } from '../../store/object/encryption/encryption.ts';
 import { headersOf } from '../../store/object/info.ts';
 import { tryCommitVersion } from '../../store/object/objects.ts';
-import { type FindSaved, joinsOtherSave, keepsDate } from './checkpoint-dates.ts';
 import { KeyCheck } from './needed-keys.ts';
 import { blocksOf, DamageList, type NeededBlock, type ReadBlock } from './records.ts';
 import type { BlockReader } from './repository/packs.ts';
@@ -43,14 +45,24 @@ const batchLimits = { versions: 30, recordBytes: 256 * KiB, contentBytes: 4 * Mi
 const batchesAtOnce = 8;
 const objectsAtOnce = 32;
 const blocksAtOnce = 8;
+const maxRemovals = 10_000;
 const maxHeldBytes = 48 * MiB;
 
 /** A version with its key and its value in the snapshot. */
 export type Saved = Put & { readonly version: VersionRecord; readonly isCurrent: boolean };
 
-/** `hasIds` says that `addAll` has already dealt with the versions that have ids. */
-type Existing = { readonly hasIds: boolean; readonly findSaved: FindSaved };
-type Position = Existing & CopyPosition;
+type Existing = {
+  /** Whether `addAll` has already dealt with the versions that have ids. */
+  readonly hasIds: boolean;
+  /** Returns the version of a key that was current in the snapshot, if the restore includes that key. */
+  readonly findSaved: (key: string) => Promise<VersionRecord | undefined>;
+};
+
+type Position = Pick<Existing, 'hasIds'> & {
+  readonly isHeldBack: boolean;
+  /** Must be awaited before an object is replaced. */
+  readonly removeLastFiles: () => Promise<void>;
+};
 
 export type WriteOptions = WorkOptions & {
   readonly overwrites?: boolean | undefined;
@@ -66,7 +78,6 @@ export class Restore {
   readonly spared = new DamageList();
   readonly damage = new DamageList();
   readonly heldBack = new DamageList();
-  readonly doubts: string[] = [];
   /** The first check tries the keys of saved versions, and the second those of the store's own. */
   readonly keys: KeyCheck;
   readonly #keysInStore: KeyCheck;
@@ -98,7 +109,7 @@ export class Restore {
     versions: () => AsyncIterable<Saved>,
     { mayExist }: { readonly mayExist: boolean },
   ) {
-    const incomplete = new IncompleteFolders(bucket.record);
+    const incomplete = new IncompleteFolders();
     const add = (batch: readonly Saved[]) =>
       this.#inSession(bucket, async (session) => {
         for (const { version } of batch) if (await this.keys.findMissing(version)) this.counts.undecryptable += 1;
@@ -117,7 +128,7 @@ export class Restore {
       eachBounded(batchesOf(versions(), isWanted), inParallel(batchesAtOnce), add, this.#call);
     let hasLastFiles = false;
     await addWhere(({ version }) => {
-      const isLast = isLastFile(bucket.record, version.key);
+      const isLast = isLastFile(version.key);
       hasLastFiles ||= isLast;
       return !isLast;
     });
@@ -128,7 +139,7 @@ export class Restore {
       if (saved.isCurrent && !isDeleteMarker && incomplete.holdsBack(key)) heldKey = key;
       // The older versions stay out too, because one of them would become current.
       if (key === heldKey) this.#skip(saved, 'held-back');
-      return key !== heldKey && isLastFile(bucket.record, key);
+      return key !== heldKey && isLastFile(key);
     });
   }
 
@@ -160,26 +171,29 @@ export class Restore {
   }
 
   /** Writes to an existing bucket. */
-  writeCurrent(bucket: Stored<BucketRecord>, versions: AsyncIterable<Saved>, existing: Existing): Promise<void> {
+  writeCurrent(bucket: Stored<BucketRecord>, versions: AsyncIterable<Saved>, { hasIds, findSaved }: Existing) {
+    const removals = new BoundedMap<string, Promise<void>>(maxRemovals);
     return copyInOrder(versions, {
       ...this.#call,
-      layouts: bucket.record.checkpointRules ?? [],
       atOnce: objectsAtOnce,
-      describe: ({ version: { key, isDeleteMarker, modifiedAtMs }, isCurrent }) => {
-        // Like a folder marker, a version that is only checked takes no part in the order.
-        if (!isCurrent || isDeleteMarker) return { key: key.slice(0, key.lastIndexOf('/') + 1) };
-        return keepsDate(bucket.record, key, this.#options) ? { key, keepsDate: true } : { key, modifiedAtMs };
+      // Like a folder marker, a version that is only checked takes no part in the order.
+      keyOf: ({ version: { key, isDeleteMarker }, isCurrent }) =>
+        isCurrent && !isDeleteMarker ? key : key.slice(0, key.lastIndexOf('/') + 1),
+      copy: (saved, heldBack) => {
+        const removeLastFiles = async () => {
+          for (const key of lastFilesAround(saved.version.key))
+            await getOrCreate(removals, key, async () => this.#removeLastFile(bucket, await findSaved(key)));
+        };
+        return this.#writeVersion(bucket, saved, { hasIds, isHeldBack: heldBack !== undefined, removeLastFiles });
       },
-      copy: (saved, position) => this.#writeVersion(bucket, saved, { ...existing, ...position }),
-      remove: (saved) => this.#removeLastFile(bucket, saved),
-      onDoubt: (text) => this.doubts.push(text),
     });
   }
 
-  async #removeLastFile(bucket: Stored<BucketRecord>, { version }: Saved): Promise<void> {
+  /** Removes a last file from the bucket if the restore can write this saved version in its place. */
+  async #removeLastFile(bucket: Stored<BucketRecord>, version: VersionRecord | undefined): Promise<void> {
     const { kv, stamps } = this.#context;
-    const { overwrites, force } = this.#options;
-    if (!overwrites || (!force && (await this.keys.findMissingExactly(version)) !== undefined)) return;
+    if (version?.isDeleteMarker !== false) return;
+    if (!this.#options.force && (await this.keys.findMissingExactly(version)) !== undefined) return;
     const { current } = await findReplaceable(kv, bucket.record, version.key, this.#call);
     if (current?.record.isDeleteMarker !== false) return;
     // The store's last file may be the only one, if the backup is damaged.
@@ -191,7 +205,7 @@ export class Restore {
 
   async #writeVersion(bucket: Stored<BucketRecord>, saved: Saved, position: Position): Promise<CopyResult> {
     const { version, isCurrent } = saved;
-    if (version.isDeleteMarker) return { keptAtMs: 0 };
+    if (version.isDeleteMarker) return 'done';
     const own = await readRecord(this.#context.kv, versionCodec, versionKey(bucket.record.id, version), this.#call);
     const wasAdded = position.hasIds && !version.isNull;
     // `addAll` has reported why it left this version out.
@@ -205,7 +219,7 @@ export class Restore {
     const isCounted = wasAdded || isLost;
     if (isCurrent) return await this.#writeObject(bucket, saved, { ...position, checked: own?.record, isCounted });
     if (!isCounted) this.#advance(version.bytes);
-    return { keptAtMs: 0 };
+    return 'done';
   }
 
   /** `checked` is a version whose blocks need no further check. */
@@ -224,20 +238,18 @@ export class Restore {
     const isSame =
       current !== undefined && isSameObject(encrypts ? { ...current, encryption: undefined } : current, saved.version);
     const isIntact = isSame && (current.stamp === checked?.stamp || (await this.#isReadable(current)));
-    const skipUnchanged = ({ modifiedAtMs }: VersionRecord) => {
+    const skipUnchanged = (): CopyResult => {
       if (!isCounted) this.#skip(saved, 'unchanged');
-      // The order among files that are as they were saved is left alone.
-      return { keptAtMs: modifiedAtMs === saved.version.modifiedAtMs ? 0 : modifiedAtMs };
+      return 'done';
     };
-    const isInPlace = isIntact && !this.#needsOtherDate(bucket.record, current, saved, position);
     // After a rewrap, the store's version and the saved one need different keys, and either key can be the lost one.
-    if (isInPlace && (await this.#keysInStore.findMissing(current)) === undefined) return skipUnchanged(current);
+    if (isIntact && (await this.#keysInStore.findMissing(current)) === undefined) return skipUnchanged();
     const missingKey = await (overwrites
       ? this.keys.findMissingExactly(saved.version)
       : this.keys.findMissing(saved.version));
     if (isIntact && missingKey !== undefined) {
       if (!isCounted) this.counts.undecryptable += 1;
-      return skipUnchanged(current);
+      return skipUnchanged();
     }
     // While versioning is suspended, a write also replaces a null version that a delete marker hides.
     const replaced =
@@ -254,54 +266,41 @@ export class Restore {
       this.#advance(saved.version.bytes);
       return 'failed';
     }
+    if (position.isHeldBack) {
+      this.#skip(saved, 'held-back');
+      return 'failed';
+    }
     if (missingKey !== undefined) this.counts.undecryptable += 1;
     const expect = overwrites && (force || missingKey === undefined) ? [] : stillCurrent(bucket.record, found);
-    return await this.#inSession(bucket, (session) => this.#commitObject({ session, bucket, expect }, saved, position));
-  }
-
-  /** Whether an equal object must be written again, so that its checkpoint counts as complete and in order. */
-  #needsOtherDate(
-    bucket: BucketRecord,
-    { key, modifiedAtMs }: VersionRecord,
-    { version }: Saved,
-    position: Position,
-  ): boolean {
-    if (!keepsDate(bucket, key, this.#options)) return position.mustRewrite(modifiedAtMs);
-    return this.#options.overwrites === true && modifiedAtMs !== version.modifiedAtMs;
+    const beforeCommit = isInTheWay ? position.removeLastFiles : undefined;
+    return await this.#inSession(bucket, (session) =>
+      this.#commitObject({ session, bucket, expect }, saved, beforeCommit),
+    );
   }
 
   async #commitObject(
     write: { session: WriteSession; bucket: Stored<BucketRecord>; expect: readonly Expectation[] },
     saved: Saved,
-    position: Position,
+    beforeCommit: (() => Promise<void>) | undefined,
   ): Promise<CopyResult> {
-    const { kv, stamps } = this.#context;
+    const { stamps } = this.#context;
     const { session } = write;
     const bucket = write.bucket.record;
-    const { key, modifiedAtMs } = saved.version;
     const stored = needsEncryption(bucket, saved.version)
       ? await this.#encryptBlocks(session, bucket, saved)
       : (await this.#copyBlocks(session, saved)) && saved.version;
     if (!stored) return 'failed';
-    try {
-      await position.beforeWrite();
-    } catch (error) {
-      if (!position.isLastFile || !isCopysetError(error, 'conflict')) throw error;
-      this.heldBack.add(saved, this.#names, heldBackReason);
-      return 'failed';
-    }
+    await beforeCommit?.();
     const unrelated = { homeEpoch: 0, changeCount: undefined, parentStamp: undefined, parentSite: undefined };
     const lock = remainingLock(bucket, saved.version, stamps.passedMs());
     const version = { ...stored, ...unrelated, lock, classId: session.classId };
-    const isDated =
-      keepsDate(bucket, key, this.#options) && !(await joinsOtherSave(kv, bucket, key, { ...position, ...this.#call }));
-    const commit = { ...write, cause: 'writeBack', version, place: isDated ? { modifiedAtMs } : undefined } as const;
+    const commit = { ...write, cause: 'writeBack', version } as const;
     if ((await tryCommitVersion(this.#context, commit, this.#call)) === 'lost-race') {
       this.kept.add(saved, this.#names, differsInStore);
       return 'failed';
     }
     this.#count(saved);
-    return 'written';
+    return 'done';
   }
 
   /** Reads every block, because only that reveals a damaged copy. */

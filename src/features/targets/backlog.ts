@@ -16,6 +16,8 @@ export type Due = {
   readonly notBeforeMs?: number;
   /** The key does not start while this other key is in the backlog, unless the time has come to look again. */
   readonly waits?: { readonly key: string; readonly untilMs: number } | undefined;
+  /** When a last file first had to wait, by the wall clock. */
+  readonly triedAtMs?: number;
 };
 
 export type BacklogSummary = Pick<Due, 'sinceMs' | 'revision' | 'bytes'> & {
@@ -62,7 +64,7 @@ export class Backlog {
   }
 
   /** Ends the copy of a key. With `again`, the key goes to the end of the queue. */
-  finish(key: string, again?: Pick<Due, 'failures' | 'notBeforeMs' | 'waits'>): void {
+  finish(key: string, again?: Pick<Due, 'failures' | 'notBeforeMs' | 'waits' | 'triedAtMs'>): void {
     const [due, later] = [this.#running.get(key), this.#waiting.get(key)];
     this.#running.delete(key);
     if (due === undefined || again === undefined) return;

@@ -11,15 +11,15 @@ import { LinkedAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { lastFilesAround } from '../../base/last-files/names.ts';
 import { isSourceChanged } from '../../clients/transfer/source.ts';
 import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
-import { lastFilesAbove } from '../../store/catalog/last-files.ts';
 import type { TargetProgress } from '../../store/catalog/records/target.ts';
 import type { Backlog, Due } from './backlog.ts';
-import { findHindrance, RunListings } from './checkpoint-order.ts';
 import type { Destination } from './destination.ts';
 import { openDestination } from './destinations/open-destination.ts';
 import { type CopyContext, KeyCopy, type Obstacle } from './key-copy.ts';
+import { findHindrance } from './last-files.ts';
 import type { LeftoverSearch, SearchContext } from './leftovers.ts';
 import type { TargetParts } from './parts.ts';
 
@@ -44,14 +44,15 @@ const firstPauseMs = 250;
 const maxPauseMs = 10_000;
 /** An object that does not fit may have been sent almost completely, so it waits longer. */
 const maxUnfitPauseMs = 60_000;
-/** A waiting last file is checked again after this time, because the bucket's rules may have changed. */
+/** A waiting last file is checked again after this time, because the file for which it waits may keep changing. */
 const maxWaitMs = 60_000;
+/** Only the last files of the nearest folders are withdrawn, because a key may have 500 folders. */
+const maxWithdrawn = 64;
 const idleCheckMs = 30_000;
 
 export class Copier {
   readonly #context: Context;
   readonly #backlog: Backlog;
-  readonly #runs = new RunListings();
   readonly #systemCalls = new Semaphore('calls of a file system', parallelSystemCalls, Number.POSITIVE_INFINITY);
   #outage: Trouble | undefined;
   #outages = 0;
@@ -147,7 +148,7 @@ export class Copier {
     });
   }
 
-  /** The ledger allows one caller for each key, and the copy of a shard also works on its last file. */
+  /** The ledger allows one caller for each key, and the copy of a file also works on the last files around it. */
   async #exclusively<T>(key: string, work: () => Promise<T>): Promise<T> {
     const running = this.#latestWork.get(key)?.then(work, work) ?? work();
     this.#latestWork.set(key, running);
@@ -158,9 +159,18 @@ export class Copier {
     }
   }
 
-  async #withdrawLastFiles(context: CopyContext, shard: string): Promise<void> {
+  async #withdrawLastFiles(context: CopyContext, lostKey: string): Promise<void> {
     if (!context.target.deletes) return;
-    for (const key of lastFilesAbove(context.bucket, shard))
+    const keys = lastFilesAround(lostKey)
+      .filter((key) => key.startsWith(context.target.prefix))
+      .slice(-maxWithdrawn);
+    // Few of these keys exist. Only a target that has moved can have one of which nothing is known yet.
+    const mayExist = async (key: string) => {
+      const { copy, retry } = await context.ledger.read(key);
+      return (copy ?? retry) !== undefined || this.#backlog.has(key) || this.#context.leftovers.isPending;
+    };
+    const found = await Promise.all(keys.map(mayExist));
+    for (const key of keys.filter((_, at) => found[at]))
       await this.#exclusively(key, async () => (await KeyCopy.open(context, key)).withdraw());
   }
 
@@ -182,17 +192,18 @@ export class Copier {
     let obstacle: Obstacle | undefined;
     try {
       const isLogged = Number.isFinite(due.revision);
+      const { triedAtMs = context.clock.wallMs() } = due;
       const hindrance = await copy.run({
         isLoggedDelete: isLogged && due.bytes === 0,
         findHindrance: (file) =>
-          findHindrance({ ...context, backlog: this.#backlog, runs: this.#runs, asksTarget: !isLogged }, file),
+          findHindrance({ ...context, backlog: this.#backlog, triedAtMs, asksTarget: !isLogged }, file),
         beforeLoss: () => this.#withdrawLastFiles(context, key),
       });
       if (hindrance !== undefined && 'waitsFor' in hindrance) {
         const nowMs = context.clock.monotonicMs();
         const { waitsFor } = hindrance;
         const waits = waitsFor === undefined ? undefined : { key: waitsFor, untilMs: nowMs + maxWaitMs };
-        return { notBeforeMs: nowMs + firstPauseMs, waits };
+        return { notBeforeMs: nowMs + firstPauseMs, waits, triedAtMs };
       }
       obstacle = hindrance;
       this.#outages = 0;

@@ -117,11 +117,11 @@ export class KeyCopy {
     await this.#remove();
   }
 
-  /** Records a last file from before a move if `current` will replace it. A leftover keeps its shards instead. */
+  /** Records a last file from before a move if `current` will replace it. A leftover keeps its folder instead. */
   async #claimOutdated(current: VersionRecord | undefined): Promise<void> {
     const { target, destination } = this.#context;
     if (current === undefined)
-      throw new CopysetError('conflict', `its copy belongs to the checkpoint of ${this.#key}, which the bucket lacks`);
+      throw new CopysetError('conflict', `its copy belongs to the folder of ${this.#key}, which the bucket lacks`);
     const content = contentOf(target, current, this.#context);
     const found = await destination.find(this.#key, content);
     if (found === undefined) return;

@@ -168,9 +168,9 @@ async function startSource(target: CommandSandbox, files: Record<string, string>
   return Object.assign(source, { commit, cp, downloads });
 }
 
-test('cp writes the last files of checkpoints from a hub last, by step', async () => {
+test('cp writes the last files of folders from a hub last', async () => {
   await using target = await CommandSandbox.start();
-  const order = ['step-10/a', 'step-9/a', 'step-9/.metadata', 'step-10/.metadata'];
+  const order = ['step-9/a', 'step-9/.metadata'];
   await using source = await startSource(target, Object.fromEntries(order.map((name) => [name, name])));
   await source.cp('-r', 'hf://team/model', target.url('m'), '--parallel', '1');
   const written = target.proxy.asked.filter(({ method }) => method === 'PUT');

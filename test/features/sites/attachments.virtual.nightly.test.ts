@@ -8,7 +8,7 @@ import { Semaphore } from '../../../src/base/async/semaphore.ts';
 import { Attachments } from '../../../src/features/sites/group/attachments/attachments.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { download, keysIn, statusOf, TestEdge } from '../../support/test-edge.ts';
-import { caughtUp, clientOf, Elsewhere, patiently, untilStatus, writeCredentials } from '../targets/support.ts';
+import { caughtUp, Elsewhere, patiently, untilStatus, writeCredentials } from '../targets/support.ts';
 
 vi.setConfig({ maxConcurrency: 3 });
 
@@ -198,8 +198,6 @@ test.concurrent('a moved target never mixes a lost checkpoint with its repetitio
   const { url, proxy, read } = await elsewhere.bucket();
   const [shard, last] = ['run/step-1/shard', 'run/step-1/.metadata'];
   const west = await failOver(stack, url, [shard, last]);
-  const client = stack.adopt(clientOf(west.server.endpoint, west.server.credentials), (each) => each.close());
-  await client.changeCheckpointRules(Bucket, { put: { pattern: '*/step-{step}/', lastFile: '.metadata' } });
   await caughtUp(west.admin, 'moved', { uncopiedObjects: 2 });
   await west.client().putObject({ Bucket, Key: shard, Body: 'again' });
   await caughtUp(west.admin, 'moved', { uncopiedObjects: 2 });

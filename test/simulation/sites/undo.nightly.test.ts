@@ -12,7 +12,7 @@ import { firstRecord } from '../../../src/store/catalog/stored.ts';
 import { readWholeBlock } from '../../../src/store/volume/read-block.ts';
 import { sealNamed } from '../../../src/store/volume/stored-form.ts';
 import { remedyByHand } from '../../support/advice.ts';
-import { readAll } from '../../support/bodies.ts';
+import { bodyOf, readAll } from '../../support/bodies.ts';
 import { deleteBlock } from '../../support/delete-block.ts';
 import { countBlocks, countRecords, verifySites } from './checks.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';
@@ -314,3 +314,36 @@ test.each(['never', 'enabled'] as const)(
       expect(await report()).toBeUndefined();
     }),
 );
+
+test('an undo restores last files from the inside out, and none whose folder lacks a file', () =>
+  tellRoles(two, async (sites) => {
+    const whole = ['t/part/a', 't/part/_SUCCESS', 't/_SUCCESS'];
+    const keys = [...whole, 'u/a', 'u/_SUCCESS'];
+    for (const key of keys) await sites.write('a', key, 'first');
+    await sites.settled('a', 'b');
+    await remove(sites, 'a', ...keys);
+    await sites.write('a', 'u/a', 'second');
+    await undo(sites, 'b');
+    const { versions } = sites.history.stateOf(sites.site('a'));
+    const written = versions.toSorted((left, right) => left.stamp - right.stamp).map(({ key }) => key);
+    expect(written).toEqual(['u/a', ...whole]);
+  }));
+
+test('a committed run is intact after its deletion is undone', () =>
+  tellRoles(two, async (sites) => {
+    const store = sites.client('a');
+    const upload = {
+      bucket,
+      key: 'run/step-1/shard',
+      id: await store.createUpload(bucket, 'run/step-1/shard', { headers: { metadata: {} } }),
+    };
+    await store.completeUpload(upload, { parts: [await store.putPart(upload, 1, bodyOf(Buffer.alloc(9000, 1)))] });
+    await store.commitCheckpoint(bucket, { path: 'run/step-1/', step: 1 });
+    await sites.settled('a', 'b');
+    await remove(sites, 'a', ...sites.keys('a'));
+    await undo(sites, 'b');
+    expect(await store.latestCheckpoint(bucket, 'run/')).toMatchObject({
+      checkpoint: { step: 1 },
+      warnings: [],
+    });
+  }));

@@ -3,10 +3,8 @@
  * access to the files, so the ids of multipart uploads are kept in the browser's storage. An id is not a secret.
  */
 import { useSyncExternalStore } from 'react';
-import { replacingMarker } from '../../../../src/base/checkpoints/contract.ts';
-import { type CopyPosition, type CopyResult, copyInOrder } from '../../../../src/base/checkpoints/copy-order.ts';
-import { parentFolder } from '../../../../src/base/checkpoints/file-roles.ts';
-import { readLayouts } from '../../../api/checkpoints.ts';
+import { type CopyResult, copyInOrder } from '../../../../src/base/last-files/copy-order.ts';
+import { lastFilesAround } from '../../../../src/base/last-files/names.ts';
 import { headObject } from '../../../api/objects.ts';
 import { refresh } from '../../../api/query-client.ts';
 import { isDenied } from '../../../api/request.ts';
@@ -23,12 +21,13 @@ export type Upload = Destination & {
   readonly file?: File;
   uploadId?: string | undefined;
   mayReplace?: boolean;
-  /** The key of the marker that stands for this last file until it is uploaded. */
-  marker?: string;
+  /** Set for a last file once the object that it replaces is being deleted. */
+  removal?: Promise<unknown>;
   error?: unknown;
   stop?: AbortController;
-  /** The next two fields are set when the copy of the files that were chosen together reaches this upload. */
-  position?: CopyPosition;
+  /** The next fields are set when the copy of the files that were chosen together reaches this upload. */
+  lastFiles?: readonly Upload[];
+  heldBack?: Error | undefined;
   onEnd?: (result: CopyResult) => void;
 };
 
@@ -85,39 +84,33 @@ window.addEventListener('beforeunload', (event) => {
 });
 
 /**
- * Uploads files to the folder whose key is given. The last file of a checkpoint waits for the others, also while one
- * of them needs the user.
+ * Uploads files to the folder whose key is given. A last file such as `_SUCCESS` waits for the rest of its folder, also
+ * while one of those files needs the user.
  */
 export async function addUploads(folder: Destination, files: readonly ChosenFile[]): Promise<void> {
   const added = files.map(({ path, file }) => register({ ...folder, key: folder.key + path }, file));
   added.sort((left, right) => Number(left.key > right.key) - Number(left.key < right.key));
   changed();
+  const byKey = new Map(added.map((upload) => [upload.key, upload]));
   await copyInOrder(added, {
-    // Without the rules, well-known names still count.
-    layouts: await readLayouts(folder.bucket, folder.key).catch(() => []),
     atOnce: Math.max(1, added.length),
-    describe: ({ key }) => ({ key }),
-    copy: (upload, position) =>
+    keyOf: ({ key }) => key,
+    copy: (upload, heldBack) =>
       new Promise((onEnd) => {
-        if (isListed(upload)) startUpload(Object.assign(upload, { position, onEnd }));
+        const lastFiles = lastFilesAround(upload.key).flatMap((key) => byKey.get(key) ?? []);
+        if (isListed(upload)) startUpload(Object.assign(upload, { lastFiles, heldBack, onEnd }));
         else onEnd('failed');
       }),
-    remove: async (last) => {
-      const parent = parentFolder(last.key);
-      if (!isListed(last) || !added.some((each) => each.mayReplace && each.key.startsWith(parent))) return;
-      // If the old last file stays, the newer shards make its checkpoint count as changed.
-      await removeLastFile(last).catch(() => undefined);
-    },
   });
 }
 
-/** Without the marker, a job would start from scratch if this is its only checkpoint and the upload fails. */
-async function removeLastFile(last: Upload): Promise<void> {
+/** A user who may not delete can still replace files, and the old last file then stays meanwhile. */
+function removeLastFile(last: Upload): Promise<unknown> {
   const { bucket, key } = last;
-  await requirePermission({ action: 's3:DeleteObject', bucket, key });
-  last.marker = parentFolder(key) + replacingMarker;
-  await s3('PUT', { bucket, key: last.marker, body: '' });
-  await s3('DELETE', { bucket, key });
+  last.removal ??= requirePermission({ action: 's3:DeleteObject', bucket, key })
+    .then(() => s3('DELETE', { bucket, key }))
+    .catch(() => undefined);
+  return last.removal;
 }
 
 function isListed(upload: Upload): boolean {
@@ -171,7 +164,8 @@ async function send(upload: Upload): Promise<void> {
     if (!upload.mayReplace && (await exists(upload, stop.signal))) throw new ObjectExists();
   };
   await refuseToReplace();
-  if (upload.mayReplace || upload.position?.isLastFile) await upload.position?.beforeWrite();
+  if (upload.heldBack !== undefined) throw upload.heldBack;
+  if (upload.mayReplace) for (const last of upload.lastFiles ?? []) if (isListed(last)) await removeLastFile(last);
   await uploadFile({
     bucket,
     key,
@@ -189,11 +183,9 @@ async function send(upload: Upload): Promise<void> {
       changed();
     },
   });
-  // A marker that stays does no harm beside a last file.
-  if (upload.marker !== undefined) await s3('DELETE', { bucket, key: upload.marker }).catch(() => undefined);
   localStorage.removeItem(idOf(upload));
   Object.assign(upload, { state: 'done', uploadId: undefined });
-  upload.onEnd?.('written');
+  upload.onEnd?.('done');
   refreshSoon();
   // The earlier multipart upload is still open if this file was too small to use it.
   await abortParts({ bucket, key, uploadId });

@@ -1,13 +1,12 @@
 /** Copyset's own operations on checkpoints and their rules. docs/checkpoints.md describes the requests. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { utf8 } from '../../../base/bytes.ts';
-import type { CheckpointPage, CheckpointRule } from '../../../base/checkpoints/contract.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { CheckpointRule } from '../../../base/checkpoints/contract.ts';
+import { CopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { S3Client, S3SiteOptions } from '../client.ts';
 import type { RequestSender, S3Request } from '../wire/request-sender.ts';
 import type { S3Response } from '../wire/response.ts';
-import { prepareRewrite } from './rewrite.ts';
 
 const maxReplyBytes = 64 * MiB;
 const onRules = { 'copyset-checkpoint-rules': '' };
@@ -33,18 +32,8 @@ export function checkpointOperations(sender: RequestSender) {
     },
     listCheckpoints: (bucket, { prefix, after, rule }, options) =>
       get(bucket, { ...onCheckpoints, prefix, after, rule: rule && JSON.stringify(rule) }, options),
-    checkpointLayouts: async (bucket, prefix, options) => {
-      try {
-        const query = { ...onCheckpoints, prefix, view: 'layouts' };
-        return (await get<CheckpointPage>(bucket, query, options)).layouts ?? [];
-      } catch (error) {
-        if (isCopysetError(error) && error.kind === 'request') return [];
-        throw error;
-      }
-    },
     latestCheckpoint: (bucket, prefix, options) => get(bucket, { ...onCheckpoints, prefix, view: 'latest' }, options),
     checkpointProgress: (bucket, prefix, options) => get(bucket, { ...onCheckpoints, prefix, view: 'one' }, options),
-    prepareRewrite: ({ bucket, key }, options) => prepareRewrite(sender, { bucket, key }, options),
   } satisfies Partial<S3Client>;
 }
 

@@ -77,17 +77,14 @@ async function findBegun(kv: Kv, { bucket, prefix = '', into = bucket }: Restore
   return begun?.isNew === true || (begun?.bucket === bucket && begun?.prefix === prefix) ? begun.snapshot : undefined;
 }
 
-function warningsOf(
-  { undecryptable, missingKeys, lostSettings, doubts }: RestoreReport,
-  isWholeStore: boolean,
-): string[] {
+function warningsOf({ undecryptable, missingKeys, lostSettings }: RestoreReport, isWholeStore: boolean): string[] {
   const keys =
     `${counted(undecryptable, 'encrypted object')} cannot be read until the server has ${missingKeys}. ` +
     'Backups contain no such keys; set master-key-file or kms-url as the original had them.';
   const store =
     'Access keys and policies are those of the snapshot, so revoke again what you have revoked since. ' +
     'Foreign targets and placement rules are not restored.';
-  return [...(undecryptable > 0 ? [keys] : []), ...lostSettings, ...doubts, ...(isWholeStore ? [store] : [])];
+  return [...(undecryptable > 0 ? [keys] : []), ...lostSettings, ...(isWholeStore ? [store] : [])];
 }
 
 type Circumstances = {

@@ -97,7 +97,7 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     expect(await contents()).toEqual(['new', 'dropped', 'new']);
   });
 
-  test('uploads the last file of a checkpoint last, and deletes it first', async () => {
+  test('uploads the last file of a folder last, and deletes it first', async () => {
     const prefix = 'run/step-1/';
     await using visit = await open(pathOf(Bucket, { prefix }));
     await put(`${prefix}b`, 'old');
@@ -110,13 +110,14 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     await linkTo(visit, 'a').waitFor();
     await click(visit, 'Replace');
     await visit.page.getByText('3 of 3 files uploaded').waitFor();
-    const written = requests.filter((line) => line.startsWith('PUT')).map((line) => line.split(prefix).at(-1));
-    expect(written).toEqual(['a', '.copyset-replacing/', 'b', '.metadata']);
+    const changes = requests.filter((line) => /^(PUT|DELETE)/.test(line));
+    const names = changes.map((line) => `${line.split(' ')[0]} ${line.split(prefix).at(-1)}`);
+    expect(names).toEqual(['PUT a', 'DELETE .metadata', 'PUT b', 'PUT .metadata']);
 
     await click(visit, 'Delete folder');
     await visit.confirm('Delete', 'step-1');
     const { DeleteMarkers = [] } = await s3.listObjectVersions({ Bucket, Prefix: prefix });
-    const [, last, ...shards] = DeleteMarkers.filter(({ IsLatest }) => IsLatest).map(({ LastModified }) =>
+    const [last, ...shards] = DeleteMarkers.filter(({ IsLatest }) => IsLatest).map(({ LastModified }) =>
       Number(LastModified),
     );
     expect(shards).toHaveLength(2);

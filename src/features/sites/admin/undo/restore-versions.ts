@@ -69,7 +69,6 @@ export const restoreAtHome = {
     restorations: required(3, listField(recordField(restorationCodec))),
     /** Whether versioning was enabled when the caller made its plan. */
     keepsHistory: required(4, flagField),
-    isInOrder: required(5, flagField),
   }),
   answer: {
     ...answerCodec,
@@ -83,8 +82,6 @@ export type Batch = {
   readonly keepsHistory: boolean;
   /** The site that keeps the versions. The default is this site. */
   readonly from?: string;
-  /** Each restoration commits after the previous one. If one fails, all later ones have the outcome `changed`. */
-  readonly isInOrder?: boolean;
 };
 
 const keepAliveMs = 5_000;
@@ -132,17 +129,9 @@ export class Restorer {
       requireHome(stored.record);
       if (stored.record.id !== bucket.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
       const distance = 1 + parts.context.random.integer(stampsPerMs);
-      let mayCommit = Promise.resolve(true);
-      const results = await mapBounded(batch.restorations, versionsAtOnce, (restoration) => {
-        const task = { ...restoration, bucket: stored, batch, downloader, distance, mayCommit };
-        const result = this.#restoreOne(task, options).catch(asFailure);
-        if (batch.isInOrder === true)
-          mayCommit = result.then(
-            ({ outcome }) => outcome === 'restored',
-            () => false,
-          );
-        return result;
-      });
+      const results = await mapBounded(batch.restorations, versionsAtOnce, (restoration) =>
+        this.#restoreOne({ ...restoration, bucket: stored, batch, downloader, distance }, options).catch(asFailure),
+      );
       // A link takes new objects off the bucket's losses, but no link brings these objects to the home.
       const count = batch.restorations.filter((each, at) => each.becomesCurrent && results[at]?.outcome === 'restored');
       await changeTally(parts, bucket.id, { update: (tally) => withNewObjects(tally, count.length) }, options);
@@ -158,7 +147,6 @@ export class Restorer {
     try {
       if ((await this.#planWrite(task, options)) === undefined) return { outcome: 'changed' };
       await this.#storeContent(session, task, options);
-      if (!(await task.mayCommit)) return { outcome: 'changed' };
       using toStandby = new WriteTransfer(this.#parts, this.#parts.sender, {
         bucket: record.name,
         key: task.version.key,
@@ -246,8 +234,6 @@ type Task = Restoration & {
   readonly downloader: Downloader | undefined;
   /** How far below its original an older version is inserted. A batch shares it, so that they keep their order. */
   readonly distance: number;
-  /** Resolves when the restoration may commit, or with false if it must not. Its blocks are stored meanwhile. */
-  readonly mayCommit: Promise<boolean>;
 };
 
 /** A lock that no longer protects the version is left out, so that the bucket's default retention applies. */

@@ -3,18 +3,19 @@
  *
  * 1. The site catches up with the home, so that it knows all deletes, later writes and earlier undos.
  * 2. It counts what there is to restore. A dry run ends here.
- * 3. It sends the versions that become current to the home, in batches. The last files of checkpoints follow the rest,
- *    in their original order, unless a file of their folder has failed or was skipped.
+ * 3. It sends the versions that become current to the home, in batches. Last files such as `_SUCCESS` follow the
+ *    rest, unless a file of their folder has failed or was skipped.
  * 4. It catches up again, and sends the older versions. Each of them then has a newer version above it, and so never
  *    appears as current.
  */
 
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError } from '../../../../base/errors.ts';
+import { heldBackReason, IncompleteFolders } from '../../../../base/last-files/incomplete-folders.ts';
+import { isLastFile, rankOf } from '../../../../base/last-files/names.ts';
 import { MiB } from '../../../../base/units.ts';
 import type { UndoneVersion, UndoProgress, UndoRequest, UndoService } from '../../../../clients/admin/undo-service.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
-import { heldBackReason, IncompleteFolders, isLastFile, roleOf } from '../../../../store/catalog/last-files.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import { versionCodec } from '../../../../store/catalog/records/version.ts';
 import { isReplica, isReplicated, isWriter, sitesOf, sourcesOf } from '../../../../store/catalog/replicated.ts';
@@ -75,13 +76,13 @@ async function* undoDeletes(
   const kv = withRetriedReads(parts.context.kv, parts.context.clock);
   const scope = { kv, bucket, prefix, sinceMs, signal: options.signal };
 
-  const incomplete = new IncompleteFolders(bucket);
+  const incomplete = new IncompleteFolders();
   const passes = new Set<Pass>();
   let seen = 0;
   for await (const decision of planUndo(scope)) {
     if (decision.kind === 'restore') {
       counts.total += 1;
-      passes.add(passOf(bucket, decision));
+      passes.add(passOf(decision));
       if (dryRun) finish(decision, decision.becomesCurrent, { outcome: 'restored' });
     } else if (decision.kind === 'restored-earlier') counts.restoredEarlier += 1;
     else finish(decision, true, { outcome: 'skipped', reason: 'it was written again after the delete' });
@@ -94,7 +95,7 @@ async function* undoDeletes(
 
   for (const pass of passOrder.filter((each) => !dryRun && passes.has(each))) {
     yield report();
-    const isWanted = (decision: Planned) => passOf(bucket, decision) === pass;
+    const isWanted = (decision: Planned) => passOf(decision) === pass;
     const send = pass === 'last-files' ? sendLastFiles : sendAtOnce;
     for await (const outcomes of send(planUndo(scope), { ...options, parts, bucket, isWanted, incomplete })) {
       for (const [decision, outcome] of outcomes) finish(decision, decision.becomesCurrent, outcome);
@@ -102,20 +103,15 @@ async function* undoDeletes(
     }
     await catchUpWithHome(parts, name, options);
   }
-  if (passes.has('last-files') && bucket.checkpointRules !== undefined)
-    notes.push(
-      'Restored checkpoints count as changed, or as newer than higher steps. Before a job resumes, run ' +
-        '`copyset checkpoint latest` with the URL of its run, which says what to accept.',
-    );
   yield { ...report(), isDone: true, notes };
 }
 
 const passOrder = ['current', 'last-files', 'older'] as const;
 type Pass = (typeof passOrder)[number];
 
-function passOf(bucket: BucketRecord, { becomesCurrent, version }: Planned): Pass {
+function passOf({ becomesCurrent, version }: Planned): Pass {
   if (!becomesCurrent) return 'older';
-  return !version.isDeleteMarker && isLastFile(bucket, version.key) ? 'last-files' : 'current';
+  return !version.isDeleteMarker && isLastFile(version.key) ? 'last-files' : 'current';
 }
 
 type Sending = CallOptions & {
@@ -126,30 +122,24 @@ type Sending = CallOptions & {
 };
 type Outcomes = AsyncGenerator<[Planned, Outcome][]>;
 
-async function* sendAtOnce(plan: AsyncIterable<Decision>, { parts, bucket, isWanted, signal }: Sending): Outcomes {
+async function* sendAtOnce(plan: AsyncIterable<Decision> | Iterable<Decision>, sending: Sending): Outcomes {
+  const { parts, bucket, isWanted, signal } = sending;
   for await (const restorations of inBatches(plan, isWanted, perBatch)) {
-    const results = await sendToHome(parts, bucket, { restorations }, { signal });
+    const results = await sendToHome(parts, bucket, restorations, { signal });
     yield restorations.map((decision, at) => [decision, outcomeOf(results[at])]);
   }
 }
 
-/** Sends last files in their original order. Sorting them by step would hide a rollback. */
+/** Sends the last files of inner folders before those of the folders around them. */
 async function* sendLastFiles(plan: AsyncIterable<Decision>, sending: Sending): Outcomes {
-  const { parts, bucket, isWanted, incomplete, signal } = sending;
-  const stepOf = ({ version }: Planned) => roleOf(bucket, version.key).checkpoints.at(-1)?.step ?? 0;
-  for await (const files of inBatches(plan, isWanted, perSort)) {
-    files.sort((left, right) => left.version.modifiedAtMs - right.version.modifiedAtMs || stepOf(left) - stepOf(right));
-    for await (let batch of inBatches(files, isWanted, perBatch)) {
-      while (batch.length > 0) {
-        const { held = [], free = [] } = Object.groupBy(batch, ({ version }) =>
-          incomplete.holdsBack(version.key) ? 'held' : 'free',
-        );
-        yield held.map((decision) => [decision, { outcome: 'skipped', reason: heldBackReason }]);
-        const results = await sendToHome(parts, bucket, { restorations: free, isInOrder: true }, { signal });
-        // The home stops at the first failure, so the files after it are sent again.
-        batch = free.splice(results.filter(({ outcome }) => outcome === 'restored').length + 1);
-        yield free.map((decision, at) => [decision, outcomeOf(results[at])]);
-      }
+  for await (const files of inBatches(plan, sending.isWanted, perSort)) {
+    const byRank = Map.groupBy(files, ({ version }) => rankOf(version.key));
+    for (const [, group] of [...byRank].sort(([left], [right]) => left - right)) {
+      const { held = [], free = [] } = Object.groupBy(group, ({ version }) =>
+        sending.incomplete.holdsBack(version.key) ? 'held' : 'free',
+      );
+      yield held.map((decision) => [decision, { outcome: 'skipped', reason: heldBackReason }]);
+      yield* sendAtOnce(free, sending);
     }
   }
 }
@@ -239,10 +229,10 @@ async function* inBatches(
 function sendToHome(
   parts: UndoParts,
   planned: BucketRecord,
-  { restorations, isInOrder = false }: Pick<Batch, 'restorations' | 'isInOrder'>,
+  restorations: Batch['restorations'],
   options: CallOptions,
 ) {
-  const request = { restorations, isInOrder, keepsHistory: planned.versioning === 'enabled' };
+  const request = { restorations, keepsHistory: planned.versioning === 'enabled' };
   const attempt = async (bucket: BucketRecord): Promise<readonly Result[]> => {
     if (bucket.id !== planned.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
     if (!isReplica(bucket)) return await parts.restorer.restore({ ...request, bucket }, options);

@@ -8,9 +8,10 @@ import { inBatches } from '../../../../base/async/batches.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { settlesWithin } from '../../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../../base/errors.ts';
+import { IncompleteFolders } from '../../../../base/last-files/incomplete-folders.ts';
+import { isLastFile } from '../../../../base/last-files/names.ts';
 import type { Difference, Verification } from '../../../../clients/admin/verification.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
-import { IncompleteFolders, isLastFile } from '../../../../store/catalog/last-files.ts';
 import type { VersionName, VersionRecord } from '../../../../store/catalog/records/version.ts';
 import { isReplicated, type ReplicatedBucket, sitesOf } from '../../../../store/catalog/replicated.ts';
 import { versionIdOf } from '../../../../store/catalog/stamps.ts';
@@ -169,22 +170,20 @@ async function verifySettings(comparison: Comparison, tally: Tally, repair: bool
 /** Repairs in such an order that the replica gains no last file before the other files of its folder. */
 class Repairs {
   readonly #comparison: Comparison;
-  readonly #incomplete: IncompleteFolders;
+  readonly #incomplete = new IncompleteFolders();
   readonly #postponed: VersionName[] = [];
 
   constructor(comparison: Comparison) {
     this.#comparison = comparison;
-    this.#incomplete = new IncompleteFolders(comparison.run.bucket);
   }
 
   async begin(pairs: readonly Pair[]): Promise<Difference[]> {
-    const { bucket } = this.#comparison.run;
     const {
       first = [],
       other = [],
       last = [],
     } = Object.groupBy(pairs, ({ name, own, home }) => {
-      if (!isLastFile(bucket, name.key)) return 'other';
+      if (!isLastFile(name.key)) return 'other';
       const isGained = own.record === undefined && !own.isRemoved && home.record?.isDeleteMarker === false;
       return isGained && this.#postponed.length < maxPostponed ? 'last' : 'first';
     });

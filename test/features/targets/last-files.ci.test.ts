@@ -1,9 +1,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { bucket, MemorySource } from './memory-source.ts';
+import { MemorySource } from './memory-source.ts';
 import { Elsewhere, type OutsideBucket } from './support.ts';
 
-const rule = { put: { pattern: '*/step-{step}/', lastFile: '.metadata' } };
-const steps = [800, 900, 1000, 1100];
 const filesOf = (step: number) => ['a', 'b', '.metadata'].map((name) => `run/step-${step}/${name}`);
 
 let elsewhere: Elsewhere;
@@ -20,17 +18,14 @@ function takeChanges({ proxy }: OutsideBucket): string[] {
     .map(({ method, target }) => `${method} ${target.includes('.metadata') ? 'last' : 'shard'}`);
 }
 
-test.concurrent('a target gets checkpoints in order, and loses a last file before its shards', async () => {
+test.concurrent('a target gets a last file after the rest of its folder, and loses it before', async () => {
   await using source = await MemorySource.start();
   const place = await elsewhere.bucket();
-  for (const key of steps.flatMap(filesOf)) await source.put(key, 'first');
+  for (const key of filesOf(1100)) await source.put(key, 'first');
   await source.add({ url: place.url, deletes: true });
   await source.caughtUp();
-  await elsewhere.client.changeCheckpointRules(place.bucket, rule);
-  const { checkpoints } = await elsewhere.client.listCheckpoints(place.bucket, { prefix: '' });
-  expect(checkpoints).toMatchObject(steps.map((step) => ({ step, state: 'complete', keptBecause: 'no-keep' })));
+  expect(takeChanges(place)).toEqual(['PUT shard', 'PUT shard', 'PUT last']);
 
-  await source.storage.store.changeBucket(bucket, { checkpointRules: rule });
   const catchUpAfter = async (change: (key: string) => Promise<unknown>) => {
     await source.crash();
     takeChanges(place);
@@ -48,7 +43,7 @@ test.concurrent('a target gets checkpoints in order, and loses a last file befor
   expect(await catchUpAfter((key) => source.delete(key))).toEqual(['DELETE last', 'DELETE shard', 'DELETE shard']);
 }, 120_000);
 
-test.concurrent('a shard that cannot be copied holds back its last file, but no later step', async () => {
+test.concurrent('a shard that cannot be copied holds back its last file, but no other one', async () => {
   await using source = await MemorySource.start();
   const place = elsewhere.directory();
   await place.write('run/step-800/a', 'of another program');
@@ -61,11 +56,14 @@ test.concurrent('a shard that cannot be copied holds back its last file, but no 
   expect(Object.keys(await place.read())).toHaveLength(6);
 }, 120_000);
 
-test.concurrent('a target does not list a run again for each of its checkpoints', async () => {
+test.concurrent('a last file does not wait for the files that keep arriving in its folder', async () => {
   await using source = await MemorySource.start();
-  const folders = 200;
-  for (let at = 1; at <= folders; at++) await source.put(`table/${at}/_SUCCESS`, '');
-  await source.add({ url: elsewhere.directory().url });
-  await source.caughtUp();
-  expect(source.recordsRead / folders).toBeLessThan(40);
+  const place = elsewhere.directory();
+  for (const key of ['logs/0', 'logs/_SUCCESS']) await source.put(key, '');
+  // Each commit of the copier adds a file, so the folder always has one that is not copied.
+  let files = 0;
+  source.afterCommit = async () => void (files < 100_000 && (await source.put(`logs/${++files}`, '')));
+  await source.add({ url: place.url });
+  await expect.poll(() => place.read(), { timeout: 60_000 }).toHaveProperty(['logs/_SUCCESS']);
+  source.afterCommit = undefined;
 }, 120_000);

@@ -1,0 +1,74 @@
+/** What copies do to the commits of a training run. */
+import { rm, utimes } from 'node:fs/promises';
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { CommandSandbox } from '../../../test/support/command-sandbox.ts';
+
+let box: CommandSandbox;
+
+beforeEach(async () => {
+  box = await CommandSandbox.start();
+});
+
+afterEach(() => box[Symbol.asyncDispose]());
+
+const commit = (step: number) => box.client.commitCheckpoint('bucket', { path: `home/run/step-${step}/`, step });
+const latest = (bucket = 'bucket') => box.client.latestCheckpoint(bucket, 'home/run/');
+const found = (step: number) => ({ outcome: 'found', checkpoint: { step, state: 'intact' }, warnings: [] });
+const sync = (...flags: string[]) => box.run('sync', box.path('run'), box.url('run'), ...flags);
+
+async function save(step: number, content = 'weights') {
+  await box.writeFiles({ [`run/step-${step}/shard`]: content });
+  await sync('--part-bytes', '5MiB');
+  await commit(step);
+}
+
+test('a run with a multipart file is intact after a copy to another bucket', async () => {
+  await save(1, 'x'.repeat(6 * 2 ** 20));
+  await box.client.createBucket('other');
+  await box.run('cp', '-r', box.url(), 's3://other/home/');
+  expect(await latest('other')).toMatchObject(found(1));
+});
+
+test('sync --delete spares commits, and rm -r does not', async () => {
+  for (const step of [1, 2]) await save(step);
+  await rm(box.path('run/step-1'), { recursive: true });
+  expect((await box.run('sync', box.path(), box.url(), '--delete')).last).toMatchObject({ deleted: 1 });
+  expect(await latest()).toMatchObject(found(2));
+
+  await box.writeFiles({ 'run/.copyset/own': '', 'run/not.copyset/extra': '' });
+  expect((await box.run('sync', box.url(), box.path(), '--delete')).last).toMatchObject({ deleted: 1 });
+  expect(await box.files()).toHaveProperty(['run/.copyset/own']);
+
+  await box.run('rm', '-r', box.url('run'), '--yes');
+  expect(await latest()).toEqual({ outcome: 'none' });
+});
+
+test('sync warns once if it brings back steps that a rule has deleted', async () => {
+  for (const step of [1, 2, 3]) await save(step);
+  const bringBack = async () => {
+    for (const step of [1, 2]) await utimes(box.path(`run/step-${step}/shard`), 1000, 1000);
+    for (const key of await box.api.keys())
+      if (/step-[12]|99999999999[89]/.test(key)) await box.client.delete({ bucket: 'bucket', key });
+    const { code, err } = await sync();
+    expect(code).toBe(0);
+    return err;
+  };
+  const setRule = (keep?: number) => box.client.changeCheckpointRules('bucket', { put: { pattern: 'home/*/', keep } });
+  await setRule();
+  expect(await bringBack()).toBe('');
+  await setRule(2);
+  expect((await bringBack()).match(/Upload one step at a time/g)).toHaveLength(1);
+  await box.allowOnly('GetObject', 'PutObject');
+  expect(await bringBack()).toBe('');
+});
+
+test('sync does not warn of a new step, or of a run that arrives with its commits', async () => {
+  await box.client.changeCheckpointRules('bucket', { put: { pattern: 'home/*/', keep: 2 } });
+  await save(1);
+  await box.run('sync', box.url(), box.path());
+  await box.run('rm', '-r', box.url('run'), '--yes');
+  await box.writeFiles({ 'run/step-2/shard': 'weights' });
+  const later = Date.now() / 1000 + 60;
+  await utimes(box.path('run/step-2/shard'), later, later);
+  expect(await sync()).toMatchObject({ err: '', last: { objects: 3 } });
+});

@@ -1,0 +1,68 @@
+/** What a copy must know about the commits of training runs, which docs/checkpoints.md explains. */
+import { BoundedMap } from '../../base/bounded-map.ts';
+import type { CheckpointPage } from '../../base/checkpoints/contract.ts';
+import { deadline, systemClock } from '../../base/clock.ts';
+import { throwIfBug } from '../../base/errors.ts';
+import { parentFolder } from '../../base/last-files/names.ts';
+import type { S3Client } from '../../clients/s3/client.ts';
+import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
+
+/** The target has commits that the source never had, such as a trainer's own directory. So `--delete` spares them. */
+export function isInCommitFolder(key: string): boolean {
+  return `/${key}`.includes('/.copyset/');
+}
+
+const maxFolders = 1000;
+const maxPages = 5;
+const timeoutMs = 5000;
+
+/** The oldest file of each folder that an upload has added to a bucket. */
+export class AddedFiles {
+  readonly #oldest = new BoundedMap<string, { readonly key: string; readonly modifiedAtMs: number }>(maxFolders);
+
+  add(key: string, modifiedAtMs: number): void {
+    const folder = parentFolder(key);
+    if (!isInCommitFolder(key) && modifiedAtMs < (this.#oldest.get(folder)?.modifiedAtMs ?? Infinity))
+      this.#oldest.set(folder, { key, modifiedAtMs });
+  }
+
+  /** Returns a warning if the upload seems to have brought back a step that a rule had deleted. */
+  async warning(client: S3Client, to: S3Location): Promise<string | undefined> {
+    if (this.#oldest.size === 0) return undefined;
+    const pages = await readRuns(client, to);
+    const checkpointsOf = Map.groupBy(
+      pages.flatMap((page) => page.checkpoints),
+      ({ run }) => run,
+    );
+    for (const run of pages.flatMap((page) => page.runs)) {
+      const checkpoints = checkpointsOf.get(run.url) ?? [];
+      if (run.keep === undefined) continue;
+      for (const { key, modifiedAtMs } of this.#oldest.values()) {
+        const url = printS3Location({ ...to, key });
+        if (!url.startsWith(run.url) || modifiedAtMs >= (checkpoints[0]?.committedAtMs ?? 0)) continue;
+        if (checkpoints.some((each) => (each.url.endsWith('/') ? url.startsWith(each.url) : url === each.url)))
+          continue;
+        return (
+          `warning: the run lacked ${url}, which is older than its newest commit. Steps that a rule has deleted come ` +
+          'back uncommitted, so no rule deletes them again. Upload one step at a time, and not the whole run.'
+        );
+      }
+    }
+    return undefined;
+  }
+}
+
+/** Other S3 services do not know the question, and some keys may not ask it. The upload has succeeded anyway. */
+async function readRuns(client: S3Client, { bucket, key }: S3Location): Promise<CheckpointPage[]> {
+  using limit = deadline(systemClock, timeoutMs, 'the request for checkpoints');
+  const pages: CheckpointPage[] = [];
+  try {
+    do {
+      const query = { prefix: prefixBelow(key), after: pages.at(-1)?.next };
+      pages.push(await client.listCheckpoints(bucket, query, { signal: limit.signal }));
+    } while (pages.at(-1)?.next !== undefined && pages.length < maxPages);
+  } catch (error) {
+    throwIfBug(error);
+  }
+  return pages;
+}
