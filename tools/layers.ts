@@ -386,8 +386,8 @@ export const modules: Readonly<Record<string, Module>> = {
       'api/admin',
     ],
     purpose: [
-      'Tells a training job from which checkpoint it can resume.',
-      'It deletes old checkpoints when newer ones are complete and durable.',
+      'Records which checkpoints a training job has committed, and tells it from which one to resume.',
+      'It deletes old checkpoints when newer ones are intact and durable.',
     ],
   },
   server: {

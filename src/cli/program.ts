@@ -18,7 +18,8 @@ import { bench } from './commands/bench.ts';
 import { bucketCommands } from './commands/buckets.ts';
 import { cacheCommands } from './commands/cache.ts';
 import { catalogCommands } from './commands/catalog.ts';
-import { checkpointAccept, checkpointKeep } from './commands/checkpoint-marks.ts';
+import { checkpointCommit } from './commands/checkpoint-commit.ts';
+import { checkpointKeep } from './commands/checkpoint-keep.ts';
 import { checkpointRule } from './commands/checkpoint-rule.ts';
 import { checkpointLatest, checkpointLs } from './commands/checkpoints.ts';
 import { clockConfirm } from './commands/clock.ts';
@@ -65,11 +66,11 @@ export const commands: readonly Command[] = [
   consoleCommand,
   ...bucketCommands,
   lifecycleExplain,
-  checkpointRule,
-  checkpointLs,
+  checkpointCommit,
   checkpointLatest,
+  checkpointLs,
+  checkpointRule,
   checkpointKeep,
-  checkpointAccept,
   ...keyCommands,
   ...roleCommands,
   ...s3Commands,

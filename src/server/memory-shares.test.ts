@@ -4,7 +4,9 @@ import { defaultS3Limits } from '../api/s3/limits.ts';
 import { MiB } from '../base/units.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 
-/** The memory for blocks that are sent to other sites is in addition to the budget, as docs/operating/limits.md says. */
+/**
+ * The memory for blocks that are sent to other sites is in addition to the budget, as docs/operating/limits.md says.
+ */
 function sum({ s3Api, blockAnswerBytes: _, ...own }: MemoryShares): number {
   return [...Object.values(own), ...Object.values(s3Api)].reduce((all, bytes) => all + bytes, 0);
 }

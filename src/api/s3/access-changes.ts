@@ -61,6 +61,7 @@ export function auditingAccess(store: ObjectStore, begin: BeginAccessChange): Wr
     acquireLock: store.acquireLock,
     renewLock: store.renewLock,
     releaseLock: store.releaseLock,
+    commitCheckpoint: store.commitCheckpoint,
     // The other site and the mirror record their own changes.
     forward: store.forward,
     askMirror: store.askMirror,

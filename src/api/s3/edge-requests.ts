@@ -161,6 +161,7 @@ export function withoutDecryption(store: ObjectStore): Wrapper<ObjectStore> {
     acquireLock: store.acquireLock,
     renewLock: store.renewLock,
     releaseLock: store.releaseLock,
+    commitCheckpoint: store.commitCheckpoint,
     // These calls return no content of objects.
     headBucket: store.headBucket,
     freeQuota: store.freeQuota,

@@ -88,6 +88,7 @@ function limitedStore(store: ObjectStore, limits: AclLimits): Wrapper<ObjectStor
     listCheckpointRules: store.listCheckpointRules,
     delete: store.delete,
     abortUpload: store.abortUpload,
+    commitCheckpoint: store.commitCheckpoint,
     listParts: store.listParts,
     // The server makes these calls for itself.
     freeQuota: store.freeQuota,

@@ -82,6 +82,7 @@ const documented: Readonly<Record<string, readonly [action: string, sourceAction
   ReleaseCopysetLock: ['PutObject'],
   ListCopysetLocks: ['ListBucket'],
   ListCopysetCheckpoints: ['ListBucket'],
+  CommitCopysetCheckpoint: ['ListBucket', 'PutObject'],
   GetCopysetCheckpointRules: ['GetLifecycleConfiguration'],
   PutCopysetCheckpointRule: ['PutLifecycleConfiguration'],
   DeleteCopysetCheckpointRule: ['PutLifecycleConfiguration'],

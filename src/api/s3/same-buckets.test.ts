@@ -70,6 +70,7 @@ test('every call that names a bucket checks its id', async () => {
     listCheckpoints: () => store.listCheckpoints(bucket, query),
     latestCheckpoint: () => store.latestCheckpoint(bucket, 'run/'),
     checkpointProgress: () => store.checkpointProgress(bucket, 'run/1/'),
+    commitCheckpoint: () => store.commitCheckpoint(bucket, { path: 'run/1/', step: 1 }),
   };
   const wrapped = Object.entries(store).filter(([name, call]) => call !== Reflect.get(shared, name));
   expect(Object.keys(calls)).toEqual(expect.arrayContaining(wrapped.map(([name]) => name)));

@@ -39,6 +39,7 @@ export function inSameBuckets(store: ObjectStore, bucketIds: BucketIds): Wrapper
     listCheckpoints: (bucket, query, options) => store.listCheckpoints(bucket, query, bound(options)),
     latestCheckpoint: (bucket, run, options) => store.latestCheckpoint(bucket, run, bound(options)),
     checkpointProgress: (bucket, path, options) => store.checkpointProgress(bucket, path, bound(options)),
+    commitCheckpoint: (bucket, request, options) => store.commitCheckpoint(bucket, request, bound(options)),
     // These calls use no existing bucket.
     createBucket: store.createBucket,
     listBuckets: store.listBuckets,

@@ -2,22 +2,17 @@
 import type { CallOptions } from '../async/abort.ts';
 
 export type CheckpointRule = {
-  /** The keys of the checkpoints, without the bucket. pattern.ts has the syntax. */
+  /** The folders of the runs, without the bucket. pattern.ts has the syntax. */
   readonly pattern: string;
-  /** The file that a writer stores after all others. Only a pattern of folders has one. */
-  readonly lastFile?: string | undefined;
   /** A checkpoint is due when this many others supersede it. Without this number, the rule deletes nothing. */
   readonly keep?: number | undefined;
   /** The multiples of this step are never due. */
   readonly every?: number | undefined;
   /** In how many sites a checkpoint must be durable. The default is 2 in a replicated bucket, and otherwise 1. */
   readonly sites?: number | undefined;
-  /** How long the superseding checkpoints must have been unchanged and durable before a deletion. */
+  /** How long the superseding checkpoints must have been durable, and the old one unchanged, before a deletion. */
   readonly graceMs?: number | undefined;
 };
-
-/** The part of a rule that a copy needs, and that anyone who may list the checkpoints may know. */
-export type CheckpointLayout = Pick<CheckpointRule, 'pattern' | 'lastFile'>;
 
 export const defaultGraceMs = 10 * 60_000;
 
@@ -27,54 +22,40 @@ export const keepTag = 'copyset-keep';
 /** `put` replaces the rule that has the same pattern. `remove` is a pattern. */
 export type CheckpointRuleChange = { readonly put: CheckpointRule } | { readonly remove: string };
 
-/**
- * A checkpoint is `incomplete` without its last file, and `changed` if another file was written after that one. It is
- * `undersized` if it is so much smaller than the previous ones that its save may have been cut short.
- */
-export type CheckpointState = 'complete' | 'incomplete' | 'changed' | 'undersized';
-
-/** This metadata field of a last file holds the checkpoint's size in bytes, if a person has accepted that size. */
-export const acceptedBytesName = 'copyset-accepted-bytes';
-
-/** This metadata field of a shard names the last file that is to follow, encoded as by `encodeURIComponent`. */
-export const lastFileName = 'copyset-last-file';
-
-/** An upload puts this folder marker beside the last file that it deletes, until it has stored the new one. */
-export const replacingMarker = '.copyset-replacing/';
-
 /** Why a checkpoint is not due, with a text for people. */
 export const keepReasons = {
-  conflict: 'conflicts with another checkpoint',
-  'no-keep': 'its rule has no --keep',
+  'no-keep': 'no rule with --keep',
   every: 'multiple of --every',
   tag: 'has the tag copyset-keep',
   locked: 'protected by object lock',
-  'other-rule': 'shares files with a checkpoint of another rule',
+  'has-run': 'contains another run',
+  unreadable: 'the run has an unreadable commit',
   newest: 'among the newest',
-  size: 'needed to judge the size of higher steps',
-  'not-superseded': 'higher steps are too small, not later, or in conflict',
-  'not-durable': 'higher steps are in too few sites',
+  larger: 'later ones are smaller',
+  'not-durable': 'later ones are in too few sites',
 } as const;
-
 export type KeepReason = keyof typeof keepReasons;
 
-export type CheckpointFile = { readonly key: string; readonly modifiedAtMs: number };
-
+/** A checkpoint, as its newest commit describes it. */
 export type CheckpointInfo = {
   /** `s3://BUCKET/KEY`, with a final slash if the checkpoint is a folder. */
   readonly url: string;
   /** The URL of the parent folder. */
   readonly run: string;
   readonly step: number;
-  readonly state: CheckpointState;
-  /** The size of its objects, without open uploads. */
+  /** It is `intact` if each committed file still has its size and its ETag. */
+  readonly state: 'intact' | 'changed';
+  /** Set if it has changed. The text names the first such file, as in `step-2/a.pt is missing`. */
+  readonly change?: string | undefined;
+  /** The number and the size of the committed files. */
+  readonly files: number;
   readonly bytes: number;
-  /** The time of its newest file. */
-  readonly modifiedAtMs: number;
-  /** A checkpoint that is one object is its own last file. */
-  readonly lastFile?: CheckpointFile | undefined;
-  readonly newestOtherFile?: CheckpointFile | undefined;
-  /** The sites that are known to have all its objects. The list is empty if the bucket is not replicated. */
+  /** How many of them no longer exist. */
+  readonly missingFiles: number;
+  readonly committedAtMs: number;
+  /** Whether one of its files has the tag `copyset-keep`. */
+  readonly isTagged: boolean;
+  /** The sites that are known to have its files and its commit. The list is empty if the bucket is not replicated. */
   readonly durableIn: readonly string[];
 };
 
@@ -84,61 +65,113 @@ export type ListedCheckpoint = CheckpointInfo & {
   readonly keptBecause?: KeepReason | undefined;
 };
 
-export type CheckpointQuery = {
-  readonly prefix: string;
-  /** The value of `next` in the previous page. */
-  readonly after?: string | undefined;
-  /** The listing is made as if this rule had been stored. */
-  readonly rule?: CheckpointRule | undefined;
-};
-
-/** Each run is sorted by step, and may continue on the next page. Any page may be empty. */
-export type CheckpointPage = {
-  readonly checkpoints: readonly ListedCheckpoint[];
-  /** One sentence for each run that is too large to be judged. */
-  readonly problems: readonly string[];
-  readonly next?: string | undefined;
-  /** The rules that may match below the prefix. Only `view=layouts` has them, and it lists no checkpoints. */
-  readonly layouts?: readonly CheckpointLayout[];
-};
-
 /** `warnings` are the reasons to doubt the answer, written for people. A client must show them. */
 export type LatestCheckpoint =
   | { readonly outcome: 'found'; readonly checkpoint: CheckpointInfo; readonly warnings: readonly string[] }
-  /** The bucket's home has nothing that looks like a finished save, so a job may start from scratch. */
-  | { readonly outcome: 'none'; readonly warnings: readonly string[] }
-  /** This replica has no finished save, but the home may have one. */
+  /** The run has no objects in the bucket's home, so a job may start from scratch. */
+  | { readonly outcome: 'none' }
+  /** This replica has no checkpoint to resume from, but the home may have one. */
   | { readonly outcome: 'ask-home' }
-  /** A person must choose the checkpoint. */
+  /** A person must act. `problem` says why, and names the ways on. */
   | { readonly outcome: 'unclear'; readonly problem: string };
 
+export type FileCount = { readonly files: number; readonly bytes: number };
+
+/** The files of a run that no commit lists. No rule deletes them. They include a save that is still running. */
+export type Uncommitted = FileCount & {
+  /**
+   * The first of them. An entry whose URL ends with a slash is a folder in which nothing is committed, and any other is
+   * one file.
+   */
+  readonly entries: readonly (FileCount & { readonly url: string; readonly modifiedAtMs: number })[];
+  /** Whether the run has more files than were counted. */
+  readonly isPartial: boolean;
+};
+
+export type RunInfo = {
+  /** `s3://BUCKET/FOLDER/`. */
+  readonly url: string;
+  /** What `latestCheckpoint` would answer in this site. */
+  readonly latest: LatestCheckpoint;
+  /** How many checkpoints its rules keep. It is undefined if no rule deletes any. */
+  readonly keep?: number | undefined;
+  readonly uncommitted: Uncommitted;
+  /** Set if no rule can delete anything in the run, because one of its commits cannot be read. */
+  readonly problem?: string | undefined;
+};
+
+export type CheckpointQuery = {
+  /**
+   * A folder with its final slash, or nothing for the bucket's root. The listing has the folder itself and its direct
+   * subfolders if they have commits, and all runs below it that a rule names and that have files.
+   */
+  readonly prefix: string;
+  /** The value of `next` in the previous page. */
+  readonly after?: string | undefined;
+  /** The listing is made as if this rule had been stored. It then has only the runs that this rule names. */
+  readonly rule?: CheckpointRule | undefined;
+};
+
+/** Any page may be empty. */
+export type CheckpointPage = {
+  /** The runs that begin on this page. */
+  readonly runs: readonly RunInfo[];
+  /** The checkpoints of a run begin with its newest commit, and may continue on the next page. */
+  readonly checkpoints: readonly ListedCheckpoint[];
+  readonly next?: string | undefined;
+};
+
 export type CheckpointProgress = {
-  /** Undefined if the checkpoint has no file yet. */
+  /** Undefined if no commit names the checkpoint. */
   readonly checkpoint?: CheckpointInfo | undefined;
-  /** The last files that its rules name, relative to its folder. A checkpoint that is one object has none. */
-  readonly lastFiles: readonly string[];
-  /** Whether one of its files has the tag `copyset-keep`. */
-  readonly isTagged: boolean;
+  /** The key of the file with which a deletion would begin. A tag there either stops that deletion, or fails. */
+  readonly firstKey?: string | undefined;
+  /** What the run's rules require. Without a rule, it is 2 in a replicated bucket, and otherwise 1. */
   readonly requiredSites: number;
   /** The number of sites that have the bucket. */
   readonly siteCount: number;
   /** The former home, if it has not returned since a failover. It counts as a site, but receives nothing. */
   readonly absentSite?: string | undefined;
-  /** Whether the checkpoint is complete, and durable in the required sites. */
-  readonly isSafe: boolean;
-  /** Set if the checkpoint is undersized, but may still be whole. `wait` then shows it instead of failing. */
-  readonly warning?: string | undefined;
 };
 
-/**
- * The questions that a site answers from its own catalog. The last two reject with `request.invalid` if no rule
- * matches, and with `request.too_large` if the run is too large to be judged.
- */
-export type CheckpointCalls<Options = CallOptions> = {
+/** `path` is the key of the checkpoint's object, or its folder. A folder may lack its final slash. */
+export type CommitRequest = { readonly path: string } & (
+  | {
+      readonly step: number;
+      /** Allows a step below the one from which a job would resume. */
+      readonly isRollback?: boolean | undefined;
+      /** The checkpoint must have exactly this many files and bytes. Folder markers do not count. */
+      readonly expected?: FileCount | undefined;
+      /** The folder must have a file of this name, and no newer file unless `isAnyOrder` is set. */
+      readonly lastFile?: string | undefined;
+      readonly isAnyOrder?: boolean | undefined;
+    }
+  /** Renews the ETags in the checkpoint's commit, whose files must all have their sizes. The commit keeps its place. */
+  | { readonly isCopied: true }
+);
+
+export type CommitResult = {
+  readonly checkpoint: CheckpointInfo;
+  /** The key of the commit. */
+  readonly key: string;
+  /** It is false if the request has repeated an existing commit, and changed nothing. */
+  readonly isWritten: boolean;
+  /** Texts for people, which a client must show. */
+  readonly warnings: readonly string[];
+};
+
+export type CheckpointCalls<Options = CallOptions, CommitOptions = Options> = {
   readonly listCheckpointRules: (bucket: string, options?: Options) => Promise<readonly CheckpointRule[]>;
   readonly listCheckpoints: (bucket: string, query: CheckpointQuery, options?: Options) => Promise<CheckpointPage>;
   /** `run` is a folder with its final slash, or empty for the bucket's root. */
   readonly latestCheckpoint: (bucket: string, run: string, options?: Options) => Promise<LatestCheckpoint>;
-  /** `path` is the key of the checkpoint's object, or its folder with the final slash. */
+  /** `path` is the key of the checkpoint's object, or its folder. A folder may lack its final slash. */
   readonly checkpointProgress: (bucket: string, path: string, options?: Options) => Promise<CheckpointProgress>;
+  /**
+   * Records the files that the checkpoint has now. Only the bucket's home does that. Repeating the request is harmless.
+   *
+   * Rejects with `request.invalid` and the reason if the checkpoint is empty, is not as the request describes it, or
+   * would turn the run back. A fence whose lock is lost causes `precondition_failed`.
+   */
+  readonly commitCheckpoint: (bucket: string, request: CommitRequest, options?: CommitOptions) => Promise<CommitResult>;
 };

@@ -1,4 +1,4 @@
-/** The part of the table of options (options.ts) for checkpoint rules. */
+/** The part of the table of options (options.ts) for checkpoints and their rules. */
 import { defaultGraceMs } from '../checkpoints/contract.ts';
 import { option, optional } from './option.ts';
 import { anyText, duration, integer, switchValue } from './value.ts';
@@ -6,8 +6,16 @@ import { anyText, duration, integer, switchValue } from './value.ts';
 const day = 86_400_000;
 
 export const checkpointOptions = {
-  lastFile: optional(anyText('NAME'), 'the file of a checkpoint that is written after all others, such as `.metadata`'),
-  keep: optional(integer(1, 1000), 'number of complete checkpoints that each run keeps; by default all'),
+  step: optional(integer(0, 10 ** 15 - 1), 'the training step that the checkpoint has saved'),
+  rollback: option(switchValue, false, 'turn the run back to this step, and give up the higher ones'),
+  each: optional(anyText('NAME'), "commit the run's checkpoints that have such names, as in `step-{step}/`"),
+  lastFile: optional(anyText('NAME'), 'the file that a save writes after all others, such as `.metadata`'),
+  copied: option(
+    switchValue,
+    false,
+    'after a copy that has changed ETags, renew the commits whose files have their sizes',
+  ),
+  keep: optional(integer(2, 1000), 'number of intact checkpoints that each run keeps; by default all'),
   every: optional(integer(1, 10 ** 15), 'also keep the checkpoints whose step is a multiple of this number'),
   ruleSites: {
     ...optional(integer(1, 8), 'number of sites that must have the newer checkpoints; by default 2 if replicated'),

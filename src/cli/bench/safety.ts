@@ -5,11 +5,10 @@
  * 1. `inspect` reads the bucket's settings, and tries the permissions on names that do not exist. It stores nothing.
  * 2. `rehearse` writes one empty object and deletes it. That reveals what a narrow key could not read in the settings.
  *
- * `--force` overrides side effects and unreadable settings. It never overrides object lock or a checkpoint rule.
+ * `--force` overrides side effects and unreadable settings. It never overrides object lock.
  */
 
 import { emptyBytes } from '../../base/bytes.ts';
-import { matchKey, parsePattern } from '../../base/checkpoints/pattern.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { S3BucketSetting } from '../../clients/s3/client.ts';
@@ -25,7 +24,6 @@ export async function inspect(folder: RunFolder, status: StoreStatus | undefined
   const lock = hasVersions === false ? '' : await readSetting(folder, 'object-lock');
   if (lock?.includes('<ObjectLockEnabled>Enabled'))
     refuse('the bucket has object lock, which could keep the objects from being deleted; use another bucket');
-  await refuseCheckpoints(folder);
   const doubts = await sideEffects(folder, status);
   if (hasVersions === undefined || lock === undefined) {
     const missing = hasVersions === undefined ? 's3:GetBucketVersioning' : 's3:GetBucketObjectLockConfiguration';
@@ -65,19 +63,6 @@ function isUnknownRequest(error: unknown): boolean {
   return (
     isCopysetError(error, 'unsupported') || (isCopysetError(error) && [400, 405].includes(Number(error.details.status)))
   );
-}
-
-/** A new file in a checkpoint makes it `changed`, and a job would then resume from an older one. */
-async function refuseCheckpoints(folder: RunFolder): Promise<void> {
-  // The name of every checkpoint contains its step.
-  if (!/\d/.test(folder.prefix)) return;
-  const rules = await folder.client
-    .listCheckpointRules(folder.bucket)
-    .catch((error: unknown) => (isUnknownRequest(error) ? [] : unlessDenied(error)));
-  if (rules === undefined)
-    refuse('the folder could be a checkpoint; use one without digits, or a key with s3:GetLifecycleConfiguration');
-  const rule = rules.find(({ pattern }) => matchKey(parsePattern(pattern), folder.path('probe').key) !== undefined);
-  if (rule !== undefined) refuse(`the folder is in a checkpoint of the rule ${rule.pattern}; use another folder`);
 }
 
 /** Lists who else would receive the objects, as far as the key can tell. */

@@ -9,36 +9,34 @@ import { type CommandContext, defineCommand, exitCodes } from '../../clients/ter
 import { type Column, printBytes, printDuration } from '../../clients/terminal/print.ts';
 import { isDenied } from '../../clients/transfer/denied.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
-import { parseS3Location } from '../s3-location.ts';
+import { parseS3Location, prefixBelow } from '../s3-location.ts';
 import { printCheckpoints } from './checkpoints.ts';
 
 type Session = CommandContext & { readonly client: S3Client; readonly bucket: string; readonly force: boolean };
 
 export const checkpointRule = defineCommand({
   name: 'checkpoint rule',
-  text: 'say where checkpoints are and how many to keep; without --yes, only show what the rule would delete',
-  arguments: [{ name: 'pattern', text: "such as 's3://runs/*/step-{step}/'; s3://BUCKET alone lists its rules" }],
-  options: ['lastFile', 'keep', 'every', 'ruleSites', 'graceMs', 'off', 'yes', 'force', ...endpointOptionNames],
+  text: 'say how many checkpoints some runs keep; without --yes, only show what the rule would delete',
+  arguments: [{ name: 'pattern', text: "the runs, such as 's3://runs/*/'; s3://BUCKET alone lists its rules" }],
+  options: ['keep', 'every', 'ruleSites', 'graceMs', 'off', 'yes', 'force', ...endpointOptionNames],
   question: () => 'Turn this rule on?',
   previews: () => true,
   run: async (call, context) => {
-    const { bucket, key: pattern } = parseS3Location(call.args[0] ?? '');
-    const { lastFile, keep, every, ruleSites: sites, graceMs, off, yes, force } = call.options;
-    const isChange = off || graceMs !== defaultGraceMs || (lastFile ?? keep ?? every ?? sites) !== undefined;
-    if (pattern === '' && isChange)
-      throw new CopysetError('request.invalid', `a rule needs a pattern, such as 's3://${bucket}/*/step-{step}/'`);
+    const { bucket, key } = parseS3Location(call.args[0] ?? '');
+    const pattern = prefixBelow(key);
+    const { keep, every, ruleSites: sites, graceMs, off, yes, force } = call.options;
+    const isChange = off || graceMs !== defaultGraceMs || (keep ?? every ?? sites) !== undefined;
     using client = await connectS3(call, context, 1);
     const session = { ...context, client, bucket, force };
-    if (pattern === '') await listRules(session);
+    if (pattern === '' && !isChange) await listRules(session);
     else if (off) await removeRule(session, pattern);
-    else await putRule(session, { pattern, lastFile, keep, every, sites, graceMs }, { yes });
+    else await putRule(session, { pattern, keep, every, sites, graceMs }, { yes });
     return exitCodes.ok;
   },
 });
 
 const columns: readonly Column<CheckpointRule & { readonly url: string }>[] = [
   { head: 'PATTERN', cell: ({ url }) => url },
-  { head: 'LAST FILE', cell: ({ lastFile }) => lastFile ?? '-' },
   { head: 'KEEP', cell: ({ keep }) => String(keep ?? 'all'), right: true },
   { head: 'EVERY', cell: ({ every }) => String(every ?? '-'), right: true },
   { head: 'SITES', cell: ({ sites }) => String(sites ?? 'default'), right: true },
@@ -71,11 +69,10 @@ async function removeRule({ client, bucket, output, force }: Session, pattern: s
 
 async function putRule(session: Session, rule: CheckpointRule, { yes }: { readonly yes: boolean }): Promise<void> {
   const { client, bucket, output, confirm, force } = session;
-  const prefix = rule.pattern.replace(/[*{].*/s, '');
-  const { found, complete, due, dueBytes } = await printCheckpoints(client, { bucket, prefix, rule }, output);
+  const prefix = rule.pattern.replace(/[^/]*[*{].*/s, '');
+  const { found, due, dueBytes } = await printCheckpoints(client, { bucket, prefix, rule }, output);
   const warnings = [...(await lifecycleWarnings(session, rule)), ...(await siteWarnings(session, rule))];
-  if (found > 0 && complete === 0) warnings.push('no checkpoint is complete; check the name of the last file');
-  if (found === 0) warnings.push('the pattern matches nothing yet; a pattern of folders ends with a slash');
+  if (found === 0) warnings.push('these runs have no commits yet, and a rule deletes only committed checkpoints');
   for (const warning of warnings) output.note(`warning: ${warning}`);
   const lost = lostOptions(await client.listCheckpointRules(bucket, { atHome: true }), rule);
   if (lost.length > 0 && !force) {

@@ -1,40 +1,43 @@
 /** Lists checkpoints, and names the one from which a job resumes. The server judges them. */
-import { type CheckpointQuery, keepReasons, type ListedCheckpoint } from '../../base/checkpoints/contract.ts';
+import {
+  type CheckpointQuery,
+  type FileCount,
+  keepReasons,
+  type LatestCheckpoint,
+  type ListedCheckpoint,
+  type RunInfo,
+  type Uncommitted,
+} from '../../base/checkpoints/contract.ts';
+import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { S3Client } from '../../clients/s3/client.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import type { S3Client, S3SiteOptions } from '../../clients/s3/client.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, type Output, printBytes, printLine } from '../../clients/terminal/print.ts';
-import { isDenied } from '../../clients/transfer/denied.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { withHint } from '../report-error.ts';
 import { parseS3Location, prefixBelow, printS3Location } from '../s3-location.ts';
 
 export const checkpointLs = defineCommand({
   name: 'checkpoint ls',
-  text: 'list checkpoints with their state, where they are durable, and whether a rule will delete them',
-  arguments: [{ name: 'prefix', text: 's3://BUCKET or s3://BUCKET/PREFIX' }],
+  text: 'list the checkpoints of runs, whether a rule will delete them, and the files that nobody has committed',
+  arguments: [{ name: 'folder', text: 's3://BUCKET or s3://BUCKET/FOLDER, which is a run or contains runs' }],
   options: endpointOptionNames,
   run: async (call, context) => {
     const { bucket, key } = parseS3Location(call.args[0] ?? '');
     using client = await connectS3(call, context, 1);
-    const print = (prefix: string) => printCheckpoints(client, { bucket, prefix }, context.output);
-    const { found, problems } = await print(key).catch((error: unknown) => {
-      // An access key for one run may list `run/`, but not `run`.
-      if (!isDenied(error) || prefixBelow(key) === key) throw error;
-      return print(prefixBelow(key));
-    });
-    if (problems > 0) return exitCodes.notMet;
-    if (found === 0)
+    const { runs, problems } = await printCheckpoints(client, { bucket, prefix: prefixBelow(key) }, context.output);
+    if (runs === 0)
       context.output.note(
-        `No rule finds a checkpoint here; \`copyset checkpoint rule s3://${bucket}\` lists the rules.`,
+        'Neither this folder nor its subfolders have commits. `copyset checkpoint commit --each` takes in a run.',
       );
-    return exitCodes.ok;
+    return problems > 0 ? exitCodes.notMet : exitCodes.ok;
   },
 });
 
 export const checkpointLatest = defineCommand({
   name: 'checkpoint latest',
-  text: 'print the URL of the newest complete checkpoint of a run; exit code 4 means that it has none',
+  text: 'print the URL of the checkpoint from which a job resumes; exit code 4 means that the run is empty',
   arguments: [{ name: 'run', text: 's3://BUCKET/FOLDER, the parent of the checkpoints' }],
   options: endpointOptionNames,
   run: async (call, context) => {
@@ -53,8 +56,7 @@ export const checkpointLatest = defineCommand({
     const answer = here.outcome === 'ask-home' ? await client.latestCheckpoint(bucket, run, { atHome: true }) : here;
     const url = printS3Location({ bucket, key: run });
     if (answer.outcome === 'none') {
-      for (const warning of answer.warnings) context.output.note(`warning: ${warning}`);
-      context.output.note(`${url} has no checkpoint to resume from`);
+      context.output.note(`${url} is empty, so a job starts from scratch`);
       return exitCodes.noValue;
     }
     if (answer.outcome === 'unclear')
@@ -63,6 +65,8 @@ export const checkpointLatest = defineCommand({
     throw withHint(late, 'try again; `copyset status` shows how far the replication has come');
   },
 });
+
+const maxCommandWidth = 80;
 
 const columns: readonly Column<ListedCheckpoint>[] = [
   { head: 'CHECKPOINT', cell: ({ url }) => url },
@@ -73,27 +77,75 @@ const columns: readonly Column<ListedCheckpoint>[] = [
   { head: 'RULE', cell: ({ keptBecause }) => (keptBecause ? `keep: ${keepReasons[keptBecause]}` : 'delete') },
 ];
 
-/**
- * Prints the listing page by page, and returns its totals. The preview of a rule asks the home, which will apply it.
- */
-export async function printCheckpoints(
-  client: S3Client,
-  { bucket, ...query }: CheckpointQuery & { readonly bucket: string },
-  output: Output,
-) {
-  const totals = { found: 0, complete: 0, due: 0, dueBytes: 0, problems: 0 };
+type RunQuery = CheckpointQuery & { readonly bucket: string };
+
+/** Yields each run with its checkpoints, which begin with the newest commit. */
+export async function* listRuns(client: S3Client, { bucket, ...query }: RunQuery, options: S3SiteOptions) {
+  let open: { run: RunInfo; checkpoints: ListedCheckpoint[] } | undefined;
   let after: string | undefined;
   do {
-    const page = await client.listCheckpoints(bucket, { ...query, after }, { atHome: query.rule !== undefined });
-    if (page.checkpoints.length > 0) output.rows(page.checkpoints, columns);
-    for (const problem of page.problems) output.note(`warning: ${problem}`);
-    const due = page.checkpoints.filter(({ isDue }) => isDue);
-    totals.found += page.checkpoints.length;
-    totals.complete += page.checkpoints.filter(({ state }) => state === 'complete').length;
-    totals.due += due.length;
-    totals.dueBytes += due.reduce((sum, { bytes }) => sum + bytes, 0);
-    totals.problems += page.problems.length;
+    const page = await client.listCheckpoints(bucket, { ...query, after }, options);
+    const checkpointsOf = ({ url }: RunInfo) => page.checkpoints.filter(({ run }) => run === url);
+    open?.checkpoints.push(...checkpointsOf(open.run));
+    for (const run of page.runs) {
+      if (open !== undefined) yield open;
+      open = { run, checkpoints: checkpointsOf(run) };
+    }
     after = page.next;
   } while (after !== undefined);
+  if (open !== undefined) yield open;
+}
+
+/** Prints the listing run by run, and returns its totals. The preview of a rule asks the home, which will apply it. */
+export async function printCheckpoints(client: S3Client, query: RunQuery, output: Output) {
+  const totals = { runs: 0, found: 0, due: 0, dueBytes: 0, problems: 0 };
+  for await (const { run, checkpoints } of listRuns(client, query, { atHome: query.rule !== undefined })) {
+    if (checkpoints.length > 0) output.rows(checkpoints, columns);
+    output.value(run, () => describeRun(run));
+    const due = checkpoints.filter(({ isDue }) => isDue);
+    totals.runs++;
+    totals.found += checkpoints.length;
+    totals.due += due.length;
+    totals.dueBytes += due.reduce((sum, { bytes }) => sum + bytes, 0);
+    totals.problems += Number(run.problem !== undefined);
+  }
   return totals;
+}
+
+function describeRun({ url, latest, uncommitted, problem }: RunInfo): string {
+  const lines = [...describeLatest(url, latest), ...describeUncommitted(uncommitted)];
+  if (problem !== undefined) lines.push(`warning: no rule deletes anything here, because ${problem}`);
+  return `${lines.map(printLine).join('\n')}\n\n`;
+}
+
+function describeLatest(url: string, latest: LatestCheckpoint): string[] {
+  switch (latest.outcome) {
+    case 'found':
+      return [
+        `A job resumes from step ${latest.checkpoint.step}.`,
+        ...latest.warnings.map((text) => `warning: ${text}`),
+      ];
+    case 'none':
+      return [`A job starts ${url} from scratch.`];
+    case 'ask-home':
+      return [`No intact checkpoint of ${url} has arrived in this site.`];
+    case 'unclear':
+      return [`A job cannot resume. ${latest.problem}.`];
+  }
+}
+
+function describeUncommitted({ files, bytes, entries, isPartial }: Uncommitted): string[] {
+  if (files === 0) return [];
+  const sizeOf = (count: FileCount) => `${counted(count.files, 'file')}, ${printBytes(count.bytes)}`;
+  const commands = entries.map(({ url }) => `copyset rm ${url.endsWith('/') ? '-r ' : ''}${shellWord(url)}`);
+  const width = Math.min(maxCommandWidth, Math.max(...commands.map(({ length }) => length)));
+  const unlisted = entries.reduce((left, entry) => left - entry.files, files);
+  return [
+    `Not committed, so no rule deletes them: ${isPartial ? 'at least ' : ''}${sizeOf({ files, bytes })}. ` +
+      'Unless a job is still saving them, these commands do:',
+    ...entries.map((entry, at) => `  ${commands[at]?.padEnd(width)}  # ${sizeOf(entry)}`),
+    ...(unlisted > 0
+      ? [`  # ${counted(unlisted, 'more file is', 'more files are')} listed when these have gone.`]
+      : []),
+  ];
 }

@@ -7,7 +7,6 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
-import { shellWord } from '../../base/shell-word.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printDuration } from '../../clients/terminal/print.ts';
@@ -22,11 +21,10 @@ const firstPauseMs = 50;
 /** Without --timeout, the command gives up when its server has not answered for this long. */
 const maxOutageMs = 60_000;
 const maxPauseMs = 1000;
-const missing = 'does not exist yet';
 
 export const wait = defineCommand({
   name: 'wait',
-  text: 'wait until an object exists, or a checkpoint is complete, and is durable in several sites',
+  text: 'wait until an object exists, or a checkpoint is committed, and is durable in several sites',
   arguments: [{ name: 'object', text: 's3://BUCKET/KEY, or s3://BUCKET/FOLDER/ for a checkpoint' }],
   options: ['siteCount', 'waitTimeoutMs', ...endpointOptionNames],
   run: async (call, context) => {
@@ -46,7 +44,6 @@ export const wait = defineCommand({
         if (typeof state !== 'string') {
           const sites = state.durableIn.length > 0 ? state.durableIn.join(', ') : 'this site';
           output.progress('');
-          if (state.warning !== undefined) output.note(`warning: ${state.warning}`);
           output.value({ object, ...state, waitedMs: waitedMs() }, () => `${object} is durable in ${sites}\n`);
           break;
         }
@@ -72,7 +69,6 @@ type Reached = {
   readonly etag?: string;
   readonly durableIn: readonly string[];
   readonly siteCount: number;
-  readonly warning?: string | undefined;
 };
 
 /** Yields what is still missing as the end of a sentence about the object, until the goal is reached. */
@@ -81,17 +77,13 @@ async function* watch(
   options: CallOptions,
 ): AsyncGenerator<string | Reached> {
   let client: Connection | undefined;
-  let check: typeof checkObject | undefined;
   let answeredMs = systemClock.monotonicMs();
   try {
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(maxPauseMs, 1.5 * pauseMs)) {
       try {
         // The client's own retries would hide the reason for the delay.
         client ??= await connectS3(call, context, { maxConnections: 1, maxAttempts: 1 }, options);
-        check ??= (await followsRule(client, goal, options)) ? checkCheckpoint : checkObject;
-        const state = await check(client, goal, options);
-        if (state === missing && pauseMs === firstPauseMs) await refuseBareFolder(client, goal.path, options);
-        yield state;
+        yield await check(client, goal, options);
         answeredMs = systemClock.monotonicMs();
       } catch (error) {
         if (options.signal?.aborted === true || !isTemporary(error)) throw error;
@@ -118,33 +110,13 @@ function isFolder({ key }: S3Location): boolean {
   return key.endsWith('/');
 }
 
-/** Without its final slash, the folder of a checkpoint names an object that will never exist. */
-async function refuseBareFolder(client: S3Client, path: S3Location, options: CallOptions): Promise<void> {
-  if (isFolder(path) || !/\d[^\d/]*$/.test(path.key)) return;
-  // The request fails if no rule matches, if the key may not list, and at servers that know no checkpoints.
-  const progress = await client.checkpointProgress(path.bucket, `${path.key}/`, options).catch(() => undefined);
-  if (progress === undefined) return;
-  const advice = `add the final slash: ${printS3Location(path)}/`;
-  throw new CopysetError('request.invalid', `a checkpoint rule says that this is a folder, so ${advice}`);
-}
-
-/** A single object follows its rule if the access key may list it. The Python package decides in the same way. */
-async function followsRule(client: S3Client, { path }: Goal, options: CallOptions): Promise<boolean> {
-  if (isFolder(path)) return true;
-  if (!/\d[^\d/]*$/.test(path.key)) return false;
-  try {
-    await client.checkpointProgress(path.bucket, path.key, options);
-    return true;
-  } catch (error) {
-    if (isTemporary(error)) throw error;
-    return false;
-  }
-}
-
-async function checkCheckpoint(client: S3Client, goal: Goal, options: CallOptions): Promise<string | Reached> {
+/** The Python package decides in the same way. */
+async function check(client: S3Client, goal: Goal, options: CallOptions): Promise<string | Reached> {
   const { path } = goal;
-  const progress = await client.checkpointProgress(path.bucket, path.key, { ...options, atHome: true });
-  const { checkpoint, siteCount, requiredSites, absentSite, warning } = progress;
+  const progress = await findProgress(client, path, options);
+  if (progress === undefined || (progress.checkpoint === undefined && !isFolder(path)))
+    return await checkObject(client, goal, options);
+  const { checkpoint, siteCount, requiredSites, absentSite } = progress;
   const wanted = wantedSites({ path, siteCount: goal.siteCount ?? requiredSites }, siteCount);
   if (absentSite !== undefined && wanted === siteCount) {
     const obstacle = `cannot reach ${wanted} sites, because site ${absentSite} has not returned since the failover`;
@@ -153,24 +125,19 @@ async function checkCheckpoint(client: S3Client, goal: Goal, options: CallOption
     const advice = `Give --sites ${wanted - 1} to go on without it, or --timeout to wait for it`;
     throw new CopysetError('precondition_failed', `${printS3Location(path)} ${obstacle}. ${advice}`);
   }
-  if (checkpoint?.state === 'undersized' && warning === undefined) {
-    const command = `copyset checkpoint accept ${shellWord(checkpoint.url)}`;
-    const obstacle = `is undersized, as if its save was cut short. If it is whole, run \`${command}\``;
-    if (options.signal !== undefined) return obstacle;
-    throw new CopysetError('precondition_failed', `${checkpoint.url} ${obstacle}`);
+  if (checkpoint === undefined) return 'has not been committed yet';
+  if (checkpoint.change !== undefined) return `has changed since its commit: ${checkpoint.change}`;
+  return shortfall(checkpoint.durableIn, wanted) ?? { ...checkpoint, siteCount };
+}
+
+/** An object counts as a plain one if the access key may not list it, or if the server knows no checkpoints. */
+async function findProgress(client: S3Client, path: S3Location, options: CallOptions) {
+  try {
+    return await client.checkpointProgress(path.bucket, path.key, { ...options, atHome: true });
+  } catch (error) {
+    if (isFolder(path) || isTemporary(error)) throw error;
+    return undefined;
   }
-  if (!isFolder(path)) {
-    const result = await checkObject(client, { path, siteCount: wanted }, options);
-    return typeof result === 'string' ? result : { ...result, warning };
-  }
-  if (checkpoint === undefined) return missing;
-  const { state, durableIn } = checkpoint;
-  if (state === 'incomplete') return 'lacks its last file';
-  if (state === 'changed') {
-    const command = `copyset checkpoint accept ${shellWord(checkpoint.url)}`;
-    return `has changed since its last file (if no save is running and its files belong together, run \`${command}\`)`;
-  }
-  return shortfall(durableIn, wanted) ?? { ...checkpoint, siteCount, warning };
 }
 
 function shortfall(durableIn: readonly string[], wanted: number): string | undefined {
@@ -198,7 +165,7 @@ async function checkObject(client: S3Client, goal: Goal, options: CallOptions): 
       throw new CopysetError('not_found', error.message, { details: { what: 'bucket', bucket: path.bucket } });
     if (!isDenied(error)) throw error;
   }
-  return missing;
+  return 'does not exist yet';
 }
 
 const deniedHint = 'the key needs s3:GetObject, and also s3:ListBucket to wait for an object that does not exist yet';

@@ -12,14 +12,14 @@ export type CheckpointStatus = {
   /** The list has at most five findings of each kind. */
   readonly findings: readonly {
     /**
-     * `failed`: the rule could not be applied. `conflict`: some checkpoints contradict each other. `stuck`: the run has
+     * `failed`: the rule could not be applied. `resume`: `checkpoint latest` would refuse or warn. `stuck`: the run has
      * more than twice `keep` checkpoints, because the newer ones cannot replace the older ones. `crowded`: it has that
-     * many only if those count that are tagged, locked, in conflict or in their grace period.
+     * many only if those count that are tagged, locked or in their grace period.
      */
-    readonly kind: 'failed' | 'conflict' | 'stuck' | 'crowded';
+    readonly kind: 'failed' | 'resume' | 'stuck' | 'crowded';
     /** The URL of the run. */
     readonly run: string;
-    /** A text for people, with the error, the conflicting checkpoints or the reasons. */
+    /** A text for people, with the error or the reasons. */
     readonly detail: string;
   }[];
 };

@@ -79,14 +79,14 @@ export const issueCodes = {
     'Wait until these deletes are too old for an undo.',
     { alert: 'info', per: ['bucket'], see: 'undo.md' },
   ),
-  'data.checkpoints_conflict': warning(
-    'The steps and the times of some checkpoints contradict each other.',
-    'Delete those that you have given up, or run `copyset checkpoint accept`.',
-    { after: '30m', per: ['bucket'], see: '../checkpoints.md' },
-  ),
   'data.checkpoints_kept': warning(
     'A rule cannot delete the old checkpoints of a run.',
     'Remove the cause in the message.',
+    { after: '30m', per: ['bucket'], see: '../checkpoints.md' },
+  ),
+  'data.checkpoints_resume': warning(
+    'A job of a run could not resume, or would lose more than its last save.',
+    'Commit the checkpoint from which it should resume, and let the job commit each save.',
     { after: '30m', per: ['bucket'], see: '../checkpoints.md' },
   ),
   'data.lifecycle_behind': warning('Lifecycle rules are not applied in time.', 'Remove the cause in the message.', {

@@ -1,109 +1,164 @@
 /**
- * Deletes a checkpoint that is due. That takes many commits, and a crash, a failover or a client can come between any
- * two. None of them may leave a last file without its shards, because a job would resume from it.
+ * Deletes a checkpoint that is due. That takes many transactions, and a crash, a failover or a client can come between
+ * any two.
  *
- * 1. The checkpoint and its successors are read again. They must be as they were judged.
- * 2. The last file is deleted in a commit of its own. From then on the checkpoint is incomplete.
- * 3. The other files and the uploads are deleted, but none that is newer than the judgment. Each of these commits
- *    expects that the last file is still gone.
+ * 1. The checkpoint and its successors are read again. They must be as they were judged, and no newer commit may name
+ *    the checkpoint.
+ * 2. Last files such as `.metadata` go first, because some readers look only for those.
+ * 3. The other committed files and the open uploads follow, but none that is newer than the judgment.
+ * 4. The commit goes last, so the next pass continues a deletion that was interrupted.
  *
- * Every commit also expects that the bucket's record, with its rules and its home, and the last files of the successors
- * are unchanged. Replicas apply the commits in the same order. Nothing records an unfinished deletion: what remains is
- * an incomplete checkpoint, which the next pass judges like any other.
+ * Every transaction expects that the bucket's record, with its rules and its home, and the commits of the checkpoint
+ * and its successors are unchanged, and that the run has got no further commit. Replicas apply them in the same order.
  */
-import { assert, present } from '../../base/assert.ts';
-import { allDone, eachBounded } from '../../base/async/promises.ts';
+import { assert } from '../../base/assert.ts';
+import { eachBounded } from '../../base/async/promises.ts';
+import { commitKey, maxCommitNumber } from '../../base/checkpoints/commit-keys.ts';
 import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
-import type { Clock } from '../../base/clock.ts';
+import { isLastFile } from '../../base/last-files/names.ts';
 import { MiB } from '../../base/units.ts';
 import { findCurrent, stillCurrent } from '../../store/catalog/find-version.ts';
 import { type Expiry, expireUpload, expireVersion, removalsAtOnce } from '../../store/catalog/lifecycle/expire.ts';
-import { type VersionRecord, versionsOf } from '../../store/catalog/records/version.ts';
-import type { Scanned } from '../../store/catalog/stored.ts';
-import type { Expectation, Kv } from '../../store/kv/kv.ts';
-import { fingerprintOf } from './grace.ts';
-import type { Checkpoint, LastFile, Run, Verdict } from './judge.ts';
-import { currentFiles, openUploads, readLastFile, readRun } from './read-run.ts';
+import { partCodec, partsOf } from '../../store/catalog/records/part.ts';
+import { uploadCodec, uploadsIn } from '../../store/catalog/records/upload.ts';
+import { versionsOf } from '../../store/catalog/records/version.ts';
+import { scanRecords, withoutRepeats } from '../../store/catalog/stored.ts';
+import type { Expectation, Revision } from '../../store/kv/kv.ts';
+import type { Verdict } from './judge.ts';
+import type { Checkpoint, CommitObject, File, RunReader } from './run-reader.ts';
 
-type Deletion = Expiry & { readonly kv: Kv; readonly clock: Clock; readonly folder: string; readonly run: Run };
-type File = Scanned<VersionRecord>;
+export type Deletion = Expiry & { readonly run: RunReader };
 
-/** A commit has room for the expectations about this many successors. */
-const maxWitnesses = 8;
+type Basis = readonly Expectation[];
+
+/** `newestCommit` is the number of the newest commit, and `uploads` the `revisionOfUploads`, at the judgment. */
+type Judged = Verdict & { readonly newestCommit: number; readonly uploads: Revision };
 
 /** Resolves with false if it has stopped because something changed after the judgment. */
-export async function deleteCheckpoint(deletion: Deletion, verdict: Verdict): Promise<boolean> {
-  const { checkpoint, lastFiles, successors } = verdict;
-  assert(verdict.isDue && successors.length > 0, 'only a superseded checkpoint is deleted');
-  const witnesses = successors.slice(0, maxWitnesses);
-  for (const each of [...witnesses, checkpoint]) if (!(await isAsJudged(deletion, each))) return false;
-  const newer = await readAgain(
-    deletion,
-    witnesses.map(({ lastFile }) => present(lastFile, 'a last file')),
-  );
-  const own = await readAgain(deletion, lastFiles);
-  if (newer === undefined || own === undefined) return false;
-  const superseded = newer.flatMap((file) => expectCurrent(deletion, file));
-  for (const file of own) if (!(await deleteFile(deletion, file, superseded))) return false;
-  const incomplete = await expectIncomplete(deletion, checkpoint);
-  if (incomplete === undefined) return false;
-  const basis = [...superseded, ...incomplete];
-  return (await deleteShards(deletion, checkpoint, basis)) && abortUploads(deletion, checkpoint, basis);
-}
-
-async function isAsJudged(
-  { kv, bucket, folder, stamps, clock, signal }: Deletion,
-  judged: Checkpoint,
-): Promise<boolean> {
-  const run = await readRun(kv, bucket.record, folder, { only: judged.path, nowMs: stamps.passedMs(), clock, signal });
-  return run.some(({ checkpoints }) => checkpoints.map(fingerprintOf).includes(fingerprintOf(judged)));
-}
-
-/** Returns the records of the last files, or undefined if one has changed. */
-async function readAgain({ kv, bucket, signal }: Deletion, lastFiles: readonly LastFile[]) {
-  const files = await allDone(lastFiles.map((file) => readLastFile(kv, bucket.record, file, { signal })));
-  return files.every((file) => file !== undefined) ? files : undefined;
-}
-
-function expectCurrent({ bucket }: Deletion, file: File): readonly Expectation[] {
-  return stillCurrent(bucket.record, { versions: versionsOf(bucket.record.id, file.record.key), current: file });
-}
-
-/** Returns the expectations that the checkpoint has the last file of no rule, or undefined if it has one. */
-async function expectIncomplete({ kv, bucket, run, signal }: Deletion, { path }: Checkpoint) {
-  const matching = run.filter(({ checkpoints }) => checkpoints.some((each) => each.path === path));
-  const expectations: Expectation[] = [];
-  for (const name of new Set(matching.map(({ rule }) => rule.lastFile ?? ''))) {
-    const found = await findCurrent(kv, bucket.record, `${path}${name}`, { signal });
-    if (found.current?.record.isDeleteMarker === false) return undefined;
-    expectations.push(...stillCurrent(bucket.record, found));
+export async function deleteCheckpoint(deletion: Deletion, verdict: Judged): Promise<boolean> {
+  const { run } = deletion;
+  const { checkpoint, witnesses, keptBecause } = verdict;
+  assert(keptBecause === undefined && witnesses.length > 0, 'only a superseded checkpoint is deleted');
+  const basis = await readBasis(run, verdict);
+  if (basis === undefined) return false;
+  if (checkpoint.firstKey !== undefined) {
+    const first = await readUnchanged(run, { key: checkpoint.firstKey, revision: checkpoint.revision });
+    if (first === undefined || !(await deleteFile(deletion, first, basis))) return false;
   }
-  return expectations;
+  return (
+    (await deleteFiles(deletion, checkpoint, basis, isLastFile)) &&
+    (await deleteFiles(deletion, checkpoint, basis, () => true)) &&
+    (await abortUploads(deletion, verdict, basis)) &&
+    (await deleteCommit(deletion, checkpoint.commit, basis))
+  );
 }
 
-async function deleteFile(deletion: Deletion, file: File, expectations: readonly Expectation[]): Promise<boolean> {
-  const basis = [...expectations, ...expectCurrent(deletion, file)];
+/** Deletes a commit that no longer counts, because `newer` names the same checkpoint. */
+export async function deleteReplaced(deletion: Deletion, commit: CommitObject, newer: CommitObject): Promise<boolean> {
+  const replacement = await readUnchanged(deletion.run, newer);
+  return replacement !== undefined && (await deleteCommit(deletion, commit, expectCurrent(deletion.run, replacement)));
+}
+
+/** Returns the expectations of all transactions, or undefined if the judgment is outdated. */
+async function readBasis(run: RunReader, { checkpoint, witnesses, newestCommit }: Judged): Promise<Basis | undefined> {
+  let next = newestCommit + 1;
+  for await (const { number, header } of run.commits()) {
+    if (number <= newestCommit) break;
+    if (header === undefined || header.checkpoint === checkpoint.checkpoint) return undefined;
+    next = Math.max(next, number + 1);
+  }
+  const basis: Expectation[] = [];
+  if (next <= maxCommitNumber) {
+    const found = await findCurrent(run.context.kv, run.bucket, commitKey(run.folder, next), run.call);
+    if (found.current?.record.isDeleteMarker === false) return undefined;
+    basis.push(...stillCurrent(run.bucket, found));
+  }
+  for (const judged of [...witnesses, checkpoint]) {
+    const now = await run.inspect({ ...judged.commit, header: judged, isReplaced: false });
+    if (typeof now === 'string' || now.fingerprint !== judged.fingerprint) return undefined;
+    const { commit, firstKey, revision } = judged;
+    for (const each of judged === checkpoint || firstKey === undefined
+      ? [commit]
+      : [commit, { key: firstKey, revision }]) {
+      const file = await readUnchanged(run, each);
+      if (file === undefined) return undefined;
+      basis.push(...expectCurrent(run, file));
+    }
+  }
+  return basis;
+}
+
+/** Returns the current version of the key, unless it is missing or was changed after this revision. */
+async function readUnchanged(run: RunReader, { key, revision }: Pick<CommitObject, 'key' | 'revision'>) {
+  const { current } = await findCurrent(run.context.kv, run.bucket, key, run.call);
+  return current?.record.isDeleteMarker === false && current.revision <= revision ? current : undefined;
+}
+
+function expectCurrent({ bucket }: RunReader, file: File): Basis {
+  return stillCurrent(bucket, { versions: versionsOf(bucket.id, file.record.key), current: file });
+}
+
+async function deleteFile(deletion: Deletion, file: File, expectations: Basis): Promise<boolean> {
+  const basis = withoutRepeats([...expectations, ...expectCurrent(deletion.run, file)]);
   const due = { kind: 'current', version: file.record, isProtected: false, basis } as const;
-  return (await expireVersion(deletion.kv, due, deletion)) === 'expired';
+  return (await expireVersion(deletion.run.context.kv, due, deletion)) === 'expired';
 }
 
-async function deleteShards(deletion: Deletion, { path, newest }: Checkpoint, basis: readonly Expectation[]) {
-  const { kv, bucket, clock, signal } = deletion;
+async function deleteCommit(deletion: Deletion, commit: CommitObject, basis: Basis): Promise<boolean> {
+  const file = await readUnchanged(deletion.run, commit);
+  return file !== undefined && (await deleteFile(deletion, file, basis));
+}
+
+/** Deletes the chosen files that still match the commit. Folder markers go too, because they have no content. */
+async function deleteFiles(
+  deletion: Deletion,
+  checkpoint: Checkpoint,
+  basis: Basis,
+  isChosen: (key: string) => boolean,
+) {
+  const { run, signal } = deletion;
   let hasChanged = false;
-  const deleteShard = async (file: File) => {
-    hasChanged ||= file.revision > newest.revision && !isFolderMarker(file.record);
+  async function* chosen() {
+    for await (const { file, isMatch } of run.pairs(checkpoint)) {
+      hasChanged ||= isMatch && file !== undefined && file.revision > checkpoint.revision;
+      if (hasChanged) return;
+      if (file !== undefined && (isMatch || isFolderMarker(file.record)) && isChosen(file.record.key)) yield file;
+    }
+  }
+  const remove = async (file: File) => {
     if (!hasChanged && !(await deleteFile(deletion, file, basis))) hasChanged = true;
   };
-  const limits = { atOnce: removalsAtOnce(bucket.record), maxBytes: MiB, bytesOf: () => 1 };
-  await eachBounded(currentFiles(kv, bucket.record, path, { clock, signal }), limits, deleteShard, { signal });
+  await eachBounded(chosen(), { atOnce: removalsAtOnce(run.bucket), maxBytes: MiB, bytesOf: () => 1 }, remove, {
+    signal,
+  });
   return !hasChanged;
 }
 
-async function abortUploads(deletion: Deletion, { path, newest }: Checkpoint, basis: readonly Expectation[]) {
-  const { kv, bucket, clock, signal } = deletion;
-  for await (const { upload, writes } of openUploads(kv, bucket.record, path, { clock, signal })) {
-    if (writes.some(({ revision }) => revision > newest.revision)) return false;
-    if ((await expireUpload(kv, { upload, basis }, deletion)) !== 'expired') return false;
-  }
+async function abortUploads(deletion: Deletion, { checkpoint, uploads }: Judged, basis: Basis): Promise<boolean> {
+  const { run } = deletion;
+  for await (const { upload, revision } of openUploads(run, checkpoint.path))
+    if (revision > uploads || (await expireUpload(run.context.kv, { upload, basis }, deletion)) !== 'expired')
+      return false;
   return true;
+}
+
+/** Returns when an open upload in the checkpoint last began or got a part, or 0 if it has none. */
+export async function revisionOfUploads(run: RunReader, { path }: Checkpoint): Promise<Revision> {
+  let newest = 0;
+  for await (const { revision } of openUploads(run, path)) newest = Math.max(newest, revision);
+  return newest;
+}
+
+async function* openUploads(run: RunReader, path: string) {
+  const { kv } = run.context;
+  for await (const upload of scanRecords(kv, uploadCodec, uploadsIn(run.bucket.id, path), run.call)) {
+    await run.step();
+    if (!path.endsWith('/') && upload.record.key !== path) return;
+    let { revision } = upload;
+    for await (const part of scanRecords(kv, partCodec, partsOf(upload.record.id), run.call)) {
+      await run.step();
+      revision = Math.max(revision, part.revision);
+    }
+    yield { upload, revision };
+  }
 }

@@ -1,5 +1,5 @@
 /**
- * Finds the folders that a bucket's checkpoint rules name as runs. It reads the catalog only where a `*` stands for a
+ * Finds the folders that patterns name as runs. It reads the catalog only where a `*` stands for a
  * folder, and only forwards, so the number of reads does not depend on the depth of the folders.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -8,13 +8,13 @@ import { compareBytes, utf8 } from '../../base/bytes.ts';
 import { mayMatchBelow, type Pattern } from '../../base/checkpoints/pattern.ts';
 import type { Clock } from '../../base/clock.ts';
 import { memoize } from '../../base/memoize.ts';
-import { patternOf } from '../../store/catalog/checkpoints.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { listedVersionDecoder, versionsIn, versionsOf } from '../../store/catalog/records/version.ts';
 import type { Entry, Kv } from '../../store/kv/kv.ts';
 
 type RunQuery = CallOptions & {
   readonly clock: Clock;
+  readonly patterns: readonly Pattern[];
   /** Only the runs that may have a checkpoint with this prefix are found. */
   readonly prefix?: string | undefined;
   /** The search continues after this run, or with it if `isUnfinished` is set. */
@@ -37,7 +37,7 @@ export async function* findRuns(kv: Kv, bucket: BucketRecord, query: RunQuery): 
   const { after, isUnfinished, prefix = '', signal } = query;
   const steps = new Steps(query.clock);
   const search = { ...query, bucket, steps, keys: new KeyCursor(kv, versionsIn(bucket.id).to, { signal }) };
-  const relevant = (bucket.checkpointRules ?? []).map(patternOf).filter((each) => mayMatchBelow(each, prefix));
+  const relevant = query.patterns.filter((each) => mayMatchBelow(each, prefix));
   // Nested generators would pass each result through all the levels.
   const levels: (Iterator<Place> | AsyncIterator<Place>)[] = [[{ folder: '', depth: 0, patterns: relevant }].values()];
   let isPast = after === undefined;

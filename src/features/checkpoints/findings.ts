@@ -1,38 +1,29 @@
-/** Sums up a pass for `status`: which checkpoints conflict, and why a run has many more than its rule keeps. */
+/** Sums up a pass for `status`: where a job could not resume, and why a run has many more than its rule keeps. */
 import { keepReasons } from '../../base/checkpoints/contract.ts';
 import type { BucketId } from '../../base/ids.ts';
-import type { Verdict } from './judge.ts';
-import type { PrunedRun } from './prune-run.ts';
+import type { Run } from './read-run.ts';
 import type { CheckpointPass, RunFinding } from './records.ts';
 
 const maxFindingsPerKind = 5;
-const maxNamedConflicts = 6;
 
-const reasons = {
-  ...keepReasons,
-  due: 'waiting for the grace period',
-  incomplete: 'without the last file',
-  undersized: 'much smaller than earlier steps',
-  changed: 'changed after the last file was written',
-};
-
+const reasons = { ...keepReasons, due: 'waiting for the grace period' };
 type Reason = keyof typeof reasons;
 
-/** The user has asked for these, or a finding of its own reports them. */
-const expectedReasons: readonly Reason[] = ['due', 'tag', 'locked', 'no-keep', 'conflict'];
+/** The user has asked for these. */
+const expectedReasons: readonly Reason[] = ['due', 'tag', 'locked'];
 
 export function emptySummary(bucketId: BucketId): CheckpointPass {
   return { bucketId, runs: 0, checkpoints: 0, dueCheckpoints: 0, troubledRuns: 0, findings: [] };
 }
 
-export function withRun(summary: CheckpointPass, folder: string, pruned: PrunedRun): CheckpointPass {
-  const { remaining } = pruned;
-  if (remaining.length === 0) return summary;
+export function withRun(summary: CheckpointPass, folder: string, run: Run, nowMs: number): CheckpointPass {
+  const { verdicts } = run;
+  const found = [...findDoubt(run, nowMs), ...findSurplus(run)].map((finding) => ({ ...finding, run: folder }));
   return {
-    ...withFindings(summary, [...findConflict(folder, remaining), ...findSurplus(folder, pruned)]),
+    ...withFindings(summary, found),
     runs: summary.runs + 1,
-    checkpoints: summary.checkpoints + remaining.length,
-    dueCheckpoints: summary.dueCheckpoints + remaining.filter(({ isDue }) => isDue).length,
+    checkpoints: summary.checkpoints + verdicts.length,
+    dueCheckpoints: summary.dueCheckpoints + verdicts.filter(({ keptBecause }) => keptBecause === undefined).length,
   };
 }
 
@@ -47,28 +38,27 @@ export function withFindings(summary: CheckpointPass, found: readonly RunFinding
   };
 }
 
-function findConflict(folder: string, verdicts: readonly Verdict[]): RunFinding[] {
-  const conflicting = verdicts.filter(({ keptBecause }) => keptBecause === 'conflict');
-  if (conflicting.length === 0) return [];
-  const names = conflicting
-    .slice(0, maxNamedConflicts)
-    .map(
-      ({ checkpoint: { path, state } }) => path.slice(folder.length) + (state === 'undersized' ? ' (undersized)' : ''),
-    );
-  const more = conflicting.length > names.length ? ` and ${conflicting.length - names.length} more` : '';
-  return [{ kind: 'conflict', run: folder, detail: `${names.join(', ')}${more}` }];
+type Found = Omit<RunFinding, 'run'>;
+
+function findDoubt({ info: { latest }, commits, outside, retention }: Run, nowMs: number): Found[] {
+  // Every run has files and no commit during its first save.
+  if (commits.length === 0 && nowMs - outside.oldestMs < retention.graceMs) return [];
+  if (latest.outcome === 'unclear') return [{ kind: 'resume', detail: `${latest.problem}.` }];
+  if (latest.outcome !== 'found' || latest.warnings.length === 0) return [];
+  const { run, step } = latest.checkpoint;
+  return [{ kind: 'resume', detail: `A job of ${run} would resume from step ${step}. ${latest.warnings.join(' ')}` }];
 }
 
-function findSurplus(folder: string, { run, remaining }: PrunedRun): RunFinding[] {
-  const keep = run.reduce((sum, { rule, checkpoints }) => sum + (checkpoints.length > 0 ? (rule.keep ?? 0) : 0), 0);
-  const kept = remaining.map(reasonOf).filter((reason) => reason !== 'every');
-  if (keep === 0 || kept.length <= 2 * keep) return [];
+function findSurplus({ info: { problem }, retention: { keep }, verdicts }: Run): Found[] {
+  if (keep === undefined) return [];
+  if (problem !== undefined) return [{ kind: 'failed', detail: problem }];
+  const kept = verdicts
+    // A checkpoint that somebody has deleted by hand has left only its commit.
+    .filter(({ checkpoint, keptBecause }) => keptBecause !== 'every' && checkpoint.missingFiles < checkpoint.fileCount)
+    .map(({ keptBecause }): Reason => keptBecause ?? 'due');
+  if (kept.length <= 2 * keep) return [];
   const isStuck = kept.filter((reason) => !expectedReasons.includes(reason)).length > 2 * keep;
   const counts = [...Map.groupBy(kept, (reason) => reasons[reason])].map(([text, all]) => `${text} (${all.length})`);
   const detail = `${kept.length} checkpoints instead of ${keep}: ${counts.join('; ')}`;
-  return [{ kind: isStuck ? 'stuck' : 'crowded', run: folder, detail }];
-}
-
-function reasonOf({ checkpoint: { state }, keptBecause }: Verdict): Reason {
-  return keptBecause === 'newest' && state !== 'complete' ? state : (keptBecause ?? 'due');
+  return [{ kind: isStuck ? 'stuck' : 'crowded', detail }];
 }

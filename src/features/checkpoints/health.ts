@@ -37,23 +37,13 @@ export async function checkpointHealth(kv: Kv, buckets: readonly BucketRecord[],
 function issueOf(bucket: string, { kind, run, detail }: CheckpointStatus['findings'][number]): Issue | undefined {
   const about = { buckets: [bucket] };
   const list = `copyset checkpoint ls ${shellWord(run)}`;
-  const accept = `copyset checkpoint accept ${shellWord(run)}`;
   switch (kind) {
     case 'failed':
       return issue('data.checkpoints_kept', about, `The checkpoint rule could not be applied to ${run}: ${detail}.`);
     case 'stuck':
       return issue('data.checkpoints_kept', about, (_, show) => `The run ${run} keeps ${detail}. See ${show(list)}.`);
-    case 'conflict':
-      return issue(
-        'data.checkpoints_conflict',
-        about,
-        (offer, show) =>
-          `Checkpoints of ${run} conflict, so they all stay: ${detail}. See ${show(list)}. ` +
-          'After a rollback, with two jobs in one folder, or when a clock was ahead, delete those that you have ' +
-          'given up, each beginning with its last file. If no step was given up, as after an evaluation, a copy ' +
-          `or an undo, run ${offer(accept)}. If some are changed, and the files of each belong together, ` +
-          `run ${offer(`${accept} --force`)} instead.`,
-      );
+    case 'resume':
+      return issue('data.checkpoints_resume', about, detail);
     case 'crowded':
       return undefined;
   }

@@ -8,9 +8,11 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { defaultGraceMs } from '../../base/checkpoints/contract.ts';
+import { matchesRun } from '../../base/checkpoints/pattern.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { type RoundOptions, runTeamTasks, type TeamTask } from '../../base/jobs/team-tasks.ts';
+import { patternOf } from '../../store/catalog/checkpoints.ts';
 import { RecentConfirmation } from '../../store/catalog/confirm-reads.ts';
 import { type BucketRecord, bucketCodec, bucketKey, teamOfRules } from '../../store/catalog/records/bucket.ts';
 import { isReplica } from '../../store/catalog/replicated.ts';
@@ -64,7 +66,7 @@ function teamOf({ bucket }: Pass): string {
 /** How many more checkpoints the passes of a team may remember. */
 type Room = { sightings: number };
 
-type PassOptions = LifecycleOptions & Pick<Pruning, 'requireReadable'>;
+type PassOptions = LifecycleOptions & Pick<Pruning, 'context' | 'requireReadable'>;
 
 export class CheckpointPasses {
   readonly #options: PassOptions;
@@ -152,13 +154,14 @@ export class CheckpointPasses {
     const { context, requireReadable, sliceMs = defaultSliceMs } = this.#options;
     const { kv, clock, stamps, random } = context;
     const { bucket } = pass;
+    const patterns = (bucket.record.checkpointRules ?? []).map(patternOf);
     const onDeleted = (verdict: Verdict) => this.#reportDeleted(bucket.record, verdict);
     const confirm = () => this.#confirm(pass, { signal });
     const beganMs = clock.monotonicMs();
     try {
-      for await (const folder of findRuns(kv, bucket.record, { after: pass.after, clock, signal })) {
-        const pruning = { kv, clock, stamps, random, bucket, requireReadable, onDeleted, confirm, signal };
-        await visitRun(pruning, pass, room, folder);
+      for await (const folder of findRuns(kv, bucket.record, { patterns, after: pass.after, clock, signal })) {
+        const pruning = { context, stamps, random, bucket, requireReadable, onDeleted, confirm, signal };
+        if (patterns.some((each) => matchesRun(each, folder))) await visitRun(pruning, pass, room, folder);
         pass.after = folder;
         if (clock.monotonicMs() - beganMs >= sliceMs || !this.#isCurrent(pass)) return false;
       }
@@ -179,9 +182,9 @@ export class CheckpointPasses {
     }
   }
 
-  #reportDeleted({ name }: BucketRecord, { checkpoint: { path, bytes }, successors }: Verdict): void {
+  #reportDeleted({ name }: BucketRecord, { checkpoint: { path, bytes }, witnesses }: Verdict): void {
     this.#countDeleted(1);
-    const fields = { bucket: name, path, bytes, supersededBy: successors[0]?.path };
+    const fields = { bucket: name, path, bytes, supersededBy: witnesses[0]?.path };
     this.#options.log.info('A checkpoint was deleted by its rule.', fields);
   }
 
@@ -212,7 +215,7 @@ async function visitRun(pruning: Pruning, pass: Pass, room: Room, folder: string
   };
   try {
     const pruned = await pruneRun(pruning, { folder, earlier, remember });
-    pass.summary = withRun(pass.summary, folder, pruned);
+    if (pruned !== undefined) pass.summary = withRun(pass.summary, folder, pruned, pruning.stamps.passedMs());
   } catch (error) {
     if (pruning.signal?.aborted === true) throw error;
     pass.summary = withFindings(pass.summary, [{ kind: 'failed', run: folder, detail: toCopysetError(error).message }]);

@@ -1,30 +1,22 @@
 /** Judges one run at the bucket's home, and deletes the checkpoints whose grace period has ended. */
-
-import { Steps } from '../../base/async/steps.ts';
-import type { CheckpointRule } from '../../base/checkpoints/contract.ts';
-import type { Clock } from '../../base/clock.ts';
 import type { Expiry } from '../../store/catalog/lifecycle/expire.ts';
 import { isReplicated, readLinkReports } from '../../store/catalog/replicated.ts';
-import type { Kv, Revision } from '../../store/kv/kv.ts';
-import { deleteCheckpoint } from './delete-checkpoint.ts';
+import type { Revision } from '../../store/kv/kv.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
+import { type Deletion, deleteCheckpoint, deleteReplaced, revisionOfUploads } from './delete-checkpoint.ts';
+import { readDurability } from './describe.ts';
 import { Grace, type Sightings } from './grace.ts';
-import { type Checkpoint, judgeRun, type Run, requiredSites, type Verdict } from './judge.ts';
-import { readRun } from './read-run.ts';
+import { judgeRun, type Verdict } from './judge.ts';
+import { type Run, readRun } from './read-run.ts';
 import type { RequireReadable } from './readable.ts';
+import { type Checkpoint, RunReader } from './run-reader.ts';
 
 export type Pruning = Expiry & {
-  readonly kv: Kv;
-  readonly clock: Clock;
+  readonly context: ObjectContext;
   /** Undefined once the catalog has been confirmed for this run. */
   readonly confirm: (() => Promise<void>) | undefined;
   readonly requireReadable?: RequireReadable | undefined;
   readonly onDeleted: (verdict: Verdict) => void;
-};
-
-export type PrunedRun = {
-  readonly run: Run;
-  /** The verdicts on the checkpoints that are left. Those that are due wait for their grace period. */
-  readonly remaining: readonly Verdict[];
 };
 
 type RunState = {
@@ -35,45 +27,67 @@ type RunState = {
   readonly remember: (sightings: Sightings) => void;
 };
 
-export async function pruneRun(pruning: Pruning, { folder, earlier, remember }: RunState): Promise<PrunedRun> {
-  const { kv, bucket, stamps, clock, signal } = pruning;
-  const run = await readRun(kv, bucket.record, folder, { nowMs: stamps.passedMs(), clock, signal });
+const isDue = ({ keptBecause }: Verdict) => keptBecause === undefined;
+
+/** Returns the run without the verdicts on what has been deleted, or undefined if the folder is no run. */
+export async function pruneRun(pruning: Pruning, state: RunState): Promise<Run | undefined> {
+  const { context, bucket, signal } = pruning;
+  const reader = new RunReader(context, bucket.record, state.folder, { signal });
   const reached = await readReached(pruning);
-  const isDurable = ({ newest }: Checkpoint, rule: CheckpointRule) =>
-    1 + reached.filter((revision) => revision >= newest.revision).length >= requiredSites(rule, bucket.record);
-  const verdicts = await judgeRun(run, isDurable, pruning);
-  if (!verdicts.some(({ isDue }) => isDue)) return { run, remaining: verdicts };
-  const grace = new Grace(earlier, clock.monotonicMs());
-  const ripe = await judgeRun(run, (each, rule) => isDurable(each, rule) && grace.observe(each, rule), pruning);
-  if (pruning.confirm !== undefined && ripe.some(({ isDue }) => isDue)) {
-    // A missing record could be that of the file whose tag or lock keeps a checkpoint.
+  const durability = await readDurability(context.kv, bucket.record, { signal });
+  const run = await readRun(reader, durability);
+  if (run?.retention.keep === undefined || run.info.problem !== undefined) return run;
+  const deletion = { ...pruning, run: reader };
+  if (!(await deleteReplacedCommits(deletion, run)) || !run.verdicts.some(isDue)) return run;
+
+  const { retention, checkpoints } = run;
+  const uploads = new Map<Checkpoint, Revision>();
+  for (const { checkpoint } of run.verdicts.filter(isDue))
+    uploads.set(checkpoint, await revisionOfUploads(reader, checkpoint));
+  const grace = new Grace(state.earlier, { nowMs: context.clock.monotonicMs(), graceMs: retention.graceMs });
+  // Other files in the folder of a successor do not matter, so only the revision of its committed ones counts.
+  const isSafe = (each: Checkpoint) =>
+    durability.countSites(each) >= retention.sites && grace.observe(`${each.commit.id} ${each.revision}`);
+  const { verdicts, successors } = await judgeRun(checkpoints, { ...retention, isSafe, step: () => reader.step() });
+  const isQuiet = ([each, revision]: [Checkpoint, Revision]) => grace.observe(`${each.fingerprint} ${revision}`);
+  const quiet = new Map([...uploads].filter(isQuiet));
+  const ripe = verdicts.filter((verdict) => isDue(verdict) && quiet.has(verdict.checkpoint));
+  if (pruning.confirm !== undefined && ripe.length > 0) {
+    // A missing record could be that of a rollback, or of the file whose tag or lock keeps a checkpoint.
     await pruning.confirm();
-    return await pruneRun({ ...pruning, confirm: undefined }, { folder, earlier, remember });
+    return await pruneRun({ ...pruning, confirm: undefined }, state);
   }
-  remember(grace.sightings);
-  const due = ripe.filter(({ isDue }) => isDue);
-  const successors = new Set<string>();
-  const steps = new Steps(clock);
-  for (const verdict of due) {
-    if (steps.isPauseDue()) await steps.pause({ signal });
-    for (const { path } of verdict.successors) successors.add(path);
-  }
-  if (successors.size > 0) await pruning.requireReadable?.(bucket.record, successors, { signal });
-  const deleted = new Set<string>();
-  // The lowest step goes first, because a successor may itself be due.
-  for (const verdict of due) {
+  state.remember(grace.sightings);
+  const needed = [...successors].map(({ path }) => path);
+  if (ripe.length > 0) await pruning.requireReadable?.(bucket.record, needed, { signal });
+
+  const deleted = new Set<Checkpoint>();
+  const newestCommit = run.commits[0]?.number ?? 0;
+  // The oldest goes first, because a successor may itself be due.
+  for (const verdict of ripe.reverse()) {
     // A replica that has begun a scan, or any change of the run, makes all the verdicts doubtful.
     if ((await readReached(pruning)).some((revision, at) => revision < (reached[at] ?? 0))) break;
-    if (!(await deleteCheckpoint({ ...pruning, folder, run }, verdict))) break;
-    deleted.add(verdict.checkpoint.path);
+    const judged = { ...verdict, newestCommit, uploads: quiet.get(verdict.checkpoint) ?? 0 };
+    if (!(await deleteCheckpoint(deletion, judged))) break;
+    deleted.add(verdict.checkpoint);
     pruning.onDeleted(verdict);
   }
-  return { run, remaining: verdicts.filter(({ checkpoint }) => !deleted.has(checkpoint.path)) };
+  return { ...run, verdicts: run.verdicts.filter(({ checkpoint }) => !deleted.has(checkpoint)) };
+}
+
+/** A replaced commit would count again after the deletion of its checkpoint. Resolves with whether all have gone. */
+async function deleteReplacedCommits(deletion: Deletion, { commits, checkpoints }: Run): Promise<boolean> {
+  const newest = new Map(checkpoints.map(({ checkpoint, commit }) => [checkpoint, commit]));
+  for (const commit of commits.filter(({ isReplaced }) => isReplaced)) {
+    const newer = newest.get(commit.header?.checkpoint ?? '');
+    if (newer === undefined || !(await deleteReplaced(deletion, commit, newer))) return false;
+  }
+  return true;
 }
 
 /** Returns for each replica the revision of this site's catalog up to which it has all changes. */
-async function readReached({ kv, bucket: { record }, signal }: Pruning): Promise<Revision[]> {
+async function readReached({ context, bucket: { record }, signal }: Pruning): Promise<Revision[]> {
   if (!isReplicated(record)) return [];
-  const reports = await readLinkReports(kv, record, { signal });
+  const reports = await readLinkReports(context.kv, record, { signal });
   return record.sites.replicas.map((site) => reports.get(site)?.record.revision ?? 0);
 }

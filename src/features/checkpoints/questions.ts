@@ -1,267 +1,155 @@
-/** Answers questions about checkpoints. judge.ts and resume/decide.ts make the decisions. */
+/** Implements the calls of the object API about checkpoints. latest.ts, judge.ts and commit.ts make the decisions. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { Steps } from '../../base/async/steps.ts';
 import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import type {
-  CheckpointCalls,
-  CheckpointInfo,
   CheckpointPage,
   CheckpointProgress,
   CheckpointQuery,
-  CheckpointRule,
   LatestCheckpoint,
   ListedCheckpoint,
+  RunInfo,
 } from '../../base/checkpoints/contract.ts';
-import { parentFolder } from '../../base/checkpoints/file-roles.ts';
-import type { PatternMatch } from '../../base/checkpoints/pattern.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { getOrCreate, memoize } from '../../base/memoize.ts';
+import { matchesRun } from '../../base/checkpoints/pattern.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { parentFolder } from '../../base/last-files/names.ts';
+import { getOrCreate } from '../../base/memoize.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
-import { changedRules, matchRules } from '../../store/catalog/checkpoints.ts';
-import { listKeys } from '../../store/catalog/listing.ts';
+import { changedRules, patternOf } from '../../store/catalog/checkpoints.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
-import { isHome, isReplica, isReplicated, mayLackVersions, readLinkReports } from '../../store/catalog/replicated.ts';
+import { mayLackVersions } from '../../store/catalog/replicated.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import { sitesWith } from '../../store/object/replication-info.ts';
-import type { Charged } from '../../store/object/store.ts';
+import type { Charged, StoreCheckpointCalls } from '../../store/object/store.ts';
+import { commit } from './commit.ts';
+import { readDurability } from './describe.ts';
 import { findRuns } from './find-runs.ts';
-import { type Checkpoint, judgeRun, requiredSites } from './judge.ts';
+import { retentionOf } from './judge.ts';
+import { findLatest, isBeingRestored, unfinishedRestore } from './latest.ts';
 import { readRun } from './read-run.ts';
-import { acceptCommand, decide, showsProgress } from './resume/decide.ts';
-import { type SurveyedRun, surveyRun } from './resume/survey.ts';
-import { areAlike, maxStubBytes } from './sizes.ts';
+import { RunReader } from './run-reader.ts';
 
-/** A page ends when it reaches one of these numbers. */
-const perPage = { runs: 100, checkpoints: 1000 } as const;
+/** A page ends when it reaches one of these numbers. `effort` counts the records that were read. */
+const perPage = { folders: 100, checkpoints: 1000, effort: 100_000 } as const;
 
-/** A question keeps a summary of a whole run in memory. All ranks of a large job may ask at once. */
-const questions = { capacity: 16, capacityOfTeam: 2, maxWaitersOfTeam: 4096 };
+/** A call keeps a summary of a whole run in memory. All ranks of a large job may ask at once. */
+const capacity = { capacity: 16, capacityOfTeam: 2, maxWaitersOfTeam: 4096 };
 
-export function checkpointCalls(context: ObjectContext): CheckpointCalls<CallOptions & Charged> {
-  const permits = new TeamSemaphore('questions about checkpoints', questions);
-  const withPermit = <T>({ requester, signal }: CallOptions & Charged, answer: () => Promise<T>) =>
+type Options = CallOptions & Charged;
+
+export function checkpointCalls(context: ObjectContext): StoreCheckpointCalls {
+  // Listings read whole runs, so they have their own permits and cannot hold up a job.
+  const listings = new TeamSemaphore('listings of checkpoints', capacity);
+  const others = new TeamSemaphore('requests about checkpoints', capacity);
+  const withPermit = <T>(permits: TeamSemaphore, { requester, signal }: Options, answer: () => Promise<T>) =>
     permits.use(1, answer, { team: requester?.team, signal });
-  const find = async (name: string, options: CallOptions) => (await findBucket(context.kv, name, options)).record;
+  const open = async (name: string, folder: string, options: Options) =>
+    new RunReader(context, await findWholeBucket(context, name, options), folder, options);
   /** Waiting requests for one run share an answer. A request that arrives after the search has begun gets a new one. */
   const waiting = new Map<string, { answer?: LatestCheckpoint }>();
   return {
-    listCheckpointRules: async (name, options = {}) => (await find(name, options)).checkpointRules ?? [],
-    listCheckpoints: async (name, { rule, ...query }, options = {}) => {
-      const bucket = await find(name, options);
-      const checkpointRules = rule === undefined ? bucket.checkpointRules : changedRules(bucket, { put: rule });
-      return withPermit(options, async () =>
-        list(await openView(context, { ...bucket, checkpointRules }, options), query),
-      );
-    },
-    latestCheckpoint: async (name, run, options = {}) => {
-      const key = `${name}/${run}`;
+    listCheckpointRules: async (name, options = {}) =>
+      (await findBucket(context.kv, name, options)).record.checkpointRules ?? [],
+    listCheckpoints: (name, query, options = {}) =>
+      withPermit(listings, options, async () =>
+        list(context, await findWholeBucket(context, name, options), query, options),
+      ),
+    latestCheckpoint: async (name, folder, options = {}) => {
+      requireFolder(folder);
+      const key = `${name}/${folder}`;
       const group = getOrCreate(waiting, key, (): { answer?: LatestCheckpoint } => ({}));
       const close = () => waiting.get(key) === group && waiting.delete(key);
-      return withPermit(options, async () => {
+      return withPermit(others, options, async () => {
         close();
-        const bucket = withoutKeep(await find(name, options));
-        group.answer ??= await latest(await openView(context, bucket, options), run);
+        const run = await open(name, folder, options);
+        group.answer ??= await findLatest(run, (await readDurability(context.kv, run.bucket, options)).describe);
         return group.answer;
       }).finally(close);
     },
-    checkpointProgress: async (name, path, options = {}) =>
-      withPermit(options, async () =>
-        progress(await openView(context, withoutKeep(await find(name, options)), options), path),
-      ),
+    checkpointProgress: (name, path, options = {}) =>
+      withPermit(others, options, async () => progress(await open(name, parentFolder(path), options), path)),
+    commitCheckpoint: (name, request, options = {}) =>
+      withPermit(others, options, async () => {
+        const run = await open(name, parentFolder(request.path), options);
+        const { checkpoint, ...result } = await commit(run, request, options);
+        const { describe } = await readDurability(context.kv, run.bucket, options);
+        return { ...result, key: checkpoint.commit.key, checkpoint: describe(checkpoint) };
+      }),
   };
 }
 
-/** Spares the search for successors, so that a job can resume even if that search would take too long. */
-const withoutKeep = memoize((bucket: BucketRecord): BucketRecord => {
-  return { ...bucket, checkpointRules: bucket.checkpointRules?.map((rule) => ({ ...rule, keep: undefined })) };
-});
-
-type View = Awaited<ReturnType<typeof openView>>;
-
-/** Returns what one request needs to judge and describe the runs of a bucket. */
-async function openView(context: ObjectContext, bucket: BucketRecord, { signal }: CallOptions) {
-  const { kv, stamps, clock } = context;
-  // A scan copies objects in the order of their keys, so a last file may arrive before its shards.
-  if (mayLackVersions(bucket))
-    throw new CopysetError('site.not_home', `This site's copy of bucket ${bucket.name} is not complete; try again`);
-  const reports = isReplicated(bucket) ? await readLinkReports(kv, bucket, { signal }) : new Map<string, never>();
-  const durableIn = ({ newest }: Checkpoint) =>
-    isReplicated(bucket) ? sitesWith(bucket, newest.revision, reports) : [];
-  const isSafe = (checkpoint: Checkpoint, rule: CheckpointRule) =>
-    checkpoint.state === 'complete' && Math.max(1, durableIn(checkpoint).length) >= requiredSites(rule, bucket);
-  const urlOf = (path: string) => `s3://${bucket.name}/${path}`;
-  return {
-    bucket,
-    absentSite: absentSiteOf(bucket, reports),
-    isSafe,
-    urlOf,
-    runs: (query: CheckpointQuery & { isUnfinished: boolean }) => findRuns(kv, bucket, { ...query, clock, signal }),
-    judge: async (folder: string, only?: string) => {
-      const run = await readRun(kv, bucket, folder, { nowMs: stamps.passedMs(), only, clock, signal });
-      return { rules: run.map(({ rule }) => rule), verdicts: await judgeRun(run, isSafe, { clock, signal }) };
-    },
-    /** Returns the checkpoints of a run that are folders, or none if there are too many. */
-    folders: async (prefix: string) => {
-      const page = await listKeys(kv, bucket, { prefix, delimiter: '/', after: '', limit: 5000 }, { signal });
-      const steps = new Steps(clock);
-      const folders: PatternMatch[] = [];
-      for (const folder of page.next === undefined ? page.commonPrefixes : []) {
-        if (steps.isPauseDue()) await steps.pause({ signal });
-        const found = matchRules(bucket, folder).find(({ match }) => match.path === folder);
-        if (found !== undefined) folders.push(found.match);
-      }
-      return folders;
-    },
-    survey: (run: SurveyedRun) => surveyRun(kv, bucket, run, { clock, signal }),
-    describe: (checkpoint: Checkpoint): CheckpointInfo => ({
-      url: urlOf(checkpoint.path),
-      run: urlOf(parentFolder(checkpoint.path)),
-      step: checkpoint.step,
-      state: checkpoint.state,
-      bytes: checkpoint.bytes,
-      modifiedAtMs: checkpoint.newest.atMs,
-      lastFile: checkpoint.lastFile && {
-        key: checkpoint.lastFile.record.key,
-        modifiedAtMs: checkpoint.lastFile.record.modifiedAtMs,
-      },
-      newestOtherFile: checkpoint.newestOtherFile,
-      durableIn: durableIn(checkpoint),
-    }),
-  };
+/** A replica that is being scanned may lack the newest commit. */
+async function findWholeBucket({ kv }: ObjectContext, name: string, options: CallOptions): Promise<BucketRecord> {
+  const { record } = await findBucket(kv, name, options);
+  if (!mayLackVersions(record)) return record;
+  throw new CopysetError('site.not_home', `This site's copy of bucket ${name} is not complete; try again`);
 }
 
-/** A site that forces a failover begins an epoch, and has no report of the old home until that one reads its log. */
-function absentSiteOf(bucket: BucketRecord, reports: ReadonlyMap<string, unknown>): string | undefined {
-  if (!isHome(bucket) || bucket.sites.epochSite !== bucket.sites.selfNumber) return undefined;
-  return bucket.sites.replicas.find((site) => !reports.has(site));
+function requireFolder(prefix: string): void {
+  if (prefix !== '' && !prefix.endsWith('/'))
+    throw new CopysetError('request.invalid', 'The prefix must be a folder, so it must end with a slash');
 }
 
-/**
- * A page that ends within a run continues at `FOLDER/STEP+COUNT`, where COUNT checkpoints of that step have been
- * listed. An index would skip checkpoints when lower steps are deleted.
- */
+/** A page that ends within a run continues at `FOLDER/NUMBER`, with the commit of that number. */
 function parsePosition(position: string | undefined) {
-  const [, folder, step, count] = /^(.*\/|)(\d+)\+(\d+)$/s.exec(position ?? '') ?? [];
-  return { after: folder ?? position, isUnfinished: folder !== undefined, step: Number(step), count: Number(count) };
+  const [, folder, number] = /^(.*\/|)(\d+)$/s.exec(position ?? '') ?? [];
+  return { after: folder ?? position, isUnfinished: folder !== undefined, number: Number(number) };
 }
 
-async function list(view: View, query: CheckpointQuery): Promise<CheckpointPage> {
-  const checkpoints: ListedCheckpoint[] = [];
-  const problems: string[] = [];
-  let runs = 0;
-  const start = parsePosition(query.after);
-  for await (const folder of view.runs({ ...query, ...start })) {
-    try {
-      let [step, count] = [-1, 0];
-      for (const { checkpoint, isDue, keptBecause } of (await view.judge(folder)).verdicts) {
-        // The client may be allowed to list only this prefix.
-        if (!checkpoint.path.startsWith(query.prefix)) continue;
-        count = checkpoint.step === step ? count + 1 : 0;
-        step = checkpoint.step;
-        if (folder === start.after && (step < start.step || (step === start.step && count < start.count))) continue;
-        if (checkpoints.length === perPage.checkpoints)
-          return { checkpoints, problems, next: `${folder}${step}+${count}` };
-        checkpoints.push({ ...view.describe(checkpoint), isDue, keptBecause });
-      }
-    } catch (error) {
-      if (!isCopysetError(error, 'request.too_large')) throw error;
-      problems.push(error.message);
+async function list(
+  context: ObjectContext,
+  stored: BucketRecord,
+  { prefix, after, rule }: CheckpointQuery,
+  { signal }: CallOptions,
+): Promise<CheckpointPage> {
+  requireFolder(prefix);
+  const bucket = rule === undefined ? stored : { ...stored, checkpointRules: changedRules(stored, { put: rule }) };
+  const folders = prefix.split('/').slice(0, -1);
+  const patterns =
+    rule === undefined
+      ? [{ folders }, { folders: [...folders, '*'] }, ...(bucket.checkpointRules ?? []).map(patternOf)]
+      : [patternOf(rule)];
+  const durability = await readDurability(context.kv, bucket, { signal });
+  const start = parsePosition(after);
+  const page = { runs: [] as RunInfo[], checkpoints: [] as ListedCheckpoint[] };
+  let [count, effort] = [0, 0];
+  for await (const folder of findRuns(context.kv, bucket, {
+    ...start,
+    patterns,
+    prefix,
+    clock: context.clock,
+    signal,
+  })) {
+    // The client may be allowed to list only this prefix.
+    if (!folder.startsWith(prefix)) continue;
+    const reader = new RunReader(context, bucket, folder, { signal });
+    const run = patterns.some((each) => matchesRun(each, folder)) ? await readRun(reader, durability) : undefined;
+    const isContinued = start.isUnfinished && folder === start.after;
+    if (run !== undefined && !isContinued) page.runs.push(run.info);
+    for (const { checkpoint, keptBecause } of run?.verdicts ?? []) {
+      const { number } = checkpoint.commit;
+      if (isContinued && number > start.number) continue;
+      if (page.checkpoints.length === perPage.checkpoints) return { ...page, next: `${folder}${number}` };
+      page.checkpoints.push({ ...durability.describe(checkpoint), isDue: keptBecause === undefined, keptBecause });
     }
-    runs++;
-    if (runs >= perPage.runs || checkpoints.length >= perPage.checkpoints)
-      return { checkpoints, problems, next: folder };
+    effort += reader.effort;
+    if (++count >= perPage.folders || effort >= perPage.effort || page.checkpoints.length >= perPage.checkpoints)
+      return { ...page, next: folder };
   }
-  return { checkpoints, problems };
+  return page;
 }
 
-async function latest(view: View, folder: string): Promise<LatestCheckpoint> {
-  const { bucket, urlOf } = view;
-  const unclear = (problem: string) => ({ outcome: 'unclear', problem }) as const;
-  const { rules, verdicts } = await view.judge(folder);
-  if (rules.length === 0) throw noRule(bucket, `the run ${urlOf(folder)}`);
-  if (isBeingRestored(bucket, folder)) return unclear(unfinishedRestore(bucket));
-  // Where rules name different last files, any of them shows that a save has ended.
-  const checkpoints = verdicts.map(({ checkpoint, lastFiles: [lastFile] }) =>
-    checkpoint.lastFile === undefined ? { ...checkpoint, lastFile } : checkpoint,
-  );
-  if (isReplica(bucket) && !checkpoints.some(showsProgress)) return { outcome: 'ask-home' };
-  const run = { folder, rules, checkpoints };
-  const decision = decide({ ...run, survey: await view.survey(run), urlOf });
-  if ('problem' in decision) return unclear(decision.problem);
-  const { checkpoint, warnings } = decision;
-  return checkpoint
-    ? { outcome: 'found', checkpoint: view.describe(checkpoint), warnings }
-    : { outcome: 'none', warnings };
-}
-
-async function progress(view: View, path: string): Promise<CheckpointProgress> {
-  const { bucket } = view;
-  const { rules, verdicts } = await view.judge(parentFolder(path), path);
-  if (rules.length === 0) throw noRule(bucket, view.urlOf(path));
-  if (path.endsWith('/') && isBeingRestored(bucket, path))
+async function progress(run: RunReader, path: string): Promise<CheckpointProgress> {
+  const { context, bucket, folder } = run;
+  const found = await run.findCommit(path);
+  if (found !== undefined && isBeingRestored(bucket, folder))
     throw new CopysetError('request.invalid', unfinishedRestore(bucket));
-  const alone = verdicts[0]?.checkpoint;
-  const checkpoint = alone?.state === 'complete' ? await judgeInRun(view, alone) : alone;
+  const inspected = found && (await run.inspect(found));
+  const checkpoint = typeof inspected === 'object' ? inspected : undefined;
+  const { describe, absentSite } = await readDurability(context.kv, bucket, run.call);
   return {
-    checkpoint: checkpoint && view.describe(checkpoint),
-    lastFiles: [...new Set(rules.flatMap(({ lastFile }) => lastFile ?? []))],
-    isTagged: alone?.isTagged ?? false,
-    requiredSites: Math.max(...rules.map((rule) => requiredSites(rule, bucket))),
+    checkpoint: checkpoint && describe(checkpoint),
+    firstKey: checkpoint?.firstKey,
+    requiredSites: retentionOf(bucket, folder).sites,
     siteCount: 1 + (bucket.sites?.replicas.length ?? 0),
-    absentSite: view.absentSite,
-    isSafe: checkpoint !== undefined && rules.every((rule) => view.isSafe(checkpoint, rule)),
-    warning: checkpoint && warningAbout(checkpoint, view.urlOf(path)),
+    absentSite,
   };
-}
-
-/** Only its next save confirms a smaller size, so a job that waits for each save must be able to go on. */
-function warningAbout({ state, path, bytes, hasShards, isStub }: Checkpoint, url: string): string | undefined {
-  if (state !== 'undersized' || isStub || (path.endsWith('/') && !hasShards)) return undefined;
-  return (
-    `${url} has only ${bytes} bytes, as if its save was cut short, so no job resumes from it ` +
-    `until further saves confirm that size. If it is whole, run ${acceptCommand(url)}`
-  );
-}
-
-/** Only the rest of its run shows whether a checkpoint is undersized. */
-async function judgeInRun(view: View, alone: Checkpoint): Promise<Checkpoint | undefined> {
-  try {
-    if (await hasUsualSize(view, alone)) return alone;
-    const { verdicts } = await view.judge(parentFolder(alone.path));
-    return verdicts.find(({ checkpoint }) => checkpoint.path === alone.path)?.checkpoint;
-  } catch (error) {
-    if (isCopysetError(error, 'request.too_large')) return alone;
-    throw error;
-  }
-}
-
-/** Compares a folder with the few steps before it. Most polls of `wait` then need not read the whole run. */
-async function hasUsualSize(view: View, { path, step, bytes, hasShards }: Checkpoint): Promise<boolean> {
-  if (!hasShards || bytes < maxStubBytes) return false;
-  const previous = (await view.folders(parentFolder(path)))
-    .filter((other) => other.step < step)
-    .sort((left, right) => right.step - left.step)
-    .slice(0, 3);
-  if (previous.length < 3) return false;
-  const sizes = [bytes];
-  for (const other of previous) {
-    const checkpoint = (await view.judge(parentFolder(path), other.path)).verdicts[0]?.checkpoint;
-    sizes.push(checkpoint?.state === 'complete' && checkpoint.hasShards ? checkpoint.bytes : 0);
-  }
-  return areAlike(sizes);
-}
-
-function isBeingRestored({ restore }: BucketRecord, folder: string): boolean {
-  return restore !== undefined && (folder.startsWith(restore.prefix) || restore.prefix.startsWith(folder));
-}
-
-function unfinishedRestore({ name }: BucketRecord): string {
-  return `A restore into bucket ${name} has not ended, so checkpoints may lack files. Finish it first`;
-}
-
-function noRule({ name }: BucketRecord, subject: string): CopysetError {
-  const advice = `\`copyset checkpoint rule s3://${name}\` lists the rules, and adds one if you give it a pattern`;
-  return new CopysetError('request.invalid', `No checkpoint rule matches ${subject}. ${advice}`, {
-    details: { what: 'checkpoint_rule' },
-  });
 }

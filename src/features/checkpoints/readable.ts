@@ -1,4 +1,4 @@
-/** A checkpoint that is complete in the catalog may have lost blocks. It must not replace an older one then. */
+/** A checkpoint that is intact in the catalog may have lost blocks. It must not replace an older one then. */
 
 import type { Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';

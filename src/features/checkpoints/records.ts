@@ -6,7 +6,7 @@ import { defineRecord, type RecordOf, required } from '../../store/catalog/codec
 
 const findingFields = {
   /** clients/admin/checkpoint-status.ts explains the kinds. */
-  kind: required(1, enumField(['failed', 'conflict', 'stuck', 'crowded'])),
+  kind: required(1, enumField(['failed', 'resume', 'stuck', 'crowded'])),
   /** The folder of the run. */
   run: required(2, textField),
   detail: required(3, textField),

@@ -89,6 +89,7 @@ export function createEdgeStore(parts: EdgeStoreParts, forward: Forward): Wrappe
     acquireLock: atUpstream,
     renewLock: atUpstream,
     releaseLock: atUpstream,
+    commitCheckpoint: atUpstream,
     askMirror: undefined,
     forward,
     head: async (bucket, key, options) => (await find({ bucket: served(bucket), key }, options)).info,

@@ -219,6 +219,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   listCheckpoints: { args: 2, options: { requester: true } },
   latestCheckpoint: { args: 2, options: { requester: true } },
   checkpointProgress: { args: 2, options: { requester: true } },
+  commitCheckpoint: { args: 2, options: { requester: true, origin: true, fence: true, encryption: true } },
 };
 
 /** Selects the options that the verb knows. Callers may pass other fields, which cannot always be sent. */

@@ -12,7 +12,6 @@ import type { VersionLock } from '../../base/object-lock.ts';
 import { becauseOf } from '../../base/obstacles.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
-import { earliestDateMs, replacedBytesOf } from './checkpoints.ts';
 import { type EventCause, removalEvent } from './events.ts';
 import { type Fence, planFences } from './fences.ts';
 import {
@@ -175,17 +174,12 @@ async function planNewVersion(
   const found = request.found ?? (await findCurrent(kv, bucket, request.version.key, options));
   const { current } = found;
   request.condition?.(visibleObject(current));
-  const isJudged = bucket.checkpointRules !== undefined && !request.version.isDeleteMarker;
-  const earliestMs = isJudged ? await earliestDateMs(kv, bucket, request.version.key, options) : 0;
   const stamp = stamps.nextAbove(current?.record, bucket);
   const { origin = stamps.origin, ...place } = request.place ?? {};
   const version: VersionRecord = {
     ...request.version,
     stamp: stamp.stamp,
-    modifiedAtMs: Math.max(stamp.modifiedAtMs, earliestMs),
-    // A version that is written back is not a new save, so it keeps the `replacedBytes` of its original.
-    ...(isJudged &&
-      cause !== 'writeBack' && { replacedBytes: replacedBytesOf(bucket, request.version, current?.record) }),
+    modifiedAtMs: stamp.modifiedAtMs,
     ...place,
     lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),
     site: origin,

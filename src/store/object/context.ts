@@ -5,7 +5,6 @@ import type { BodyMemory } from '../../base/async/memory-budget.ts';
 import type { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import type { TransferPermits } from '../../base/async/transfer-permits.ts';
 import type { BlockMemory } from '../../base/block-memory.ts';
-import type { CheckpointCalls } from '../../base/checkpoints/contract.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { KeyRing } from '../../base/encryption/key-ring.ts';
 import type { Transit } from '../../base/encryption/transit.ts';
@@ -24,7 +23,7 @@ import type { ListPermits } from './limits/list-costs.ts';
 import type { TeamLimiter } from './limits/team-limiter.ts';
 import type { ReadAhead } from './read-ahead/read-ahead.ts';
 import type { RunningWrites } from './running-writes.ts';
-import type { BucketOptions, Charged } from './store.ts';
+import type { BucketOptions, StoreCheckpointCalls } from './store.ts';
 
 export type ObjectLimits = {
   /** The maximum duration of a write request. The grace period of garbage collection is longer than this. */
@@ -114,8 +113,8 @@ export type ObjectContext = {
   readonly keys?: KeySources | undefined;
   /** The names of the webhooks to which buckets may send events. */
   readonly webhooks?: readonly string[] | undefined;
-  /** Creates the methods that answer questions about checkpoints. features/checkpoints supplies this function. */
-  readonly checkpointCalls?: ((context: ObjectContext) => CheckpointCalls<CallOptions & Charged>) | undefined;
+  /** Creates the methods about checkpoints. features/checkpoints supplies this function. */
+  readonly checkpointCalls?: ((context: ObjectContext) => StoreCheckpointCalls) | undefined;
   readonly limits: ObjectLimits;
   readonly bucketDefaults: BucketOptions;
 };

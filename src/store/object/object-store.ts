@@ -27,6 +27,7 @@ const withoutCheckpoints: CheckpointCalls = {
   listCheckpoints: refuseQuestion,
   latestCheckpoint: refuseQuestion,
   checkpointProgress: refuseQuestion,
+  commitCheckpoint: refuseQuestion,
 };
 
 /** With two verifications at a time, a team's small files get past one huge file. */

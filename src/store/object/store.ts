@@ -418,7 +418,16 @@ type HeadBucketOptions = CallOptions & {
   readonly hasFailed?: boolean;
 };
 
-export type ObjectStore = AppLocks & CheckpointCalls<CallOptions & Charged> & LimitCalls & ServerCalls & ObjectCalls;
+/** A commit of a checkpoint is an object, so it can be fenced and encrypted like one. */
+export type CommitOptions = CallOptions &
+  Charged &
+  Attributed &
+  Pick<WriteCondition, 'fence'> &
+  Pick<NewObject, 'encryption'>;
+
+export type StoreCheckpointCalls = CheckpointCalls<CallOptions & Charged, CommitOptions>;
+
+export type ObjectStore = AppLocks & StoreCheckpointCalls & LimitCalls & ServerCalls & ObjectCalls;
 
 /** No call of a store may depend on `this`, because wrappers pass the calls on as plain functions. */
 type ObjectCalls = {

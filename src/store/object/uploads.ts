@@ -5,7 +5,6 @@ import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { newId, type UploadId } from '../../base/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { partCharge } from '../catalog/charges.ts';
-import { earliestUploadDateMs } from '../catalog/checkpoints.ts';
 import { planFences } from '../catalog/fences.ts';
 import { uploadExpiration } from '../catalog/lifecycle/rules.ts';
 import { addUpload, putPart, removeUpload } from '../catalog/parts.ts';
@@ -69,17 +68,13 @@ export async function createUpload(
     checkLock(context, bucket.record, request);
     const asked = chooseEncryption(bucket.record, request.encryption);
     const encryption = asked && (await wrapContentKey(context, asked, options)).record;
-    const startedAtMs = await dateOfWrite(context, bucket.record, path.key, options);
+    const startedAtMs = context.stamps.next().modifiedAtMs;
     const { id: bucketId, sites } = bucket.record;
     const isLogged = sites?.standby !== undefined || undefined;
     const record = { ...upload, startedAtMs, bucketId, classId: classOf(bucket.record), encryption, isLogged };
     if (await addUpload(context.kv, { bucket, upload: record, stamps: context.stamps }, options)) return upload.id;
   }
   throw new CopysetError('conflict', `bucket ${path.bucket} changed ${maxAttempts} times during one request`);
-}
-
-async function dateOfWrite({ kv, stamps }: ObjectContext, bucket: BucketRecord, key: string, call: CallOptions) {
-  return Math.max(await earliestUploadDateMs(kv, bucket, key, call), stamps.next().modifiedAtMs);
 }
 
 export type PartPath = UploadPath & { readonly number: number };
@@ -152,7 +147,7 @@ export async function recordPart(
       await toStandby?.finishPart({ ...content, bytes }, call);
       const identity = { uploadId: path.id, bucketId: bucket.record.id, key: path.key, number: path.number };
       const { kv, stamps } = context;
-      const modifiedAtMs = await dateOfWrite(context, bucket.record, path.key, call);
+      const { modifiedAtMs } = stamps.next();
       const part: PartRecord = { ...identity, bytes, etag, checksum, crc64, modifiedAtMs, isLogged, ...content };
       const committing = { ...call, contents: [content] };
       await session.commit((guard) => putPart(kv, { bucket, upload, stamps, part, guard }, call), committing);

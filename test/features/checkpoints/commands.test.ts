@@ -1,7 +1,8 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { parsePattern } from '../../../src/base/checkpoints/pattern.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { findRuns } from '../../../src/features/checkpoints/find-runs.ts';
-import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
 import { runCommand, runWithText } from '../../support/run-command.ts';
 import { startTestS3Api, type TestS3Api } from '../../support/s3-api.ts';
 
@@ -16,162 +17,206 @@ afterEach(() => api.server.abort());
 const environment = () => ({ AWS_ENDPOINT_URL: `http://127.0.0.1:${api.server.address.port}` });
 const run = (line: string) => runCommand(line.split(' '), environment());
 const latest = (folder: string) => runWithText(['checkpoint', 'latest', `s3://bucket/${folder}`], environment(), false);
-const ruleLine = 'checkpoint rule s3://bucket/*/step-{step}/ --last-file done --keep 1';
+const ruleLine = 'checkpoint rule s3://bucket/*/ --keep 2';
 const rulesTarget = '/bucket?copyset-checkpoint-rules';
 const putRule = (rule: object) => api.put(rulesTarget, JSON.stringify(rule));
+const eachLine = 'checkpoint commit s3://bucket/a/ --each step-{step}/ --last-file done';
 
 /** Each object gets a millisecond of its own. */
-async function write(...keys: string[]) {
+async function write(keys: readonly string[], content = 'data') {
   for (const key of keys) {
-    await api.put(`/bucket/${key}`, 'data');
+    expect((await api.put(`/bucket/${key.replaceAll('=', '%3D')}`, content)).status).toBe(200);
     const writtenAtMs = systemClock.wallMs();
     await vi.waitUntil(() => systemClock.wallMs() > writtenAtMs + 1, { interval: 1, timeout: 30_000 });
   }
 }
 
-const save = (...steps: number[]) => write(...steps.flatMap((step) => [`a/step-${step}/shard`, `a/step-${step}/done`]));
+const filesOf = (...steps: number[]) => steps.flatMap((step) => [`a/step-${step}/shard`, `a/step-${step}/done`]);
+
+async function save(...steps: number[]) {
+  for (const step of steps) {
+    await write(filesOf(step));
+    expect(await run(`checkpoint commit s3://bucket/a/step-${step} --step ${step}`)).toMatchObject({ code: 0 });
+  }
+}
 
 async function list(prefix = '') {
   const { lines } = await run(`checkpoint ls s3://bucket/${prefix}`);
-  return lines.map(({ step, state, keptBecause = 'due' }) => [step, state, keptBecause].join(' '));
+  const checkpoints = lines.filter(({ step }) => step !== undefined).reverse();
+  return checkpoints.map(({ step, state, keptBecause = 'due' }) => [step, state, keptBecause].join(' '));
+}
+
+/** Runs the first command in the text that has this word. */
+function paste(text: string, word: string) {
+  const line = [...text.matchAll(/copyset ([^`#\n]*)/g)].find(([command]) => command.includes(word))?.[1];
+  return run(line?.trim() ?? expect.unreachable(text));
 }
 
 test('a rule shows what it would delete, is stored only with --yes, and is removed with --off', async () => {
-  await save(900, 1000);
+  await save(900, 1000, 1100);
   const expiry = '<ID>old</ID><Prefix>a/</Prefix><Status>Enabled</Status><Expiration><Days>9</Days></Expiration>';
   await api.put('/bucket?lifecycle', `<LifecycleConfiguration><Rule>${expiry}</Rule></LifecycleConfiguration>`);
   const preview = await run(ruleLine);
   expect(preview.lines).toMatchObject([
-    { url: 's3://bucket/a/step-900/', step: 900, state: 'complete', bytes: 8, durableIn: [], isDue: true },
+    { step: 1100, isDue: false },
     { step: 1000, isDue: false },
+    { url: 's3://bucket/a/step-900/', step: 900, state: 'intact', bytes: 8, durableIn: [], isDue: true },
+    { url: 's3://bucket/a/', keep: 2 },
   ]);
   expect(preview.err).toMatch(/lifecycle rule old can expire.*Nothing was changed/s);
-  expect(await list()).toEqual([]);
+  expect(await list()).toContain('900 intact no-keep');
   await run(`${ruleLine} --yes`);
   expect((await run('checkpoint ls s3://bucket')).lines).toEqual(preview.lines);
-  expect((await run('checkpoint rule s3://bucket')).lines).toMatchObject([{ pattern: '*/step-{step}/', keep: 1 }]);
-  expect((await run('checkpoint rule s3://bucket/*/step-{step} --off')).code).toBe(2);
-  expect((await run('checkpoint rule s3://bucket/*/step-{step}/ --off')).code).toBe(0);
-  expect(await list()).toEqual([]);
+  expect((await run('checkpoint rule s3://bucket')).lines).toMatchObject([{ pattern: '*/', keep: 2 }]);
+  expect((await run('checkpoint rule s3://bucket/b/ --off')).code).toBe(2);
+  expect((await run('checkpoint rule s3://bucket/* --off')).code).toBe(0);
+  expect(await list()).toContain('900 intact no-keep');
 });
 
-test('latest lets a job start from scratch only if a rule matches and no checkpoint has a last file', async () => {
-  expect(await latest('a')).toMatchObject({ code: 2, err: expect.stringContaining('No checkpoint rule') });
-  await run(`${ruleLine} --yes`);
-  await write('a/step-5/shard');
+test('latest has its exit codes, and its advice to roll back works', async () => {
   expect(await latest('a')).toMatchObject({ code: 4, out: '' });
-  await write('a/step-5/done', 'a/step-9/shard');
-  expect(await latest('a/')).toMatchObject({ code: 0, out: 's3://bucket/a/step-5/\n' });
-  await write('a/step-5/shard');
-  expect(await latest('a')).toMatchObject({ code: 3, out: '', err: expect.stringContaining('is changed') });
-  await save(9, 7);
-  expect(await latest('a')).toMatchObject({ code: 3, out: '', err: expect.stringContaining('rollback') });
+  await write(filesOf(1));
+  expect(await latest('a')).toMatchObject({ code: 3, out: '', err: expect.stringContaining('no commit') });
+  await save(1, 2, 3);
+  expect(await latest('a/')).toEqual({ code: 0, out: 's3://bucket/a/step-3/\n', err: '' });
+  await write(['a/step-3/shard'], 'more');
+  expect(await latest('a')).toMatchObject({ out: 's3://bucket/a/step-2/\n', err: expect.stringContaining('differs') });
+  await write(['a/step-2/shard'], 'more');
+  await paste((await latest('a')).err, '--rollback');
+  expect(await latest('a')).toMatchObject({ code: 0, out: 's3://bucket/a/step-1/\n' });
 });
 
-test('latest and wait distrust a much smaller checkpoint until it is accepted', async () => {
-  await run(`${ruleLine} --yes`);
-  for (const step of [1, 2, 3, 4, 5]) {
-    await api.put(`/bucket/a/step-${step}/shard`, 'x'.repeat(step < 5 ? 20_000 : 5000));
-    await write(`a/step-${step}/done`);
-  }
-  const accept = 'checkpoint accept s3://bucket/a/step-5/';
-  const err = expect.stringContaining(accept);
-  expect(await latest('a')).toMatchObject({ code: 0, out: 's3://bucket/a/step-4/\n', err });
-  expect((await run('wait s3://bucket/a/step-4/')).code).toBe(0);
-  expect(await run('wait s3://bucket/a/step-5/')).toMatchObject({ code: 0, err });
-  await write('a/step-6/done');
-  expect(await run('wait s3://bucket/a/step-6/')).toMatchObject({
-    lines: [],
-    err: expect.stringContaining('undersized'),
-  });
-  await run('rm -r s3://bucket/a/step-6/ --yes');
-  await run(`${accept} --yes`);
-  expect(await latest('a')).toMatchObject({ out: 's3://bucket/a/step-5/\n', err: '' });
+test('--copied renews the commits whose files have their sizes, in their order', async () => {
+  await save(1, 2, 3);
+  await run('checkpoint commit s3://bucket/a/step-2/ --step 2 --rollback');
+  await write(filesOf(1, 2, 3), 'copy');
+  await write(['a/step-1/shard'], 'cut');
+  const { code, err } = await paste((await latest('a')).err, '--copied');
+  expect([code, err]).toEqual([0, expect.stringContaining('step-1/shard has another size')]);
+  expect(await list()).toEqual(['1 changed no-keep', '3 intact no-keep', '2 intact no-keep']);
 });
 
-test('wait ends when a folder is complete, and fails at once without a rule or enough sites', async () => {
+test('--each takes in the finished saves, and never rolls back', async () => {
+  await write([...filesOf(900, 1000, 1100), 'a/step-1100/shard', 'a/step-1200/shard', 'a/step-7-best/done']);
+  expect((await run(eachLine)).err).toMatch(/newer than done.*lacks done.*resumes from step 1000/s);
+  await write(filesOf(800));
+  await run(`${eachLine} --force`);
+  expect(await list()).toEqual(['900 intact no-keep', '1000 intact no-keep', '1100 intact no-keep']);
+  await api.delete('/bucket/a/step-1100/shard');
+  expect((await run(`${eachLine} --force`)).err).toContain('lacks a file of its earlier commit');
+  await run('checkpoint commit s3://bucket/a/step-900/ --step 900 --rollback');
+  expect((await run(eachLine)).err).toContain('resumes from step 900');
+});
+
+test('--each reads the names of objects, and fails if no job could resume', async () => {
+  await write(['a/epoch=0-step=20.ckpt', 'a/epoch=1-step=100.ckpt', 'a/epoch=1-step=200xckpt']);
+  expect((await run('checkpoint commit s3://bucket/a --each step={step}.ckpt')).code).toBe(3);
+  expect((await run('checkpoint commit s3://bucket/a --each epoch={n}-step={step}.ckpt')).code).toBe(0);
+  expect((await latest('a')).out).toBe('s3://bucket/a/epoch=1-step=100.ckpt\n');
+  for (const wrong of ['step/', '{step}/', '{n}{step}', 'a/{step}', '*-{step}'])
+    expect((await run(`checkpoint commit s3://bucket/a --each ${wrong}`)).code).toBe(2);
+});
+
+test('ls names the commands that remove the uncommitted files, and spares a run inside', async () => {
+  await save(1);
+  await write(['a/step-1/eval.json', 'a/step-2/shard', 'a/step-2/done', 'a/log', 'a/inner/1.pt']);
+  await run('checkpoint commit s3://bucket/a/inner/1.pt --step 1');
+  const ls = async () => (await runWithText(['checkpoint', 'ls', 's3://bucket/a'], environment(), true)).out;
+  expect(await ls()).toContain('4 files, 16 B');
+  for (const [, line] of (await ls()).matchAll(/copyset (rm [^#]*?) +#/g)) await run(`${line} --yes`);
+  expect(await ls()).not.toContain('Not committed');
+  expect(await list('a')).toEqual(['1 intact no-keep', '1 intact no-keep']);
+});
+
+test('wait ends when a checkpoint is committed, and fails at once without enough sites', async () => {
   const line = 'wait s3://bucket/a/step-1/';
-  expect(await run(line)).toMatchObject({ code: 2, err: expect.stringContaining('No checkpoint rule') });
-  await run(`${ruleLine} --yes`);
   expect((await run(`${line} --sites 2`)).err).toContain('is not replicated');
-  await write('a/step-1/shard');
+  await write(filesOf(1));
   const requests = api.records.length;
   const waiting = run(line);
   await api.recorded(requests + 2);
-  await write('a/step-1/done');
-  expect(await waiting).toMatchObject({ code: 0, last: { bytes: 8 }, err: expect.stringContaining('lacks its last') });
+  await save(1);
+  expect(await waiting).toMatchObject({
+    code: 0,
+    last: { bytes: 8 },
+    err: expect.stringContaining('not been committed'),
+  });
+  expect((await run('wait s3://bucket/a/step-1')).code).toBe(0);
+  await write(['a/step-1/shard'], 'more');
+  expect((await run(`${line} --timeout 1s`)).err).toContain('has changed since its commit');
 });
 
-test('tags, legal holds, delete markers and open uploads count', async () => {
+test('wait takes an object for a checkpoint only if it has a commit', async () => {
+  await write(['a/1.ckpt']);
+  expect((await run('wait s3://bucket/a/1.ckpt')).err).toContain('is not replicated');
+  await run('checkpoint commit s3://bucket/a/1.ckpt --step 1');
+  expect((await run('wait s3://bucket/a/1.ckpt')).code).toBe(0);
+});
+
+test('marks, legal holds and runs inside keep a checkpoint', async () => {
   const { store } = api.storage;
   await store.changeBucket('bucket', { versioning: 'enabled', objectLock: {} });
   await run(`${ruleLine} --yes`);
-  await save(1, 2, 3);
-  await store.changeObject('bucket', 'a/step-1/done', { tags: { 'copyset-keep': '' } });
+  await save(1, 2, 3, 4, 5, 6);
+  await run('checkpoint keep s3://bucket/a/step-1');
   await store.changeObject('bucket', 'a/step-2/shard', { lock: { hasLegalHold: true } });
-  await api.delete('/bucket/a/step-3/done');
-  await save(4, 5);
-  await api.post('/bucket/a/step-5/shard?uploads');
-  const kept = ['1 complete tag', '2 complete locked'];
-  expect(await list()).toEqual([...kept, '3 incomplete due', '4 complete newest', '5 changed newest']);
-  expect(await list('a/step-3')).toEqual(['3 incomplete due']);
+  await run('checkpoint commit s3://bucket/a/step-3/shard --step 0');
+  await api.delete('/bucket/a/step-4/done');
+  const reasons = ['1 intact tag', '2 intact locked', '3 intact has-run', '4 changed due'];
+  expect((await list()).slice(0, 4)).toEqual(reasons);
+  await store.changeObject('bucket', 'a/step-1/shard', { tags: { 'copyset-keep': '' } });
+  await run('checkpoint keep s3://bucket/a/step-1/ --off');
+  expect(await list()).toContain('1 intact due');
+  expect((await run('checkpoint keep s3://bucket/a/step-9/')).err).toContain('no committed files');
 });
 
-test('a checkpoint stays if it contains one of another rule', async () => {
-  await run(`${ruleLine} --yes`);
-  await putRule({ pattern: '*/*/best-{step}.pt' });
-  await write('a/step-1/best-7.pt');
-  await save(1, 2, 3);
-  expect(await list()).toEqual(['1 complete other-rule', '2 complete due', '3 complete newest', '7 complete no-keep']);
-});
-
-test('a search for runs continues after any of them, and a listing has all pages', async () => {
-  for (const pattern of ['{step}.pt', '*/{step}.pt', 'a/*/{step}.pt']) await putRule({ pattern });
+test('a search for runs continues after any of them', async () => {
+  const patterns = ['', '*/', 'a/*/'].map(parsePattern);
   const folders = ['', 'a-b/', 'a/', 'a/x/', 'a/y/', 'b/'];
   for (const folder of folders) await api.put(`/bucket/${folder}1.pt`, '');
   const { kv, clock } = api.storage.context;
   const { record } = await findBucket(kv, 'bucket');
   for (const [index, after] of folders.entries())
-    expect(await Array.fromAsync(findRuns(kv, record, { after, clock }))).toEqual(folders.slice(index + 1));
-  for (let index = 0; index < 101; index++) await api.put(`/bucket/a/z${index}/1.pt`, '');
-  expect(await list()).toHaveLength(107);
-  expect(await list('a/z')).toHaveLength(101);
+    expect(await Array.fromAsync(findRuns(kv, record, { patterns, after, clock }))).toEqual(folders.slice(index + 1));
 });
 
 test('malformed rules are refused', async () => {
-  const mistakes = [
-    { keep: 0 },
-    { keep: '3' },
-    { evry: 5 },
-    { graceMs: -1 },
-    { lastFile: 'a' },
-    { pattern: '{step}/' },
-  ];
-  for (const mistake of mistakes) expect((await putRule({ pattern: '{step}', ...mistake })).status).toBe(400);
+  const patterns = ['*', '*/step-{step}/', 'a*/', 'a//'].map((pattern) => ({ pattern }));
+  for (const mistake of [{ keep: 1 }, { keep: '3' }, { evry: 5 }, { graceMs: -1 }, ...patterns])
+    expect((await putRule({ pattern: '*/', ...mistake })).status).toBe(400);
   expect((await api.put(rulesTarget, '{')).status).toBe(400);
   expect((await api.get(rulesTarget)).text).toBe('{"rules":[]}');
 });
 
-test('a key that may list one prefix can neither list another nor try out a rule', async () => {
-  const Condition = { StringLike: { 's3:prefix': 'a/*' } };
-  const key = await api.createKey('ann', [{ Effect: 'Allow', Action: 's3:ListBucket', Resource: '*', Condition }]);
-  const statusOf = async (query: string) =>
-    (await api.ask({ method: 'GET', target: `/bucket?copyset-checkpoints&${query}`, key })).status;
-  expect(await Promise.all(['prefix=a%2F', 'prefix=b', 'prefix=a%2F&rule=x'].map(statusOf))).toEqual([200, 403, 403]);
+test('a key for one run can neither ask about another, nor commit there, nor try out a rule', async () => {
+  await write(['a/1.pt', 'a/2/x', 'b/1.pt']);
+  const Condition = { StringLike: { 's3:prefix': ['a/*', 'b/*'] } };
+  const key = await api.createKey('ann', [
+    { Effect: 'Allow', Action: 's3:ListBucket', Resource: '*', Condition },
+    {
+      Effect: 'Allow',
+      Action: 's3:PutObject',
+      Resource: ['arn:aws:s3:::bucket/a/*', 'arn:aws:s3:::bucket/.copyset/*'],
+    },
+  ]);
+  const statusOf = async (method: string, query: string) =>
+    (await api.ask({ method, target: `/bucket?${query}`, key })).status;
+  const ask = (query: string) => statusOf('GET', `copyset-checkpoints&${query}`);
+  expect(await Promise.all(['prefix=a%2F', 'prefix=c%2F', 'prefix=a%2F&rule=x'].map(ask))).toEqual([200, 403, 403]);
+  const commit = (path: string) => statusOf('POST', `copyset-commit&prefix=${path}&step=1`);
+  expect(await Promise.all(['a%2F1.pt', 'b%2F1.pt', 'a%2F'].map(commit))).toEqual([200, 403, 403]);
 });
 
 test('removing a rule needs --force if another rule could then delete its checkpoints', async () => {
-  await save(1, 2);
-  for (const pattern of ['a/step-{step}/', 'a/best-{step}/', 'a/b/step-{step}/'])
-    await putRule({ pattern, lastFile: 'done' });
+  await save(1, 2, 3);
+  for (const pattern of ['a/', 'a/b/']) await putRule({ pattern });
   await run(`${ruleLine} --yes`);
-  const line = 'checkpoint rule s3://bucket/a/step-{step}/ --off --yes';
-  expect((await run(line)).err).toMatch(/\*\/step-\{step\}\/.*--force/);
-  expect(await list()).toEqual(['1 complete no-keep', '2 complete no-keep']);
-  for (const unrelated of ['a/best-{step}/', 'a/b/step-{step}/'])
-    expect((await run(`checkpoint rule s3://bucket/${unrelated} --off`)).code).toBe(0);
+  const line = 'checkpoint rule s3://bucket/a/ --off --yes';
+  expect((await run(line)).err).toMatch(/\*\/.*--force/);
+  expect(await list()).toContain('1 intact no-keep');
+  expect((await run('checkpoint rule s3://bucket/a/b/ --off')).code).toBe(0);
   await run(`${line} --force`);
-  expect(await list()).toEqual(['1 complete due', '2 complete newest']);
+  expect(await list()).toContain('1 intact due');
 });
 
 test.each(['--every 10', '--sites 3', '--grace 2h'])('a rule loses its %s only with --force', async (option) => {
@@ -182,46 +227,4 @@ test.each(['--every 10', '--sites 3', '--grace 2h'])('a rule loses its %s only w
   expect(await rules()).toBe(before);
   await run(`${ruleLine} --yes --force`);
   expect(await rules()).not.toBe(before);
-});
-
-test('a pattern that lacks its final slash gets a warning', async () => {
-  await save(1);
-  expect((await run('checkpoint rule s3://bucket/*/step-{step} --yes')).err).toContain('matches nothing');
-});
-
-test('wait does not hang on a folder that lacks its final slash', async () => {
-  await run(`${ruleLine} --yes`);
-  await save(1);
-  expect((await run('wait s3://bucket/a/step-1 --sites 1')).err).toContain('s3://bucket/a/step-1/');
-});
-
-test('a tag still keeps its checkpoint after the rule has got another last file', async () => {
-  await write('a/step-1/.metadata');
-  await api.storage.store.changeObject('bucket', 'a/step-1/.metadata', { tags: { 'copyset-keep': '' } });
-  await run(`${ruleLine} --yes`);
-  await save(2);
-  expect(await list()).toEqual(['1 incomplete tag', '2 complete newest']);
-});
-
-test('wait follows the rule of a checkpoint that is one object', async () => {
-  await putRule({ pattern: 'a/{step}.ckpt' });
-  await write('a/1.ckpt', 'b/1.ckpt');
-  expect((await run('wait s3://bucket/a/1.ckpt')).code).toBe(0);
-  expect((await run('wait s3://bucket/b/1.ckpt')).err).toContain('is not replicated');
-});
-
-test('wait does not trust a last file during a restore', async () => {
-  await run(`${ruleLine} --yes`);
-  await write('a/step-1/done');
-  const restore = { snapshot: 'monday', bucket: 'bucket', prefix: 'a/' };
-  await changeBucket(api.storage.context.kv, 'bucket', (bucket) => ({ ...bucket, restore }), {});
-  expect((await run('wait s3://bucket/a/step-1/')).err).toContain('has not ended');
-});
-
-test('a page ends even among folders that contain no runs', async () => {
-  await putRule({ pattern: '*/*/{step}' });
-  await Promise.all(Array.from({ length: 101 }, (_, index) => api.put(`/bucket/${index}/file`, '')));
-  await write('z/run/1');
-  expect((await api.storage.store.listCheckpoints('bucket', { prefix: '' })).checkpoints).toEqual([]);
-  expect(await list()).toEqual(['1 complete no-keep']);
 });

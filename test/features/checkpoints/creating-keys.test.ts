@@ -1,5 +1,5 @@
 /** What SECURITY.md says about keys that may only create objects. */
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import { startTestS3Api } from '../../support/s3-api.ts';
 import { checkpointPassesOf, putRule } from './support.ts';
 
@@ -9,27 +9,27 @@ test('a key that only creates objects makes a rule delete in its own run, and ve
   await store.createBucket('runs');
   await store.changeBucket('runs', { versioning: 'enabled' });
   await putRule(store, {});
-  const { headers } = await api.put('/runs/own/step-1/done', 'real');
-  await api.put('/runs/own/step-2/done', 'real', [['x-amz-tagging', 'copyset-keep=']]);
-  await api.put('/runs/other/step-1/done', 'real');
-  const { modifiedAtMs } = await store.head('runs', 'other/step-1/done');
-  await vi.waitUntil(() => Date.now() > modifiedAtMs + 1, { interval: 1 });
+  const { headers } = await api.put('/runs/own/1', 'real');
+  await api.put('/runs/own/2', 'real', [['x-amz-tagging', 'copyset-keep=']]);
+  for (const step of [1, 2]) await store.commitCheckpoint('runs', { path: `own/${step}`, step });
 
   const Condition = { Null: { 's3:if-none-match': 'false' } };
   const key = await api.createKey('job', [
+    { Effect: 'Allow', Action: 's3:ListBucket', Resource: '*' },
     { Effect: 'Allow', Action: 's3:PutObject', Resource: 'arn:aws:s3:::runs/own/*', Condition },
   ]);
-  const put = { method: 'PUT', key, body: 'fake' };
-  const create = async (path: string) =>
-    (await api.ask({ ...put, target: `/runs/${path}/done`, headers: [['if-none-match', '*']] })).status;
-  expect([await create('own/step-9'), await create('other/step-9'), await create('own/step-2')]).toEqual([
-    200, 403, 412,
-  ]);
-  // The key cannot replace an object, so it can neither remove a tag nor make a version noncurrent.
-  expect((await api.ask({ ...put, target: '/runs/own/step-2/done' })).status).toBe(403);
+  const commit = async (query: string) =>
+    (await api.ask({ method: 'POST', key, target: `/runs?copyset-commit&prefix=own%2F${query}` })).status;
+  for (const step of [8, 9]) {
+    await api.ask({ method: 'PUT', key, body: 'fake', target: `/runs/own/${step}`, headers: [['if-none-match', '*']] });
+    expect(await commit(`${step}&step=${step}`)).toBe(200);
+  }
+  // The key cannot replace an object, so it can neither remove a tag nor renew a commit.
+  expect((await api.ask({ method: 'PUT', key, body: 'fake', target: '/runs/own/2' })).status).toBe(403);
+  expect(await commit('2&copied=true')).toBe(403);
 
   await checkpointPassesOf(context).round();
-  const { objects } = await store.list('runs', { prefix: '', delimiter: '', after: '', limit: 10 });
-  expect(objects.map((each) => each.key)).toEqual(['other/step-1/done', 'own/step-2/done', 'own/step-9/done']);
-  expect((await api.get(`/runs/own/step-1/done?versionId=${headers.get('x-amz-version-id')}`)).text).toBe('real');
+  const { objects } = await store.list('runs', { prefix: 'own/', delimiter: '/', after: '', limit: 10 });
+  expect(objects.map((each) => each.key)).toEqual(['own/2', 'own/8', 'own/9']);
+  expect((await api.get(`/runs/own/1?versionId=${headers.get('x-amz-version-id')}`)).text).toBe('real');
 });

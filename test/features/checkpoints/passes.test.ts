@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import type { BlockName } from '../../../src/base/block-name.ts';
+import { commitKey } from '../../../src/base/checkpoints/commit-keys.ts';
 import type { CheckpointRule } from '../../../src/base/checkpoints/contract.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
@@ -19,11 +20,16 @@ import { remedyByHand } from '../../support/advice.ts';
 import { hideRecord } from '../../support/hidden-record.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 import { beforeQueueReads } from '../../support/watched-queue.ts';
-import { checkpointPassesOf, filesOf, putFiles, putRule } from './support.ts';
+import { checkpointPassesOf, commitStep, filesOf, putFiles, putRule, saveSteps } from './support.ts';
 
 const everything = { prefix: '', delimiter: '', after: '', limit: 1000 };
 const headers = { metadata: {} };
 const whole = (...steps: number[]) => steps.flatMap((step) => filesOf(step)).sort();
+
+async function keysIn(store: ObjectStore, { areCommits = false } = {}) {
+  const { objects } = await store.list('runs', everything);
+  return objects.map(({ key }) => key).filter((key) => key.includes('.copyset/') === areCommits);
+}
 
 async function start(rule: Partial<CheckpointRule> = {}, settings: Parameters<ObjectStore['changeBucket']>[1] = {}) {
   const time = { wallMs: systemClock.wallMs(), monotonicMs: 0 };
@@ -40,12 +46,9 @@ async function start(rule: Partial<CheckpointRule> = {}, settings: Parameters<Ob
     context,
     time,
     passes,
-    save: (...steps: number[]) =>
-      putFiles(
-        store,
-        steps.flatMap((step) => filesOf(step)),
-      ),
-    keys: async () => (await store.list('runs', everything)).objects.map(({ key }) => key),
+    save: (...steps: number[]) => saveSteps(store, steps),
+    keys: () => keysIn(store),
+    steps: async () => (await store.listCheckpoints('runs', { prefix: 'run/' })).checkpoints.map(({ step }) => step),
     status: async () => checkpointHealth(kv, await listBuckets(kv), {}),
     passAfter: (ms = 0) => {
       time.monotonicMs += ms;
@@ -66,42 +69,48 @@ async function start(rule: Partial<CheckpointRule> = {}, settings: Parameters<Ob
 }
 
 describe.each([{}, { versioning: 'enabled' }] as const)('in a bucket with %o', (settings) => {
-  test('the newest checkpoints and the multiples stay, and remains of older ones go', async () => {
-    const { store, context, save, keys, passAfter } = await start({ keep: 9, every: 3 }, settings);
+  test('the newest checkpoints, the multiples and all uncommitted files stay', async () => {
+    const { store, context, save, keys, steps, passAfter } = await start({ keep: 9, every: 3 }, settings);
     await setQuota(context.kv, 'runs', 1e9, context);
-    await putFiles(store, ['run/step-1/a', 'run/step-1.log']);
-    await store.createUpload('runs', 'run/step-1/y', { headers });
     const newest = [5, 6, 7, 8, 9, 10, 11, 12, 13];
     await save(2, 3, 4, ...newest);
-    await store.createUpload('runs', 'run/step-14/y', { headers });
+    const uncommitted = ['run/step-1/a', 'run/step-2/eval.json', 'run/step-4/y'];
+    await putFiles(store, uncommitted, 10, 1);
+    await putFiles(store, ['run/step-2/'], 0);
+    for (const key of ['run/step-2/b', 'run/step-14/y']) await store.createUpload('runs', key, { headers });
     await passAfter();
-    expect(await keys()).toEqual(['run/step-1.log', ...whole(3, ...newest)]);
+    expect(await keys()).toEqual([...uncommitted, ...whole(3, ...newest)].sort());
+    expect(await steps()).toEqual([3, ...newest].reverse());
     const { uploads } = await store.listUploads('runs', { ...everything, after: undefined });
     expect(uploads.map(({ key }) => key)).toEqual(['run/step-14/y']);
   });
 
   test.each<[string, (store: ObjectStore) => Promise<unknown>]>([
-    ['its successor loses its last file', (store) => store.delete('runs', 'run/step-2/done')],
-    ['its successor gets another last file', (store) => putFiles(store, ['run/step-2/done'])],
-    ['it is tagged', (store) => store.changeObject('runs', 'run/step-1/done', { tags: { 'copyset-keep': '' } })],
-    ['the rule changes', (store) => putRule(store, { keep: 2 })],
+    ['a successor loses its last file', (store) => store.delete('runs', 'run/step-2/meta.pt')],
+    ['a successor loses its commit', (store) => store.delete('runs', commitKey('run/', 2))],
+    ['it is tagged', (store) => store.changeObject('runs', 'run/step-1/meta.pt', { tags: { 'copyset-keep': '' } })],
+    ['the run is rolled back to it', (store) => commitStep(store, 1, { isRollback: true })],
+    ['the rule changes', (store) => putRule(store, { keep: 3 })],
   ])('a checkpoint stays if %s just before the deletion', async (_, act) => {
     const { store, save, keys, passWith } = await start({}, settings);
-    await save(1, 2);
+    await save(1, 2, 3);
     await passWith(0, () => act(store));
     expect(await keys()).toEqual(expect.arrayContaining(whole(1)));
   });
 
-  test('no shard goes once the last file is back', async () => {
-    const { store, save, keys, passWith } = await start({}, settings);
-    await save(1, 2);
-    await passWith(1, () => putFiles(store, ['run/step-1/done']));
-    expect(await keys()).toEqual(whole(1, 2));
+  test('an interrupted deletion has taken the last file, refuses a rollback, and is continued', async () => {
+    const { store, save, keys, steps, passWith, passAfter } = await start({}, settings);
+    await save(1, 2, 3);
+    await passWith(1, () => Promise.reject(new CopysetError('closed', 'the node has stopped'))).catch(() => undefined);
+    expect(await keys()).toEqual(whole(1, 2, 3).filter((key) => key !== 'run/step-1/meta.pt'));
+    await expect(commitStep(store, 1, { isRollback: true })).rejects.toThrow('lacks 1 file of its earlier commit');
+    await passAfter();
+    expect([await keys(), await steps()]).toEqual([whole(2, 3), [3, 2]]);
   });
 
-  test.each([0, 1])('a shard that is written after %i commits of the deletion stays', async (commits) => {
+  test.each([0, 1])('an equal shard that is written after %i commits of the deletion stays', async (commits) => {
     const { store, save, keys, passWith } = await start({}, settings);
-    await save(1, 2);
+    await save(1, 2, 3);
     await passWith(commits, () => putFiles(store, ['run/step-1/z']));
     expect(await keys()).toContain('run/step-1/z');
   });
@@ -109,115 +118,134 @@ describe.each([{}, { versioning: 'enabled' }] as const)('in a bucket with %o', (
 
 test('an upload that begins during the deletion stays', async () => {
   const { store, save, passWith } = await start();
-  await save(1, 2);
+  await save(1, 2, 3);
   await passWith(1, () => store.createUpload('runs', 'run/step-1/a', { headers }));
   expect((await store.listUploads('runs', { ...everything, after: undefined })).uploads).toHaveLength(1);
 });
 
-test('a shard of the successor that changes during one deletion prevents the next', async () => {
-  const { store, save, keys, passWith } = await start();
-  await save(1, 2, 3);
-  await passWith(1, () => putFiles(store, ['run/step-3/a']));
-  expect(await keys()).toEqual(whole(2, 3));
+test.each<[string, (store: ObjectStore) => Promise<unknown>]>([
+  ['a shard of a successor changes', (store) => putFiles(store, ['run/step-4/a'], 10, 1)],
+  ['the run is rolled back to the next checkpoint', (store) => commitStep(store, 2, { isRollback: true })],
+])('if %s as one deletion ends, the next does not begin', async (_, act) => {
+  const { store, context, save, keys } = await start();
+  await save(1, 2, 3, 4);
+  const kv = withCommit(context.kv, async (commit) => {
+    const result = await context.kv.commit(commit);
+    if (commit.delete?.some((key) => Buffer.from(key).includes(commitKey('run/', 0)))) await act(store);
+    return result;
+  });
+  await checkpointPassesOf({ ...context, kv }).round();
+  expect(await keys()).toEqual(whole(2, 3, 4));
 });
 
-test('an empty or a changed checkpoint replaces none', async () => {
+test.each<[string, (store: ObjectStore, step: number) => Promise<unknown>]>([
+  ['are not committed', (store, step) => putFiles(store, filesOf(step))],
+  ['were cut short', (store, step) => saveSteps(store, [step], { bytes: 6 })],
+  ['lack a shard', (store, step) => putFiles(store, filesOf(step).slice(1), 20).then(() => commitStep(store, step))],
+  ['have changed', (store, step) => saveSteps(store, [step]).then(() => putFiles(store, filesOf(step), 10, 1))],
+])('saves that %s replace no good one', async (_, saveBadly) => {
   const { store, save, keys, passAfter } = await start();
   await save(1, 2);
-  await putFiles(store, ['run/step-2/a']);
-  await putFiles(store, filesOf(3), 0);
+  for (const step of [3, 4, 5]) await saveBadly(store, step);
   await passAfter();
-  expect(await keys()).toEqual(whole(1, 2, 3));
+  expect(await keys()).toEqual(expect.arrayContaining(whole(1, 2)));
+});
+
+test('after a rollback, the abandoned steps replace nothing, and go when the run has passed them', async () => {
+  const { store, save, steps, passAfter } = await start();
+  await save(10, 30, 40);
+  await commitStep(store, 10, { isRollback: true });
+  await save(20);
+  await passAfter();
+  expect(await steps()).toEqual([20, 10, 40, 30]);
+  expect(await keysIn(store, { areCommits: true })).toHaveLength(4);
+  await save(35, 50, 60);
+  await passAfter();
+  expect(await steps()).toEqual([60, 50]);
 });
 
 test('a pass continues after its slice, and deletes checkpoints that are one object', async () => {
-  const { store, context, keys } = await start({ pattern: '*/{step}', lastFile: undefined });
-  await putFiles(store, ['a/1', 'a/10', 'b/1', 'b/10']);
+  const { store, context, keys } = await start();
+  for (const path of ['a/1', 'a/10', 'a/100', 'b/1', 'b/10', 'b/100']) {
+    await putFiles(store, [path]);
+    await store.commitCheckpoint('runs', { path, step: Number(path.slice(2)) });
+  }
   const passes = checkpointPassesOf(context, 0);
   await passes.round();
-  expect(await keys()).toEqual(['a/10', 'b/1', 'b/10']);
+  expect(await keys()).toEqual(['a/10', 'a/100', 'b/1', 'b/10', 'b/100']);
   await passes.round();
-  expect(await keys()).toEqual(['a/10', 'b/10']);
+  expect(await keys()).toEqual(['a/10', 'a/100', 'b/10', 'b/100']);
 });
 
 test('a clock that jumps does not shorten the grace period, and further saves do not lengthen it', async () => {
   const { save, keys, passAfter, time } = await start({ graceMs: 1000 });
-  await save(1, 2);
+  await save(1, 2, 3);
   await passAfter();
   time.wallMs += dayMs;
-  await save(3);
+  await save(4);
   await passAfter(900);
-  expect(await keys()).toEqual(whole(1, 2, 3));
+  expect(await keys()).toEqual(whole(1, 2, 3, 4));
   await passAfter(100);
-  expect(await keys()).toEqual(whole(2, 3));
+  expect(await keys()).toEqual(whole(2, 3, 4));
 });
 
-test.each([1000, 365 * dayMs])('an overwrite is noticed although the clock is %i ms behind', async (behindMs) => {
-  const { store, save, keys, passAfter, time } = await start();
-  await save(1, 2);
-  time.wallMs -= behindMs;
-  await putFiles(store, ['run/step-2/a']);
-  await passAfter();
-  expect(await keys()).toEqual(whole(1, 2));
-  expect(await store.latestCheckpoint('runs', 'run/')).toMatchObject({ checkpoint: { step: 1 } });
-  await save(2);
-  expect(await store.latestCheckpoint('runs', 'run/')).toMatchObject({ checkpoint: { step: 2 } });
-});
-
-test('a checkpoint is complete although a node whose clock is two minutes ahead has stored a shard', async () => {
-  const { store, time } = await start();
-  await putFiles(store, ['run/step-1/z']);
-  time.wallMs -= 120_000;
-  await putFiles(store, ['run/step-1/a', 'run/step-1/done']);
-  expect(await store.checkpointProgress('runs', 'run/step-1/')).toMatchObject({ isSafe: true });
-});
-
-test('a clock that was ahead does not let an abandoned step replace those after the rollback', async () => {
-  const { store, save, keys, passAfter, time } = await start();
-  await save(100);
-  time.wallMs -= dayMs;
-  await save(20);
-  await store.changeObject('runs', 'run/step-100/done', { tags: { loss: 'diverged' } });
-  await passAfter();
-  expect(await keys()).toEqual(whole(20, 100));
-  expect(await store.latestCheckpoint('runs', 'run/')).toMatchObject({ outcome: 'unclear' });
-});
-
-test('the grace period begins again for a new coordinator, and when the successor changes', async () => {
+test('the grace period begins again for a new coordinator, and when a successor or the folder changes', async () => {
   const { store, save, keys, passAfter, passes } = await start({ graceMs: 1000 });
-  await save(1, 2);
+  await save(1, 2, 3);
   await passAfter();
-  for (const change of [async () => passes.forget(), () => store.delete('runs', 'run/step-2/a'), () => save(2)]) {
+  const changes = [
+    async () => passes.forget(),
+    () => putFiles(store, ['run/step-2/a']),
+    () => putFiles(store, ['run/step-1/eval.json']),
+    () => store.createUpload('runs', 'run/step-1/b', { headers }),
+  ];
+  for (const change of changes) {
     await change();
     await passAfter(1000);
     expect(await keys()).toEqual(expect.arrayContaining(whole(1)));
   }
   await passAfter(1000);
-  expect(await keys()).toEqual(whole(2));
+  expect(await keys()).toEqual(['run/step-1/eval.json', ...whole(2, 3)]);
 });
 
-test('status names the checkpoints of a rollback until the abandoned one is deleted', async () => {
-  const { store, save, keys, passAfter, status } = await start();
-  await save(1, 3, 2);
+test('status names a run that has no commit after its first save, until it gets one', async () => {
+  const { store, passAfter, status, time } = await start({ graceMs: 1000 });
+  await putFiles(store, filesOf(1));
   await passAfter();
-  expect(await keys()).toEqual(whole(1, 2, 3));
-  const { message } = await remedyByHand('data.checkpoints_conflict', status, async () => {
-    for (const key of filesOf(3).reverse()) await store.delete('runs', key);
-    await passAfter();
-  });
-  expect(message).toContain('step-2/, step-3/');
-  expect(await keys()).toEqual(whole(2));
+  expect((await status()).issues).toEqual([]);
+  time.wallMs += 2000;
+  await passAfter(2000);
+  const remedy = () => commitStep(store, 1).then(() => passAfter(1000));
+  expect((await remedyByHand('data.checkpoints_resume', status, remedy)).message).toContain('no commit');
 });
 
-test.each([
-  [{ lastFile: 'typo' }, '3 checkpoints instead of 1: without the last file (3)'],
-  [{ sites: 2 }, 'too few sites (2)'],
-])('status says why a rule with %o deletes nothing', async (rule, reason) => {
-  const { store, save, passAfter, status } = await start(rule);
-  await save(1, 2, 3);
+test('status names a job that has stopped committing', async () => {
+  const { store, save, passAfter, status } = await start();
+  await save(1);
+  await putFiles(store, whole(2, 3, 4));
+  await passAfter();
+  const remedy = () => commitStep(store, 4).then(() => passAfter());
+  expect((await remedyByHand('data.checkpoints_resume', status, remedy)).message).toContain('resume from step 1');
+});
+
+test('status says why a rule deletes nothing', async () => {
+  const { store, save, passAfter, status } = await start({ sites: 2 });
+  await save(1, 2, 3, 4, 5);
   await passAfter();
   const remedy = () => putRule(store, {}).then(() => passAfter());
-  expect((await remedyByHand('data.checkpoints_kept', status, remedy)).message).toContain(reason);
+  expect((await remedyByHand('data.checkpoints_kept', status, remedy)).message).toContain('too few sites (3)');
+});
+
+test('a commit that cannot be read stops the deletions in its run, until it is removed', async () => {
+  const { store, save, keys, passAfter, status } = await start();
+  await save(1);
+  await putFiles(store, [commitKey('run/', 1)]);
+  await save(2, 3);
+  await passAfter();
+  expect(await keys()).toEqual(whole(1, 2, 3));
+  const remedy = () => store.delete('runs', commitKey('run/', 1)).then(() => passAfter());
+  expect((await remedyByHand('data.checkpoints_kept', status, remedy)).message).toContain(commitKey('run/', 1));
+  expect(await keys()).toEqual(whole(2, 3));
 });
 
 test('status says that an interrupted restore holds up the rules', async () => {
@@ -233,8 +261,8 @@ test('status says that an interrupted restore holds up the rules', async () => {
 
 test('a run whose deletes fail is reported, and does not stop the others', async () => {
   const { store, context, save, keys, passAfter, status } = await start();
-  await putFiles(store, [...filesOf(1, 'bad'), ...filesOf(2, 'bad')]);
-  await save(1, 2);
+  await saveSteps(store, [1, 2, 3], { run: 'bad' });
+  await save(1, 2, 3);
   const kv = withCommit(context.kv, async (commit) => {
     const isRefused = commit.delete?.some((key) => Buffer.from(key).includes('bad/step'));
     if (isRefused) throw new CopysetError('disk.full', 'the catalog is full');
@@ -247,30 +275,30 @@ test('a run whose deletes fail is reported, and does not stop the others', async
 
 test('waiting causes no warning, an idle pass writes nothing, and the summary goes with the rule', async () => {
   const { store, context, save, passAfter, status } = await start({ graceMs: 1000 });
-  await save(1, 2, 3);
+  await save(1, 2, 3, 4, 5);
   await passAfter();
   const { statuses, issues } = await status();
   expect(issues).toEqual([]);
   expect(statuses.flatMap(describeCheckpointRules)).toEqual([
-    'runs: 3 checkpoints in 1 run, 2 to be deleted after the grace period',
-    's3://runs/run/ keeps 3 checkpoints instead of 1: waiting for the grace period (2); among the newest (1)',
+    'runs: 5 checkpoints in 1 run, 3 to be deleted after the grace period',
+    's3://runs/run/ keeps 5 checkpoints instead of 2: among the newest (2); waiting for the grace period (3)',
   ]);
   const before = await context.kv.status();
   await passAfter(500);
   expect(await context.kv.status()).toEqual(before);
-  await store.changeBucket('runs', { checkpointRules: { remove: '*/step-{step}/' } });
+  await store.changeBucket('runs', { checkpointRules: { remove: '*/' } });
   await passAfter();
   expect((await context.kv.range({ ...allCheckpointPasses, limit: 1 })).entries).toEqual([]);
 });
 
 test('a checkpoint stays if the record with its tag is hidden', async () => {
   const { store, kv, save, keys, passAfter } = await start();
-  await save(1, 2);
+  await save(1, 2, 3);
   await store.changeObject('runs', 'run/step-1/z', { tags: { 'copyset-keep': '' } });
   const repair = await hideRecord(kv, 'object', 'run/step-1/z');
   await passAfter();
   await repair();
-  expect(await keys()).toEqual(whole(1, 2));
+  expect(await keys()).toEqual(whole(1, 2, 3));
 });
 
 test('a slow confirmation does not delay the next pass', async () => {
@@ -281,11 +309,11 @@ test('a slow confirmation does not delay the next pass', async () => {
     return context.kv.confirmReads(since);
   };
   const passes = checkpointPassesOf({ ...context, kv: { ...kv, confirmReads } }, 2 * dayMs);
-  for (const step of [1, 2, 3]) {
+  for (const step of [1, 2, 3, 4]) {
     await save(step);
     await passes.round();
   }
-  expect([await keys(), time.monotonicMs]).toEqual([whole(3), dayMs]);
+  expect([await keys(), time.monotonicMs]).toEqual([whole(3, 4), dayMs]);
 });
 
 test.each([0, 2_000])('a checkpoint is kept while its successor cannot be read (%i repairs)', async (repairs) => {
@@ -295,7 +323,7 @@ test.each([0, 2_000])('a checkpoint is kept while its successor cannot be read (
   const requireReadable = readabilityCheck({ storage: { ...memory, layouts: memory.repair.layouts } });
   await store.createBucket('runs');
   await putRule(store, {});
-  await putFiles(store, [...filesOf(1), ...filesOf(2)], 10_000);
+  await saveSteps(store, [1, 2, 3], { bytes: 10_000 });
   const volumes = registry.all().map(({ entry }) => entry.id);
   for (let at = 0; at < repairs; at++) {
     const name = `${String(at).padStart(64, '0')}1e` as BlockName;
@@ -306,8 +334,7 @@ test.each([0, 2_000])('a checkpoint is kept while its successor cannot be read (
   for (const isOffline of [true, false]) {
     for (const volume of registry.all()) volume.isOffline = isOffline;
     await new CheckpointPasses({ context, log: silentLog, requireReadable }).round();
-    const { objects } = await store.list('runs', everything);
-    expect(objects.map(({ key }) => key)).toEqual(isOffline ? whole(1, 2) : whole(2));
+    expect(await keysIn(store)).toEqual(isOffline ? whole(1, 2, 3) : whole(2, 3));
   }
   expect(pages).toBeLessThanOrEqual(2);
 });

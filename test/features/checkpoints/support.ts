@@ -1,13 +1,13 @@
-/** Saves and prunes checkpoints in the bucket `runs`, for tests that call the object API. */
+/** Saves, commits and prunes checkpoints in the bucket `runs`, for tests that call the object API. */
 import type { CheckpointRule } from '../../../src/base/checkpoints/contract.ts';
 import { createLog } from '../../../src/base/observe/log.ts';
 import { CheckpointPasses } from '../../../src/features/checkpoints/passes.ts';
-import type { LifecycleOptions } from '../../../src/store/maintenance/lifecycle.ts';
+import type { ObjectContext } from '../../../src/store/object/context.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { bodyOf } from '../../support/bodies.ts';
 
 /** The last file sorts between the shards, so a deletion in either order of the keys begins with a shard. */
-const fileNames = ['a', 'y', 'z', 'done'];
+const fileNames = ['a', 'y', 'z', 'meta.pt'];
 
 export function filesOf(step: number, run = 'run'): string[] {
   return fileNames.map((name) => `${run}/step-${step}/${name}`);
@@ -18,12 +18,23 @@ export async function putFiles(store: ObjectStore, keys: readonly string[], byte
     await store.put('runs', key, { headers: { metadata: {} }, body: bodyOf(new Uint8Array(bytes).fill(fill)) });
 }
 
-export async function putRule(store: ObjectStore, fields: Partial<CheckpointRule>): Promise<void> {
-  const put = { pattern: '*/step-{step}/', lastFile: 'done', keep: 1, graceMs: 0, ...fields };
-  await store.changeBucket('runs', { checkpointRules: { put } });
+export function commitStep(store: ObjectStore, step: number, { run = 'run', isRollback = false } = {}) {
+  return store.commitCheckpoint('runs', { path: `${run}/step-${step}/`, step, isRollback });
 }
 
-export function checkpointPassesOf(context: LifecycleOptions['context'], sliceMs = 60_000): CheckpointPasses {
+/** Saves and commits each step. */
+export async function saveSteps(store: ObjectStore, steps: readonly number[], { run = 'run', bytes = 10 } = {}) {
+  for (const step of steps) {
+    await putFiles(store, filesOf(step, run), bytes);
+    await commitStep(store, step, { run });
+  }
+}
+
+export async function putRule(store: ObjectStore, fields: Partial<CheckpointRule>): Promise<void> {
+  await store.changeBucket('runs', { checkpointRules: { put: { pattern: '*/', keep: 2, graceMs: 0, ...fields } } });
+}
+
+export function checkpointPassesOf(context: ObjectContext, sliceMs = 60_000): CheckpointPasses {
   const log = createLog({ level: 'error', clock: context.clock, write: () => undefined });
   return new CheckpointPasses({ context, log, sliceMs });
 }

@@ -3,11 +3,14 @@
  * need the permissions of lifecycle rules. Replies are JSON, and errors are S3's.
  */
 
-import type { CheckpointPage, CheckpointRule, CheckpointRuleChange } from '../../../base/checkpoints/contract.ts';
-import { mayMatchBelow, parsePattern } from '../../../base/checkpoints/pattern.ts';
+import { commitKey } from '../../../base/checkpoints/commit-keys.ts';
+import type { CheckpointRule, CheckpointRuleChange, CommitRequest } from '../../../base/checkpoints/contract.ts';
+import { parentFolder } from '../../../base/last-files/names.ts';
 import { checkKey } from '../../../store/object/names.ts';
 import { readDocument } from '../body.ts';
-import { s3Error } from '../errors.ts';
+import { accessDenied, s3Error } from '../errors.ts';
+import { encryptionHeaderNames, encryptionValues, newEncryption, parseFlag } from '../fields/encryption.ts';
+import { fenceHeader, readFence } from '../fields/fence.ts';
 import { type AnyOperation, type Call, jsonReply, type Operation, type Reply } from '../operation.ts';
 import type { BucketTarget } from '../request.ts';
 
@@ -54,27 +57,64 @@ const listCheckpoints = {
   when: { query: { 'copyset-checkpoints': true } },
   query: ['after', 'prefix', 'rule', 'view'],
   action: 's3:ListBucket',
-  // With a rule of its own choice, a client could learn about keys beside its prefix.
+  // The preview of a rule reveals the other rules.
   additionalPermissions: (_, query) => (query.has('rule') ? [{ action: 's3:GetLifecycleConfiguration' }] : []),
   conditionValues: ({ query }) => ({ 's3:prefix': query.get('prefix') }),
   body: 'none',
   async handle({ target: { bucket }, query, store, requester, signal }) {
     const [prefix = '', after, rule, view] = ['prefix', 'after', 'rule', 'view'].map((name) => query.get(name));
     // The position within a run may follow a folder of any length.
-    for (const key of [prefix, after?.replace(/\+\d{1,9}$/, '')]) if (key) checkKey(key);
+    for (const key of [prefix, after?.replace(/\d{1,12}$/, '')]) if (key) checkKey(key);
     if (view === 'latest') return jsonReply(await store.latestCheckpoint(bucket, prefix, { requester, signal }));
     if (view === 'one') return jsonReply(await store.checkpointProgress(bucket, prefix, { requester, signal }));
-    if (view === 'layouts') return jsonReply(layoutsBelow(prefix, await store.listCheckpointRules(bucket, { signal })));
-    if (view !== undefined) throw s3Error('InvalidArgument', 'view must be latest, one or layouts');
+    if (view !== undefined) throw s3Error('InvalidArgument', 'view must be latest or one');
     const page = { prefix, after, rule: rule === undefined ? undefined : parseRule(rule) };
     return jsonReply(await store.listCheckpoints(bucket, page, { requester, signal }));
   },
 } as const satisfies Operation<BucketTarget>;
 
-function layoutsBelow(prefix: string, rules: readonly CheckpointRule[]): CheckpointPage {
-  const segments = prefix.split('/');
-  const matching = rules.filter(({ pattern }) => mayMatchBelow(parsePattern(pattern), prefix, segments));
-  return { checkpoints: [], problems: [], layouts: matching.map(({ pattern, lastFile }) => ({ pattern, lastFile })) };
+/**
+ * The reply reveals the run's newest step, so the sender must be allowed to list the run and not only the checkpoint.
+ */
+const commit = {
+  name: 'CommitCopysetCheckpoint',
+  level: 'bucket',
+  method: 'POST',
+  when: { query: { 'copyset-commit': true } },
+  query: ['any-order', 'bytes', 'copied', 'files', 'last-file', 'prefix', 'rollback', 'step'],
+  headers: [fenceHeader, ...encryptionHeaderNames],
+  action: 's3:ListBucket',
+  conditionValues: ({ query }) => ({ 's3:prefix': parentFolder(query.get('prefix') ?? '') }),
+  body: 'none',
+  async handle({ target: { bucket }, query, headers, store, may, requester, origin, signal }) {
+    const encryption = newEncryption(headers);
+    if (encryption?.kind === 'sse-c')
+      throw s3Error('InvalidRequest', 'The store must read a commit, so SSE-C is not possible');
+    // The number of the commit is not known yet, so the first one stands for all.
+    const resource = { bucket, key: commitKey(parentFolder(query.get('prefix') ?? ''), 0) };
+    checkKey(resource.key);
+    const values = { ...encryptionValues(encryption), 's3:if-none-match': query.has('copied') ? undefined : '*' };
+    if (!may({ action: 's3:PutObject', resource, values, needsPolicy: true }))
+      throw accessDenied('s3:PutObject', resource);
+    const options = { requester, origin, signal, encryption, fence: readFence(headers) };
+    const result = await store.commitCheckpoint(bucket, parseCommit(query), options);
+    return { ...jsonReply(result), changedKeys: [result.key] };
+  },
+} as const satisfies Operation<BucketTarget>;
+
+function parseCommit(query: ReadonlyMap<string, string>): CommitRequest {
+  const flag = (name: string) => parseFlag(query.get(name), name);
+  const count = (name: string) => {
+    const text = query.get(name) ?? '';
+    if (/^[0-9]{1,15}$/.test(text)) return Number(text);
+    throw s3Error('InvalidArgument', `${name} must be a whole number from 0 on, with at most 15 digits`);
+  };
+  const [path = '', lastFile] = [query.get('prefix'), query.get('last-file')];
+  checkKey(`${path}${lastFile ?? ''}`);
+  if (flag('copied')) return { path, isCopied: true };
+  const expected =
+    query.has('files') || query.has('bytes') ? { files: count('files'), bytes: count('bytes') } : undefined;
+  return { path, step: count('step'), isRollback: flag('rollback'), expected, lastFile, isAnyOrder: flag('any-order') };
 }
 
 async function changeRules(call: Call<BucketTarget>, change: CheckpointRuleChange): Promise<Reply> {
@@ -90,7 +130,6 @@ const maxRuleCharacters = 8192;
 
 const ruleTypes: Readonly<Record<string, string>> = {
   pattern: 'string',
-  lastFile: 'string',
   keep: 'number',
   every: 'number',
   sites: 'number',
@@ -113,4 +152,4 @@ function parseRule(text: string): CheckpointRule {
   return rule as CheckpointRule;
 }
 
-export const checkpointOperations: readonly AnyOperation[] = [listCheckpoints, getRules, putRule, deleteRule];
+export const checkpointOperations: readonly AnyOperation[] = [listCheckpoints, commit, getRules, putRule, deleteRule];

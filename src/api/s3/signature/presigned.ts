@@ -137,7 +137,7 @@ const parametersV2 = ['AWSAccessKeyId', 'Expires', 'Signature'] as const;
  * `prefix`, are not signed.
  */
 const signedParameters: ReadonlySet<string> = new Set(
-  `accelerate acl analytics attributes copyset-checkpoint-rules copyset-checkpoints
+  `accelerate acl analytics attributes copyset-checkpoint-rules copyset-checkpoints copyset-commit
   copyset-lock copyset-locks cors delete encryption
   intelligent-tiering inventory legal-hold lifecycle location logging metrics notification object-lock
   ownershipControls partNumber policy policyStatus publicAccessBlock replication requestPayment

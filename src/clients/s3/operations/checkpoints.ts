@@ -1,7 +1,7 @@
 /** Copyset's own operations on checkpoints and their rules. docs/checkpoints.md describes the requests. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { utf8 } from '../../../base/bytes.ts';
-import type { CheckpointRule } from '../../../base/checkpoints/contract.ts';
+import type { CheckpointRule, CommitRequest, CommitResult } from '../../../base/checkpoints/contract.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { S3Client, S3SiteOptions } from '../client.ts';
@@ -34,7 +34,17 @@ export function checkpointOperations(sender: RequestSender) {
       get(bucket, { ...onCheckpoints, prefix, after, rule: rule && JSON.stringify(rule) }, options),
     latestCheckpoint: (bucket, prefix, options) => get(bucket, { ...onCheckpoints, prefix, view: 'latest' }, options),
     checkpointProgress: (bucket, prefix, options) => get(bucket, { ...onCheckpoints, prefix, view: 'one' }, options),
+    commitCheckpoint: (bucket, request, options) =>
+      sender.send({ method: 'POST', bucket, query: commitQuery(request) }, readJson<CommitResult>, options),
   } satisfies Partial<S3Client>;
+}
+
+function commitQuery(request: CommitRequest): NonNullable<S3Request['query']> {
+  const target = { 'copyset-commit': '', prefix: request.path };
+  if ('isCopied' in request) return { ...target, copied: 'true' };
+  const { step, isRollback, expected, lastFile, isAnyOrder } = request;
+  const fields = { step, rollback: isRollback, ...expected, 'last-file': lastFile, 'any-order': isAnyOrder };
+  return { ...target, ...Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, value?.toString()])) };
 }
 
 async function readJson<T>(response: S3Response): Promise<T> {

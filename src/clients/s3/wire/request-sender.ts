@@ -250,6 +250,7 @@ type FencedRequest = { readonly method: string; readonly key?: string; readonly 
 /** Adds the fencing token of a lock to the writes that Copyset can fence. See docs/locks.md. */
 function fenceHeaders({ method, key, query = {} }: FencedRequest, fence: string | undefined): HeaderPair[] {
   if (fence === undefined || method === 'GET' || method === 'HEAD') return [];
+  if ('copyset-commit' in query) return [[fenceHeader, fence]];
   const isOnObjects = key !== undefined || 'delete' in query;
   return isOnObjects && Object.keys(query).every((name) => fencedParameters.includes(name))
     ? [[fenceHeader, fence]]

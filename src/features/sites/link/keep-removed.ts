@@ -3,13 +3,18 @@
  * overwritten is not kept: an undo would never restore it, and a busy bucket would need space for a day of writes.
  */
 
-import type { CheckpointRule } from '../../../base/checkpoints/contract.ts';
-import { matchKey, type PatternMatch } from '../../../base/checkpoints/pattern.ts';
-import { matchRules, patternOf } from '../../../store/catalog/checkpoints.ts';
-import { findCurrent } from '../../../store/catalog/find-version.ts';
+import { unescape as unescapeQuery } from 'node:querystring';
+import { checkpointField, commitsFolder, entryOf } from '../../../base/checkpoints/commit-keys.ts';
+import { runOf } from '../../../base/checkpoints/pattern.ts';
+import { patternOf } from '../../../store/catalog/checkpoints.ts';
 import { listKeys } from '../../../store/catalog/listing.ts';
 import { keptPut, recordBytesOf, type Tally, tallyCodec, tallyKey } from '../../../store/catalog/records/kept.ts';
-import { type VersionRecord, versionCodec, versionsOf } from '../../../store/catalog/records/version.ts';
+import {
+  type ListedVersion,
+  type VersionRecord,
+  versionCodec,
+  versionsOf,
+} from '../../../store/catalog/records/version.ts';
 import { asRead, readRecord, scanRecords } from '../../../store/catalog/stored.ts';
 import type { Expectation, Put } from '../../../store/kv/kv.ts';
 import { idOf } from '../protocol/core/merge.ts';
@@ -100,42 +105,34 @@ function isOverwritten(version: VersionRecord, others: readonly VersionRecord[])
   return version.isNull && others.some((each) => each.isNull && !each.isDeleteMarker && newestFirst(each, version) < 0);
 }
 
-/** Only one page is listed. If it misses the successors, as after very many delete markers, the delete counts. */
-const maxListed = 100;
-
 /**
  * Recognizes the routine deletes of checkpoint rules. A run that keeps three checkpoints shrinks by a quarter after
  * each save, which would count as a mass deletion. The log does not say who has deleted a file, so a replica looks at
- * the run. Returns a function that says whether the delete of a key is routine. It remembers its answers, for one
- * commit.
+ * the run. Returns a function that says whether the delete of a key is routine. It remembers the runs, for one commit.
  */
 function rotationCheck(run: LinkRun): (key: string) => Promise<boolean> {
-  const answers = new Map<string, boolean>();
+  const routine = new Map<string, ReadonlySet<string>>();
   return async (key) => {
-    const [only, another] = matchRules(run.bucket, key);
-    if (only === undefined || another !== undefined) return false;
-    const answer = answers.get(only.match.path) ?? (await isNextToGo(run, only.rule, only.match));
-    answers.set(only.match.path, answer);
-    return answer;
+    const segments = key.split('/');
+    for (const rule of run.bucket.checkpointRules ?? []) {
+      const folder = runOf(patternOf(rule), key, segments);
+      if (folder === undefined || rule.keep === undefined) continue;
+      const next = routine.get(folder) ?? (await findNextToGo(run, folder, rule.keep));
+      routine.set(folder, next);
+      if (next.has(key) || next.has(entryOf(folder, key))) return true;
+    }
+    return false;
   };
 }
 
 /**
- * Whether between `keep` and twice `keep` higher steps have their last files. With fewer, the rule would keep the
- * checkpoint. With more, a backlog is being deleted, perhaps by a wrong rule.
+ * Returns the checkpoints and the commits that have between `keep` and twice `keep` later commits. With fewer, the rule
+ * would keep them. With more, a backlog is being deleted, perhaps by a wrong rule.
  */
-async function isNextToGo({ parts, bucket, call }: LinkRun, rule: CheckpointRule, { path, step }: PatternMatch) {
-  const { keep, every, lastFile = '' } = rule;
-  if (keep === undefined || (every !== undefined && step % every === 0)) return false;
-  const { kv } = parts.context;
-  const pattern = patternOf(rule);
-  const prefix = [...path.split('/', pattern.folders.length), pattern.namePrefix].join('/');
-  const page = await listKeys(kv, bucket, { prefix, delimiter: '/', after: '', limit: maxListed }, call);
-  const paths = [...page.commonPrefixes, ...page.versions.map(({ key }) => key)];
-  let successors = 0;
-  for (const higher of paths.filter((each) => (matchKey(pattern, each)?.step ?? 0) > step)) {
-    const { current } = await findCurrent(kv, bucket, `${higher}${lastFile}`, call);
-    if (current?.record.isDeleteMarker === false && ++successors > 2 * keep) return false;
-  }
-  return successors >= keep;
+async function findNextToGo({ parts, bucket, call }: LinkRun, folder: string, keep: number): Promise<Set<string>> {
+  const query = { prefix: `${folder}${commitsFolder}`, delimiter: '/', after: '', limit: Math.min(1000, 2 * keep + 1) };
+  const { versions } = await listKeys(parts.context.kv, bucket, query, call);
+  const pathOf = ({ metadata }: ListedVersion) => `${folder}${unescapeQuery(metadata[checkpointField] ?? '')}`;
+  const kept = new Set(versions.slice(0, keep).map(pathOf));
+  return new Set(versions.slice(keep).flatMap((commit) => [commit.key, pathOf(commit)])).difference(kept);
 }

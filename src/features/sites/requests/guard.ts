@@ -15,6 +15,7 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { commitsFolder } from '../../../base/checkpoints/commit-keys.ts';
 import type { CheckpointInfo, CheckpointPage, LatestCheckpoint } from '../../../base/checkpoints/contract.ts';
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -107,6 +108,8 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
       search(below(bucket, run), options, () => store.latestCheckpoint(bucket, run, options)),
     checkpointProgress: (bucket, path, options) =>
       read(checkpointAt(bucket, path), options, () => store.checkpointProgress(bucket, path, options)),
+    commitCheckpoint: (bucket, request, options) =>
+      decide(bucket, options, () => store.commitCheckpoint(bucket, request, options)),
     copyPart: (from, to, options) =>
       read(source(from), options, () => onUpload(to, options, () => store.copyPart(from, to, options))),
     copy: (from, to, options) =>
@@ -191,7 +194,8 @@ type Found = LatestCheckpoint | CheckpointPage;
 
 /**
  * Guards a search for checkpoints. An unseen write does not send it to the home, which could name a step that has not
- * arrived here. The search waits only if such a write may have changed a checkpoint that it has found complete.
+ * arrived here. The search waits only if such a write may be a commit of the run, as in a rollback, or may have changed
+ * a checkpoint that it has found intact.
  */
 async function guardSearch<T extends Found>(
   parts: GuardParts,
@@ -202,14 +206,15 @@ async function guardSearch<T extends Found>(
   const bucket = await findForRead(parts, read.bucket, options);
   const found = await readCopy(parts, bucket, work, options);
   if (bucket === undefined) return found;
-  const mayHaveChanged = ({ url }: CheckpointInfo) =>
+  const isUnseen = (url: string) =>
     findUnseenWrite(bucket, checkpointAt(bucket.name, url.slice(`s3://${bucket.name}/`.length))) !== undefined;
-  if (!completeIn(found).some(mayHaveChanged)) return found;
+  const mayHaveChanged = ({ url, run }: CheckpointInfo) => isUnseen(url) || isUnseen(`${run}${commitsFolder}`);
+  if (!intactIn(found).some(mayHaveChanged)) return found;
   return await readCopy(parts, await waitUntilSeen(parts, bucket, read, options), work, options);
 }
 
-function completeIn(found: Found): readonly CheckpointInfo[] {
-  if ('checkpoints' in found) return found.checkpoints.filter(({ state }) => state === 'complete');
+function intactIn(found: Found): readonly CheckpointInfo[] {
+  if ('checkpoints' in found) return found.checkpoints.filter(({ state }) => state === 'intact');
   return found.outcome === 'found' ? [found.checkpoint] : [];
 }
 

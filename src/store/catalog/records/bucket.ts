@@ -68,7 +68,6 @@ const hubNamespacesFields = {
 /** base/checkpoints/contract.ts explains the fields. */
 const checkpointRuleCodec = defineRecord('checkpoint rule', 1, {
   pattern: required(1, textField),
-  lastFile: optional(2, textField),
   keep: optional(3, uintField),
   every: optional(4, uintField),
   sites: optional(5, uintField),

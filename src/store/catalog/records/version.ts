@@ -96,8 +96,6 @@ const fields = {
   undoOf: optional(70, textField),
   /** Only in a kept version (kept.ts): when this site removed it. */
   removedAtMs: optional(71, uintField),
-  /** Only in a bucket with checkpoint rules: the size of the object that this one has overwritten. */
-  replacedBytes: optional(75, uintField),
   /** Only in a bucket with a quota: the upload that has made this version, and whose result goes with it. */
   uploadId: optional(76, idField<UploadId>()),
 };

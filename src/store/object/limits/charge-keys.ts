@@ -64,6 +64,7 @@ export function chargingKeys(store: ObjectStore, member: Membership): Wrapper<Ob
     abortUpload: store.abortUpload,
     latestCheckpoint: store.latestCheckpoint,
     checkpointProgress: store.checkpointProgress,
+    commitCheckpoint: store.commitCheckpoint,
     acquireLock: store.acquireLock,
     renewLock: store.renewLock,
     releaseLock: store.releaseLock,

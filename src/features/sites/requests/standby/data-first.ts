@@ -33,6 +33,8 @@ export function sendDataFirst(
       announce(to, await write(to, options, (all) => store.copyPart(from, to, all))),
     completeUpload: (upload, completion, options = {}) =>
       write(upload, options, (all) => store.completeUpload(upload, completion, all)),
+    // The standby fetches the few bytes of a commit when it reads the log.
+    commitCheckpoint: store.commitCheckpoint,
     // These writes store no blocks.
     createBucket: store.createBucket,
     changeBucket: store.changeBucket,

@@ -1,0 +1,29 @@
+/** Where the commits of a run are. Their names count down, so that listings and copies meet the newest one first. */
+
+/** This folder of a run belongs to the store. */
+export const ownFolder = '.copyset/';
+export const commitsFolder = `${ownFolder}commits/`;
+
+const digits = 12;
+export const maxCommitNumber = 10 ** digits - 1;
+
+/** A commit repeats the name of its checkpoint in this metadata field. Copies may lose it, so no deletion uses it. */
+export const checkpointField = 'copyset-checkpoint';
+
+/** The first commit of a run has the number 0. */
+export function commitKey(run: string, number: number): string {
+  return `${run}${commitsFolder}${String(maxCommitNumber - number).padStart(digits, '0')}.json`;
+}
+
+/** Returns undefined unless the key is that of a commit. */
+export function parseCommitKey(key: string): { readonly run: string; readonly number: number } | undefined {
+  if (!key.endsWith('.json')) return undefined;
+  const [, run, name] = /^(.*\/|)\.copyset\/commits\/(\d{12})\.json$/s.exec(key) ?? [];
+  return run === undefined ? undefined : { run, number: maxCommitNumber - Number(name) };
+}
+
+/** Returns the subfolder of the run that contains the key, or else the key itself. */
+export function entryOf(run: string, key: string): string {
+  const slash = key.indexOf('/', run.length);
+  return slash < 0 ? key : key.slice(0, slash + 1);
+}

@@ -1,0 +1,132 @@
+/** Commits one checkpoint, those of an existing run, or those of a copy. The bucket's home checks each request. */
+import type { CommitRequest, ListedCheckpoint } from '../../base/checkpoints/contract.ts';
+import { counted } from '../../base/counted.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { S3Client, S3Path } from '../../clients/s3/client.ts';
+import { defineCommand, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
+import { type Output, printBytes, printLine } from '../../clients/terminal/print.ts';
+import { stepReader } from '../checkpoints/step-names.ts';
+import { connectS3, endpointOptionNames } from '../connect-s3.ts';
+import { parseS3Location, prefixBelow, printS3Location } from '../s3-location.ts';
+import { listRuns } from './checkpoints.ts';
+
+type Session = { readonly client: S3Client; readonly output: Output; readonly bucket: string };
+
+type Checks = { readonly lastFile: string | undefined; readonly isAnyOrder: boolean };
+
+export const checkpointCommit = defineCommand({
+  name: 'checkpoint commit',
+  text: 'say that a save has succeeded, so that jobs resume from it and rules count it',
+  arguments: [{ name: 'url', text: "the checkpoint's folder or object; with --each or --copied, the run" }],
+  options: ['step', 'rollback', 'each', 'lastFile', 'copied', 'force', ...endpointOptionNames],
+  run: async (call, context) => {
+    const { step, rollback, each, lastFile, copied, force } = call.options;
+    const { bucket, key } = parseS3Location(call.args[0] ?? '');
+    if ([step !== undefined, each !== undefined, copied].filter(Boolean).length !== 1)
+      throw invalid('give --step for one checkpoint, or either --each or --copied for a run');
+    if (rollback && step === undefined) throw invalid('--rollback needs one checkpoint and its --step');
+    if (each?.endsWith('/') && lastFile === undefined)
+      throw invalid('--each needs --last-file, the file that a save writes after all others, such as .metadata');
+    if (lastFile !== undefined && (copied || each?.endsWith('/') === false))
+      throw invalid('only a folder that is committed has a last file; leave out --last-file');
+    using client = await connectS3(call, context, 1);
+    const session = { client, bucket, output: context.output };
+    const checks = { lastFile, isAnyOrder: force };
+    if (step === undefined) {
+      const run = { bucket, key: prefixBelow(key) };
+      return each === undefined ? await renewEach(session, run) : await commitEach(session, run, each, checks);
+    }
+    await commit(session, { path: key, step, isRollback: rollback, ...checks });
+    return exitCodes.ok;
+  },
+});
+
+async function commit({ client, bucket, output }: Session, request: CommitRequest): Promise<void> {
+  const { checkpoint, isWritten, warnings } = await client.commitCheckpoint(bucket, request);
+  const { url, step, files, bytes } = checkpoint;
+  const what = `${printLine(url)} as step ${step}: ${counted(files, 'file')}, ${printBytes(bytes)}`;
+  output.value(
+    { ...checkpoint, isWritten, warnings },
+    () => `${isWritten ? 'Committed' : 'Already committed'} ${what}\n`,
+  );
+  for (const warning of warnings) output.note(`warning: ${warning}`);
+}
+
+/** Resolves with false, and says why, if the store refuses this checkpoint. */
+async function tryCommit(session: Session, request: CommitRequest): Promise<boolean> {
+  try {
+    await commit(session, request);
+    return true;
+  } catch (error) {
+    if (!isCopysetError(error, 'request.invalid')) throw error;
+    session.output.note(`skipped: ${error.message}`);
+    return false;
+  }
+}
+
+/** A save that is still running is no failure, so the exit code says only whether a job can resume afterwards. */
+async function commitEach(session: Session, run: S3Path, template: string, checks: Checks): Promise<ExitCode> {
+  const { client, bucket, output } = session;
+  const found = await findNamed(client, run, template);
+  const { checkpoints, reachedStep } = await readRun(client, run);
+  const committed = new Map(checkpoints.map((checkpoint) => [checkpoint.url, checkpoint]));
+  let lower = 0;
+  for (const { path, step } of found) {
+    const earlier = committed.get(printS3Location({ bucket, key: path }));
+    if (earlier?.state === 'intact') continue;
+    if (step < reachedStep) lower++;
+    else if (earlier?.missingFiles) output.note(`skipped: ${earlier.url} lacks a file of its earlier commit`);
+    else await tryCommit(session, { path, step, ...checks });
+  }
+  if (lower > 0)
+    output.note(`skipped: ${counted(lower, 'checkpoint')} below step ${reachedStep}, which the run has reached`);
+  if (found.length === 0) output.note(`warning: nothing in ${printS3Location(run)} is named like ${template}`);
+  return await reportLatest(session, run);
+}
+
+/** Returns the checkpoints whose names fit, by ascending step. The listing may lag, so the home has the last word. */
+async function findNamed(client: S3Client, { bucket, key: run }: S3Path, template: string) {
+  const stepOf = stepReader(template);
+  const found: { readonly path: string; readonly step: number }[] = [];
+  const prefix = `${run}${template.slice(0, template.indexOf('{'))}`;
+  for await (const { objects, commonPrefixes } of client.list(bucket, { prefix, delimiter: '/' }))
+    for (const path of [...commonPrefixes, ...objects.map(({ key }) => key)]) {
+      const step = stepOf(path.slice(run.length));
+      if (step !== undefined) found.push({ path, step });
+    }
+  return found.sort((left, right) => left.step - right.step);
+}
+
+async function renewEach(session: Session, run: S3Path): Promise<ExitCode> {
+  const { checkpoints } = await readRun(session.client, run);
+  for (const { url } of checkpoints.filter(({ state }) => state === 'changed'))
+    await tryCommit(session, { path: parseS3Location(url).key, isCopied: true });
+  return await reportLatest(session, run);
+}
+
+/** `reachedStep` is the lowest step that the store would accept. */
+async function readRun(client: S3Client, path: S3Path) {
+  let checkpoints: readonly ListedCheckpoint[] = [];
+  // The folder itself comes before the runs below it.
+  for await (const listed of listRuns(client, { bucket: path.bucket, prefix: path.key }, { atHome: true })) {
+    const { url, latest } = listed.run;
+    if (url !== printS3Location(path)) break;
+    checkpoints = listed.checkpoints;
+    if (latest.outcome === 'found') return { checkpoints, reachedStep: latest.checkpoint.step };
+    break;
+  }
+  return { checkpoints, reachedStep: checkpoints[0]?.step ?? 0 };
+}
+
+async function reportLatest({ client, output }: Session, run: S3Path): Promise<ExitCode> {
+  const latest = await client.latestCheckpoint(run.bucket, run.key, { atHome: true });
+  if (latest.outcome === 'unclear') throw new CopysetError('conflict', `a job cannot resume. ${latest.problem}`);
+  if (latest.outcome !== 'found') return exitCodes.ok;
+  output.note(`A job resumes from step ${latest.checkpoint.step}.`);
+  for (const warning of latest.warnings) output.note(`warning: ${warning}`);
+  return exitCodes.ok;
+}
+
+function invalid(message: string): CopysetError {
+  return new CopysetError('request.invalid', message);
+}

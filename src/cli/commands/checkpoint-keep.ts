@@ -1,0 +1,43 @@
+/** Exempts a checkpoint from rules, with a tag on one of its files. That needs only a trainer's permissions. */
+import { mapBounded } from '../../base/async/promises.ts';
+import { keepTag } from '../../base/checkpoints/contract.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { printLine } from '../../clients/terminal/print.ts';
+import { connectS3, endpointOptionNames } from '../connect-s3.ts';
+import { withHint } from '../report-error.ts';
+import { parseS3Location, printS3Location } from '../s3-location.ts';
+
+const tagsAtOnce = 8;
+
+export const checkpointKeep = defineCommand({
+  name: 'checkpoint keep',
+  text: 'mark a checkpoint so that no checkpoint rule deletes it',
+  arguments: [{ name: 'checkpoint', text: 'its URL, as `checkpoint ls` prints it' }],
+  options: ['keepOff', ...endpointOptionNames],
+  run: async (call, context) => {
+    const path = parseS3Location(call.args[0] ?? '');
+    const { bucket } = path;
+    const isKept = !call.options.keepOff;
+    using client = await connectS3(call, context, tagsAtOnce);
+    const { checkpoint, firstKey } = await client.checkpointProgress(bucket, path.key, { atHome: true });
+    if (checkpoint === undefined || firstKey === undefined) {
+      const error = new CopysetError('not_found', `${printS3Location(path)} has no committed files`);
+      throw withHint(error, '`copyset checkpoint ls` prints the URLs of the checkpoints');
+    }
+    const { url, state, change } = checkpoint;
+    const mark = async ({ key }: { readonly key: string }) => {
+      const { [keepTag]: value, ...others } = await client.getTags({ bucket, key });
+      if (isKept) await client.putTags({ bucket, key }, { ...others, [keepTag]: value ?? 'true' });
+      else if (value !== undefined) await client.putTags({ bucket, key }, others);
+    };
+    if (isKept || !url.endsWith('/')) await mark({ key: firstKey });
+    else
+      for await (const { objects } of client.list(bucket, { prefix: parseS3Location(url).key }))
+        await mapBounded(objects, tagsAtOnce, mark);
+    if (isKept && change !== undefined) context.output.note(`warning: the checkpoint has changed: ${change}`);
+    const result = isKept ? 'is marked to be kept' : 'is no longer marked, so a rule may delete it';
+    context.output.value({ url, state, isKept }, () => `${printLine(url)} ${result}\n`);
+    return exitCodes.ok;
+  },
+});

@@ -1,0 +1,240 @@
+/**
+ * Writes a commit. The files are scanned twice, once to check them and once to list them, so that no list is held in
+ * memory. The commit takes the next number with a conditional create, so each one was checked against its predecessor.
+ */
+import type { PooledBuffer } from '../../base/byte-source.ts';
+import { utf8 } from '../../base/bytes.ts';
+import { checkpointField, commitKey, maxCommitNumber, parseCommitKey } from '../../base/checkpoints/commit-keys.ts';
+import type { CommitRequest } from '../../base/checkpoints/contract.ts';
+import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
+import { counted } from '../../base/counted.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { startHash } from '../../base/hash.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import { KiB } from '../../base/units.ts';
+import { printBytes } from '../../clients/terminal/print.ts';
+import { planFences } from '../../store/catalog/fences.ts';
+import type { VersionRecord } from '../../store/catalog/records/version.ts';
+import { requireHome } from '../../store/catalog/replicated.ts';
+import { putObject } from '../../store/object/objects.ts';
+import type { CommitOptions, WriteCondition } from '../../store/object/store.ts';
+import { type Header, maxFiles, printFile, printHeader, problemOfName, trailer } from './commit-file.ts';
+import { isSmaller } from './judge.ts';
+import { choose, isBeingRestored, unfinishedRestore } from './latest.ts';
+import { type Checkpoint, type Commit, printable, type RunReader } from './run-reader.ts';
+
+export type Committed = { readonly checkpoint: Checkpoint; readonly isWritten: boolean; readonly warnings: string[] };
+
+type NewCommit = Extract<CommitRequest, { step: number }>;
+
+/** Yields the files to commit. Each call reads them again. */
+type Files = () => AsyncIterable<VersionRecord>;
+
+/** `digest` and `listBytes` describe the list as it will be written. */
+type Survey = Pick<Header, 'fileCount' | 'bytes'> & {
+  readonly digest: string;
+  readonly listBytes: number;
+  readonly newest: VersionRecord | undefined;
+};
+
+const maxRaces = 16;
+const chunkCharacters = 32 * KiB;
+
+/** See `CheckpointCalls.commitCheckpoint`. */
+export async function commit(run: RunReader, request: CommitRequest, options: CommitOptions): Promise<Committed> {
+  const { bucket, context, folder } = run;
+  requireHome(bucket);
+  if (bucket.sites?.writers !== undefined)
+    throw refusal(`Bucket ${bucket.name} is multi-primary, so its commits would have no single order. Use another one`);
+  if (isBeingRestored(bucket, folder)) throw refusal(unfinishedRestore(bucket));
+  const problem = problemOfName(request.path.slice(folder.length));
+  if (problem !== undefined) throw refusal(`A checkpoint ${problem}`);
+  // A request that writes nothing must not succeed with a lost lock either.
+  if (options.fence !== undefined) await planFences(context.kv, bucket, [options.fence], run.call);
+  for (let races = 0; races < maxRaces; races++) {
+    try {
+      return await ('isCopied' in request ? renew(run, request.path, options) : add(run, request, options));
+    } catch (error) {
+      if (!isCopysetError(error, 'precondition_failed') || !String(error.details.condition).startsWith('If-'))
+        throw error;
+    }
+  }
+  throw new CopysetError('busy', `Many others are committing to ${run.urlOf(folder)}; try again`);
+}
+
+async function add(run: RunReader, request: NewCommit, options: CommitOptions): Promise<Committed> {
+  // The number is chosen first, so that the write fails if any commit has followed what the checks have seen.
+  const number = ((await firstOf(run.commits()))?.number ?? -1) + 1;
+  const isObject = request.path.endsWith('/') || (await firstOf(run.files(request.path))) !== undefined;
+  const path = isObject ? request.path : `${request.path}/`;
+  const files = () => filesToCommit(run, path);
+  const survey = await surveyFiles(run, files);
+  await checkFiles(run, { ...request, path }, survey);
+  const { fileCount, bytes } = survey;
+  const header = { checkpoint: path.slice(run.folder.length), step: request.step, fileCount, bytes };
+
+  const { newest, chosen } = await choose(run, run.commits());
+  if (chosen === newest && chosen?.path === path && chosen.step === header.step && chosen.fileCount === fileCount)
+    return { checkpoint: chosen, isWritten: false, warnings: [] };
+  const previous = chosen ?? (await newestHeader(run));
+  if (request.isRollback === true) await requireAllFiles(run, path);
+  else if (previous !== undefined && header.step < previous.step)
+    throw refusal(
+      `The run ${run.urlOf(run.folder)} has reached step ${previous.step}, so step ${header.step} would turn it ` +
+        'back. If another job writes to it, stop one of the two. To roll it back on purpose, run ' +
+        `\`copyset checkpoint commit ${shellWord(run.urlOf(path))} --step ${header.step} --rollback\``,
+    );
+  const key = commitKey(run.folder, Math.min(number, maxCommitNumber));
+  if (number > maxCommitNumber) throw refusal(`No number is left after ${run.urlOf(key)}. Remove that object`);
+
+  const checkpoint = await write(run, { key, header, files, survey, condition: { ifNoneMatch: '*' } }, options);
+  const hasShrunk = previous !== undefined && request.isRollback !== true && isSmaller(header, previous);
+  return { checkpoint, isWritten: true, warnings: hasShrunk ? [describeShrinking(header, previous)] : [] };
+}
+
+/** Gives the commit of a copied checkpoint the ETags of the copies. */
+async function renew(run: RunReader, path: string, options: CommitOptions): Promise<Committed> {
+  const found = await inspectCommitted(run, path);
+  if (found === undefined) throw refusal(`${run.urlOf(path)} has no readable commit to renew`);
+  if (found.change === undefined) return { checkpoint: found, isWritten: false, warnings: [] };
+  async function* files(copied: Checkpoint) {
+    for await (const { listed, file } of run.pairs(copied)) {
+      if (listed === undefined) continue;
+      if (file?.record.bytes === listed.bytes) yield file.record;
+      else throw refusal(`${printable(listed.name)} ${file ? 'has another size than in its commit' : 'is missing'}`);
+    }
+  }
+  const survey = await surveyFiles(run, () => files(found));
+  const { key, etag } = found.commit;
+  const renewal = { key, header: found, files: () => files(found), survey, condition: { ifMatch: [etag] } };
+  return { checkpoint: await write(run, renewal, options), isWritten: true, warnings: [] };
+}
+
+async function* filesToCommit(run: RunReader, path: string): AsyncGenerator<VersionRecord> {
+  for await (const { record } of run.files(path)) {
+    if (parseCommitKey(record.key) !== undefined)
+      throw refusal(`${run.urlOf(path)} contains commits, so it is a run. Commit one of its objects or subfolders`);
+    if (!isFolderMarker(record)) yield record;
+  }
+}
+
+function lineOf({ folder }: RunReader, { key, bytes, etag }: VersionRecord, index: number): string {
+  return printFile({ name: key.slice(folder.length), bytes, etag }, index);
+}
+
+async function surveyFiles(run: RunReader, files: Files): Promise<Survey> {
+  const hash = startHash('sha256');
+  let [fileCount, bytes, listBytes] = [0, 0, 0];
+  let newest: VersionRecord | undefined;
+  for await (const file of files()) {
+    const line = lineOf(run, file, fileCount++);
+    if (fileCount > maxFiles) throw refusal(`A checkpoint has at most ${maxFiles} files. Combine small ones`);
+    hash.update(line);
+    bytes += file.bytes;
+    listBytes += Buffer.byteLength(line);
+    if (file.modifiedAtMs > (newest?.modifiedAtMs ?? 0)) newest = file;
+  }
+  return { fileCount, bytes, listBytes, newest, digest: hash.digest('hex') };
+}
+
+/** Throws unless the checkpoint is as the request describes it. */
+async function checkFiles(run: RunReader, request: NewCommit, { fileCount, bytes, newest }: Survey): Promise<void> {
+  const { path, expected, lastFile, isAnyOrder } = request;
+  const url = run.urlOf(path);
+  if (bytes === 0) throw refusal(`${url} ${fileCount === 0 ? 'does not exist' : 'is empty'}. Commit after the save`);
+  if (expected !== undefined && (expected.files !== fileCount || expected.bytes !== bytes)) {
+    const found = `${url} has ${counted(fileCount, 'file')} with ${bytes} bytes`;
+    throw refusal(`${found} instead of ${expected.files} with ${expected.bytes}. Something else may be writing to it`);
+  }
+  if (lastFile === undefined) return;
+  const last = await firstOf(run.files(`${path}${lastFile}`));
+  if (last === undefined) throw refusal(`${url} lacks ${printable(lastFile)}, so its save has not finished`);
+  if (isAnyOrder === true || newest === undefined || newest.modifiedAtMs <= last.record.modifiedAtMs) return;
+  throw refusal(
+    `${printable(run.urlOf(newest.key))} is newer than ${printable(lastFile)}, so a job may be overwriting the ` +
+      'checkpoint. If its files belong together, as after a copy, add --force',
+  );
+}
+
+/** A rule may have begun to delete the checkpoint to which a run is rolled back. */
+async function requireAllFiles(run: RunReader, path: string): Promise<void> {
+  const earlier = await inspectCommitted(run, path);
+  if (earlier === undefined || earlier.missingFiles === 0) return;
+  const lack = `${run.urlOf(path)} lacks ${counted(earlier.missingFiles, 'file')} of its earlier commit`;
+  throw refusal(`${lack}. Roll back to an intact checkpoint; \`copyset checkpoint ls\` shows them`);
+}
+
+async function inspectCommitted(run: RunReader, path: string): Promise<Checkpoint | undefined> {
+  const found = await run.findCommit(path);
+  const checkpoint = found && (await run.inspect(found));
+  return typeof checkpoint === 'object' ? checkpoint : undefined;
+}
+
+async function newestHeader(run: RunReader): Promise<Commit['header']> {
+  for await (const { header } of run.commits()) if (header !== undefined) return header;
+  return undefined;
+}
+
+type Writing = {
+  readonly key: string;
+  readonly header: Header;
+  readonly files: Files;
+  readonly survey: Survey;
+  readonly condition: WriteCondition;
+};
+
+/** Stores the commit, and rejects if the checkpoint has changed before or right after that. */
+async function write(run: RunReader, writing: Writing, options: CommitOptions): Promise<Checkpoint> {
+  const { key, header, survey, condition } = writing;
+  const { fence, encryption, origin } = options;
+  const path = `${run.folder}${header.checkpoint}`;
+  const declaredBytes = Buffer.byteLength(printHeader(header) + trailer) + survey.listBytes;
+  const buffers = contentOf(run, writing, () => hasChanged(run, path));
+  const body = { buffers, declaredBytes, md5: undefined, seal: async () => ({ checksum: undefined }) };
+  const metadata = { [checkpointField]: encodeURIComponent(header.checkpoint) };
+  const object = { body, encryption, headers: { contentType: 'application/json', metadata } };
+  const call = { ...run.call, origin, condition: { ...condition, ...(fence && { fence }) } };
+  await putObject(run.context, { bucket: run.bucket.name, key }, object, call);
+  const written = await inspectCommitted(run, path);
+  if (written === undefined || written.change !== undefined) throw hasChanged(run, path);
+  return written;
+}
+
+async function* contentOf(run: RunReader, writing: Writing, changed: () => Error): AsyncGenerator<PooledBuffer> {
+  const { header, files, survey } = writing;
+  const hash = startHash('sha256');
+  let [text, index, listBytes] = [printHeader(header), 0, 0];
+  for await (const file of files()) {
+    const line = lineOf(run, file, index++);
+    listBytes += Buffer.byteLength(line);
+    if (listBytes > survey.listBytes) throw changed();
+    hash.update(line);
+    text += line;
+    if (text.length < chunkCharacters) continue;
+    yield { bytes: utf8(text), release: () => undefined };
+    text = '';
+  }
+  if (hash.digest('hex') !== survey.digest) throw changed();
+  yield { bytes: utf8(text + trailer), release: () => undefined };
+}
+
+function hasChanged(run: RunReader, path: string): CopysetError {
+  return refusal(`${run.urlOf(path)} has changed during its commit. Commit it when all processes have finished saving`);
+}
+
+function describeShrinking(header: Header, previous: Header): string {
+  const sizeOf = ({ fileCount, bytes }: Header) => `${counted(fileCount, 'file')} with ${printBytes(bytes)}`;
+  return (
+    `Step ${header.step} has ${sizeOf(header)}, but step ${previous.step} has ${sizeOf(previous)}. ` +
+    'Check that the save has succeeded. No rule deletes a checkpoint for a smaller one.'
+  );
+}
+
+async function firstOf<T>(items: AsyncIterable<T>): Promise<T | undefined> {
+  for await (const item of items) return item;
+  return undefined;
+}
+
+function refusal(message: string): CopysetError {
+  return new CopysetError('request.invalid', message);
+}

@@ -1,0 +1,123 @@
+/** Decides from which checkpoint a job resumes. It uses only the commits, and never a name or a date. */
+import type { LatestCheckpoint } from '../../base/checkpoints/contract.ts';
+import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import { printBytes } from '../../clients/terminal/print.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { isReplica } from '../../store/catalog/replicated.ts';
+import type { Describe } from './describe.ts';
+import type { Checkpoint, Commit, RunReader } from './run-reader.ts';
+import { findOutside, type Outside } from './uncommitted.ts';
+
+/** `newest` is undefined if the run has no commit. `chosen` is the checkpoint to resume from. */
+type Choice = { readonly newest?: Checkpoint | 'unreadable'; readonly chosen?: Checkpoint };
+
+/** A refusal looks this far for a checkpoint to which the run could be rolled back. */
+const maxCandidates = 10;
+
+/** `commits` are all those of the run, beginning with the newest. */
+export async function choose(run: RunReader, commits: Iterable<Commit> | AsyncIterable<Commit>): Promise<Choice> {
+  let newest: Checkpoint | undefined;
+  for await (const found of inspectEach(run, commits)) {
+    if (found === 'unreadable') return { newest: newest ?? found };
+    if (found.change === undefined && found.step < (newest?.step ?? Infinity))
+      return { newest: newest ?? found, chosen: found };
+    if (newest !== undefined) break;
+    newest = found;
+  }
+  return newest === undefined ? {} : { newest };
+}
+
+async function* inspectEach(run: RunReader, commits: Iterable<Commit> | AsyncIterable<Commit>) {
+  for await (const commit of commits) {
+    const found = commit.isReplaced ? 'gone' : await run.inspect(commit);
+    if (found !== 'gone') yield found;
+  }
+}
+
+/** A caller that has already read the run's commits and the files outside them passes both. */
+export async function findLatest(
+  run: RunReader,
+  describe: Describe,
+  known?: { readonly commits: readonly Commit[]; readonly outside: Outside },
+): Promise<LatestCheckpoint> {
+  if (isBeingRestored(run.bucket, run.folder)) return { outcome: 'unclear', problem: unfinishedRestore(run.bucket) };
+  const commits = known?.commits ?? run.commits();
+  const { newest, chosen } = await choose(run, commits);
+  if (chosen === undefined) {
+    if (isReplica(run.bucket)) return { outcome: 'ask-home' };
+    if (newest !== undefined) return { outcome: 'unclear', problem: await explainChange(run, newest) };
+    return (await hasFiles(run)) ? { outcome: 'unclear', problem: explainNoCommit(run) } : { outcome: 'none' };
+  }
+  const warnings: string[] = [];
+  if (typeof newest === 'object' && newest !== chosen)
+    warnings.push(
+      `Step ${newest.step} is passed over, because ${newest.change}. A job was probably killed while it saved that ` +
+        'step again. If the run is being copied, wait until that has ended.',
+    );
+  const { newBytes } = known?.outside ?? (await outsideOrNothing(run));
+  if (newBytes > 2 * chosen.bytes)
+    warnings.push(
+      `${printBytes(newBytes)} were written to the run after its newest commit, so the job may be saving without ` +
+        `committing. \`copyset checkpoint ls ${shellWord(run.urlOf(run.folder))}\` shows those files.`,
+    );
+  return { outcome: 'found', checkpoint: describe(chosen), warnings };
+}
+
+/** An old commit that has lost its blocks must not keep a job from resuming. Only a warning depends on it. */
+async function outsideOrNothing(run: RunReader): Promise<Pick<Outside, 'newBytes'>> {
+  try {
+    return await findOutside(run, await Array.fromAsync(run.commits()));
+  } catch (error) {
+    if (isCopysetError(error, 'block.unavailable')) return { newBytes: 0 };
+    throw error;
+  }
+}
+
+async function hasFiles(run: RunReader): Promise<boolean> {
+  for await (const { record } of run.files(run.folder)) if (!isFolderMarker(record)) return true;
+  return false;
+}
+
+function explainNoCommit(run: RunReader): string {
+  const url = run.urlOf(run.folder);
+  return (
+    `${url} has files, but no commit. If one of its checkpoints is whole, commit it with ` +
+    '`copyset checkpoint commit URL --step N`, or all of them with --each. If the run is being copied, finish ' +
+    'that. To start from scratch, use an empty folder'
+  );
+}
+
+async function explainChange(run: RunReader, newest: Checkpoint | 'unreadable'): Promise<string> {
+  const url = run.urlOf(run.folder);
+  const cause =
+    newest === 'unreadable'
+      ? `The newest commit of ${url} cannot be read.`
+      : `Step ${newest.step} of ${url} has changed since its commit: ${newest.change}. If the run is being copied, ` +
+        `finish that, and then run \`copyset checkpoint commit ${shellWord(url)} --copied\`.`;
+  const intact = await findIntact(run);
+  const rollback =
+    intact &&
+    `To resume from step ${intact.step}, run ` +
+      `\`copyset checkpoint commit ${shellWord(run.urlOf(intact.path))} --step ${intact.step} --rollback\`.`;
+  const other = 'If you know that a checkpoint is whole, commit it. To start from scratch, use an empty folder';
+  return [cause, rollback, other].filter(Boolean).join(' ');
+}
+
+async function findIntact(run: RunReader): Promise<Checkpoint | undefined> {
+  let count = 0;
+  for await (const found of inspectEach(run, run.commits())) {
+    if (found !== 'unreadable' && found.change === undefined) return found;
+    if (++count === maxCandidates) break;
+  }
+  return undefined;
+}
+
+export function isBeingRestored({ restore }: BucketRecord, folder: string): boolean {
+  return restore !== undefined && (folder.startsWith(restore.prefix) || restore.prefix.startsWith(folder));
+}
+
+export function unfinishedRestore({ name }: BucketRecord): string {
+  return `A restore into bucket ${name} has not ended, so the run may lack commits and files. Finish it first`;
+}

@@ -1,0 +1,264 @@
+/**
+ * Reads the commits of one run, and compares them with its files. The results are no snapshot, so a transaction that
+ * relies on them must expect the records that matter to be unchanged.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { Steps } from '../../base/async/steps.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
+import { compareBytes, hex, utf8 } from '../../base/bytes.ts';
+import { commitsFolder, parseCommitKey } from '../../base/checkpoints/commit-keys.ts';
+import { keepTag } from '../../base/checkpoints/contract.ts';
+import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { sha256, startHash } from '../../base/hash.ts';
+import { isLastFile, rankOf } from '../../base/last-files/names.ts';
+import { memoize } from '../../base/memoize.ts';
+import { withoutParts } from '../../store/catalog/listing.ts';
+import { protectionOf } from '../../store/catalog/object-lock.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { type VersionRecord, versionsIn, versionsOf } from '../../store/catalog/records/version.ts';
+import { type Scanned, scanRecords } from '../../store/catalog/stored.ts';
+import type { Revision } from '../../store/kv/kv.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
+import { getObject } from '../../store/object/objects.ts';
+import { type CommittedFile, type Header, maxFiles, maxLineBytes, readFiles, readHeader } from './commit-file.ts';
+
+export type File = Scanned<VersionRecord>;
+
+export type CommitObject = Pick<VersionRecord, 'key' | 'etag' | 'modifiedAtMs'> & {
+  readonly number: number;
+  readonly revision: Revision;
+  /** Differs for any two versions of any two commits. */
+  readonly id: string;
+};
+
+/** `header` is undefined if the commit cannot be read. `isReplaced` says that a newer one names the same checkpoint. */
+export type Commit = CommitObject & { readonly header: Header | undefined; readonly isReplaced: boolean };
+
+/** How the files of a checkpoint compare with its commit. */
+type Comparison = {
+  /** Changes whenever the commit or anything in the checkpoint's folder does. */
+  readonly fingerprint: string;
+  /** Names the first committed file that is missing or different. It is undefined if the checkpoint is intact. */
+  readonly change: string | undefined;
+  readonly missingFiles: number;
+  /** The highest revision of the commit and of the files that match it. */
+  readonly revision: Revision;
+  /** The matching file with which a deletion begins. It is a last file such as `.metadata`, if there is one. */
+  readonly firstKey: string | undefined;
+  readonly isTagged: boolean;
+  readonly isLocked: boolean;
+  /** Whether the folder contains commits of its own. */
+  readonly hasRun: boolean;
+  /** The files in the folder that the commit does not describe. `first` has only a few. */
+  readonly others: { readonly files: number; readonly bytes: number; readonly first: readonly OtherFile[] };
+};
+
+type OtherFile = Pick<VersionRecord, 'key' | 'bytes' | 'modifiedAtMs'>;
+
+/** `path` is the key of the checkpoint's object, or its folder with the final slash. */
+export type Checkpoint = Header & Comparison & { readonly path: string; readonly commit: CommitObject };
+
+/** A committed file and the current object of that name. One of the two may be missing. */
+type Pair = { readonly listed?: CommittedFile; readonly file?: File; readonly isMatch: boolean };
+
+/** Older commits are ignored. */
+export const maxCommits = 10_000;
+const maxNamedOthers = 3;
+
+/** A commit may have 50 MB, so it is parsed again only when it or its files have changed. */
+const cachesOf = memoize((_: ObjectContext) => ({
+  headers: new BoundedMap<string, Header>(10 * maxCommits),
+  comparisons: new BoundedMap<string, Comparison>(2 * maxCommits),
+}));
+
+export class RunReader {
+  readonly context: ObjectContext;
+  readonly bucket: BucketRecord;
+  /** The run's folder with its final slash. It is empty for the bucket's root. */
+  readonly folder: string;
+  readonly call: CallOptions;
+  /** The number of records and lines that have been read so far. */
+  effort = 0;
+  readonly #steps: Steps;
+
+  constructor(context: ObjectContext, bucket: BucketRecord, folder: string, { signal }: CallOptions) {
+    this.context = context;
+    this.bucket = bucket;
+    this.folder = folder;
+    this.call = { signal };
+    this.#steps = new Steps(context.clock);
+  }
+
+  urlOf(path: string): string {
+    return `s3://${this.bucket.name}/${path}`;
+  }
+
+  /** Call this before each piece of work. */
+  step(): Promise<void> | undefined {
+    this.effort++;
+    return this.#steps.isPauseDue() ? this.#steps.pause(this.call) : undefined;
+  }
+
+  /** Yields the current versions in a folder, or the current version of one object. Folder markers are among them. */
+  async *files(path: string): AsyncGenerator<File> {
+    const { id } = this.bucket;
+    const range = path === '' || path.endsWith('/') ? versionsIn(id, path) : versionsOf(id, path);
+    let previousKey: string | undefined;
+    for await (const version of scanRecords(this.context.kv, withoutParts, range, this.call)) {
+      await this.step();
+      if (version.record.key !== previousKey && !version.record.isDeleteMarker) yield version;
+      previousKey = version.record.key;
+    }
+  }
+
+  /** Yields the commits, beginning with the newest. Rejects if the store cannot read one at the moment. */
+  async *commits(): AsyncGenerator<Commit> {
+    const names = new Set<string>();
+    let count = 0;
+    for await (const { record, revision } of this.files(`${this.folder}${commitsFolder}`)) {
+      const { key, etag, modifiedAtMs, stamp, site } = record;
+      const place = parseCommitKey(key);
+      if (place?.run !== this.folder) continue;
+      const id = hex(sha256(utf8(JSON.stringify([this.bucket.id, key, stamp, site, etag]))));
+      const commit = { key, etag, modifiedAtMs, revision, id, number: place.number };
+      const header = await this.#readHeader(commit).catch(classify);
+      if (header === 'gone') continue;
+      if (header === 'unreadable') yield { ...commit, header: undefined, isReplaced: false };
+      else {
+        yield { ...commit, header, isReplaced: names.has(header.checkpoint) };
+        names.add(header.checkpoint);
+      }
+      if (++count === maxCommits) return;
+    }
+  }
+
+  /** Returns the newest commit that names this object or folder. A folder may lack its final slash. */
+  async findCommit(path: string): Promise<Commit | undefined> {
+    const name = path.slice(this.folder.length);
+    for await (const commit of this.commits())
+      if (commit.header?.checkpoint === name || commit.header?.checkpoint === `${name}/`) return commit;
+    return undefined;
+  }
+
+  /** Compares a commit with the current files. Rejects with `request.too_large` if the folder has far too many. */
+  async inspect({ header, isReplaced: _, ...commit }: Commit): Promise<Checkpoint | 'unreadable' | 'gone'> {
+    if (header === undefined) return 'unreadable';
+    const path = `${this.folder}${header.checkpoint}`;
+    const { comparisons } = cachesOf(this.context);
+    const tally = new Tally(this, commit);
+    for await (const file of this.files(path)) tally.addFile(file);
+    const comparison = comparisons.get(tally.end().fingerprint) ?? (await this.#compare(commit, path).catch(classify));
+    if (typeof comparison === 'string') return comparison;
+    comparisons.set(comparison.fingerprint, comparison);
+    return { ...header, ...comparison, path, commit };
+  }
+
+  /** Joins the commit's list with the current files of its checkpoint. Both are sorted. */
+  async *pairs({ commit, path }: Pick<Checkpoint, 'commit' | 'path'>): AsyncGenerator<Pair> {
+    const files = this.files(path);
+    let { value: file } = await files.next();
+    for await (const listed of readFiles(await this.#open(commit))) {
+      await this.step();
+      const key = `${this.folder}${listed.name}`;
+      for (; file && precedes(file.record.key, key); { value: file } = await files.next())
+        yield { file, isMatch: false };
+      if (file?.record.key !== key) yield { listed, isMatch: false };
+      else {
+        yield { listed, file, isMatch: file.record.bytes === listed.bytes && file.record.etag === listed.etag };
+        ({ value: file } = await files.next());
+      }
+    }
+    for (; file; { value: file } = await files.next()) yield { file, isMatch: false };
+  }
+
+  async #compare(commit: CommitObject, path: string): Promise<Comparison> {
+    const tally = new Tally(this, commit);
+    for await (const pair of this.pairs({ commit, path })) tally.addPair(pair);
+    return tally.end();
+  }
+
+  async #readHeader(commit: CommitObject): Promise<Header> {
+    const { headers } = cachesOf(this.context);
+    const header = headers.get(commit.id) ?? (await readHeader(await this.#open(commit, maxLineBytes)));
+    headers.set(commit.id, header);
+    return header;
+  }
+
+  async #open({ key, etag }: CommitObject, last?: number) {
+    const range = { kind: 'from', first: 0, last } as const;
+    const { info, buffers } = await getObject(this.context, { bucket: this.bucket.name, key }, { ...this.call, range });
+    if (info.etag !== etag) throw new CopysetError('busy', `${this.urlOf(key)} has just been replaced; try again`);
+    return buffers;
+  }
+}
+
+/** An empty object has no range, and one with a client's own key cannot be opened. Other failures may pass. */
+function classify(error: unknown): 'unreadable' | 'gone' {
+  if (isCopysetError(error, 'not_found')) return 'gone';
+  if (isCopysetError(error, 'format.damaged', 'request.invalid')) return 'unreadable';
+  throw error;
+}
+
+function precedes(left: string, right: string): boolean {
+  return left !== right && compareBytes(utf8(left), utf8(right)) < 0;
+}
+
+/** Escapes the control characters of a key, which a message would otherwise send to a terminal. */
+export function printable(key: string): string {
+  return key.replace(/\p{Cc}/gu, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`);
+}
+
+type Mutable<T> = { -readonly [K in keyof T]: T[K] };
+
+/** Sums up the files of one checkpoint. */
+class Tally {
+  readonly #run: RunReader;
+  readonly #nowMs: number;
+  readonly #hash = startHash('sha256');
+  readonly #others = { files: 0, bytes: 0, first: [] as OtherFile[] };
+  readonly #result: Mutable<Omit<Comparison, 'fingerprint' | 'others'>>;
+  #count = 0;
+
+  constructor(run: RunReader, { id, revision }: CommitObject) {
+    this.#run = run;
+    this.#nowMs = run.context.stamps.passedMs();
+    this.#hash.update(`${id} ${revision}`);
+    const marks = { isTagged: false, isLocked: false, hasRun: false };
+    this.#result = { ...marks, revision, change: undefined, firstKey: undefined, missingFiles: 0 };
+  }
+
+  addFile({ record: { key, etag, tags, lock }, revision }: File): void {
+    const isLocked = protectionOf(lock, { nowMs: this.#nowMs }) !== undefined;
+    this.#hash.update(`${key}\0${etag} ${revision} ${isLocked}\0`);
+    this.#result.isTagged ||= tags?.[keepTag] !== undefined;
+    this.#result.isLocked ||= isLocked;
+    this.#result.hasRun ||= parseCommitKey(key) !== undefined;
+    if (++this.#count <= 2 * maxFiles) return;
+    const problem = `A checkpoint of ${this.#run.urlOf(this.#run.folder)} has over ${2 * maxFiles} files in its folder`;
+    throw new CopysetError('request.too_large', `${problem}. Move those that do not belong to it`);
+  }
+
+  addPair({ listed, file, isMatch }: Pair): void {
+    const result = this.#result;
+    if (listed !== undefined && !isMatch)
+      result.change ??= `${printable(listed.name)} ${file ? 'differs from the committed file' : 'is missing'}`;
+    if (file === undefined) result.missingFiles++;
+    else this.addFile(file);
+    if (file === undefined || isFolderMarker(file.record)) return;
+    const { key, bytes, modifiedAtMs } = file.record;
+    if (isMatch) {
+      result.revision = Math.max(result.revision, file.revision);
+      const { firstKey = key } = result;
+      result.firstKey = isLastFile(key) && (!isLastFile(firstKey) || rankOf(key) > rankOf(firstKey)) ? key : firstKey;
+    } else if (listed === undefined) {
+      this.#others.files++;
+      this.#others.bytes += bytes;
+      if (this.#others.first.length < maxNamedOthers) this.#others.first.push({ key, bytes, modifiedAtMs });
+    }
+  }
+
+  end(): Comparison {
+    return { ...this.#result, others: this.#others, fingerprint: this.#hash.digest('hex') };
+  }
+}

@@ -1,0 +1,197 @@
+/** What a commit records and refuses, and the table by which `latest` answers. */
+import { expect, test } from 'vitest';
+import { utf8 } from '../../../src/base/bytes.ts';
+import { commitKey } from '../../../src/base/checkpoints/commit-keys.ts';
+import { changeBucket } from '../../../src/store/catalog/buckets.ts';
+import { withCommit } from '../../../src/store/kv/kv.ts';
+import { createObjectStore } from '../../../src/store/object/object-store.ts';
+import type { ObjectStore } from '../../../src/store/object/store.ts';
+import { bodyOf } from '../../support/bodies.ts';
+import { startMemoryStorage } from '../../support/memory-storage.ts';
+import { commitStep, filesOf, putFiles, saveSteps } from './support.ts';
+
+async function start() {
+  const storage = await startMemoryStorage({ volumes: 3 });
+  await storage.store.createBucket('runs');
+  return storage;
+}
+
+async function answer(store: ObjectStore): Promise<string> {
+  const latest = await store.latestCheckpoint('runs', 'run/');
+  if (latest.outcome !== 'found') return latest.outcome;
+  return `step ${latest.checkpoint.step}${latest.warnings.length > 0 ? ' with a warning' : ''}`;
+}
+
+const overwrite = (store: ObjectStore, step: number) => putFiles(store, [`run/step-${step}/y`], 10, 1);
+const putText = (store: ObjectStore, key: string, text: string) =>
+  store.put('runs', key, { headers: { metadata: {} }, body: bodyOf(utf8(text)) });
+
+test.each<[string, string, (store: ObjectStore) => Promise<unknown>]>([
+  ['a stray file', 'step 3', (store) => putFiles(store, ['run/debug/nan_batch_step_350.pt', 'run/step-3/eval.json'])],
+  ['an open upload', 'step 3', (store) => store.createUpload('runs', 'run/step-3/a', { headers: { metadata: {} } })],
+  ['a save without a commit', 'step 3', (store) => putFiles(store, filesOf(4))],
+  [
+    'three of them',
+    'step 3 with a warning',
+    (store) =>
+      putFiles(
+        store,
+        [4, 5, 6].flatMap((step) => filesOf(step)),
+      ),
+  ],
+  ['an overwritten shard', 'step 2 with a warning', (store) => overwrite(store, 3)],
+  ['a deleted shard', 'step 2 with a warning', (store) => store.delete('runs', 'run/step-3/z')],
+  ['changes of two steps', 'unclear', (store) => overwrite(store, 3).then(() => overwrite(store, 2))],
+  ['a rollback', 'step 1', (store) => commitStep(store, 1, { isRollback: true })],
+  [
+    'a change after a rollback',
+    'unclear',
+    (store) => commitStep(store, 1, { isRollback: true }).then(() => overwrite(store, 1)),
+  ],
+  ['a step that is saved again', 'step 3', (store) => overwrite(store, 3).then(() => commitStep(store, 3))],
+])('after three commits and %s, latest answers: %s', async (_, expected, act) => {
+  const { store } = await start();
+  await saveSteps(store, [1, 2]);
+  await putFiles(store, filesOf(3));
+  const { committedAtMs } = (await commitStep(store, 3)).checkpoint;
+  await expect.poll(() => Date.now(), { interval: 1 }).toBeGreaterThan(committedAtMs);
+  await act(store);
+  expect(await answer(store)).toBe(expected);
+});
+
+test('only a run without files starts from scratch, and none during a restore', async () => {
+  const { store, context } = await start();
+  await putFiles(store, ['run/', 'run-2/a'], 0);
+  expect(await answer(store)).toBe('none');
+  const restore = { snapshot: 'monday', bucket: 'runs', prefix: 'run/' };
+  await changeBucket(context.kv, 'runs', (bucket) => ({ ...bucket, restore }), {});
+  expect(await answer(store)).toBe('unclear');
+  await expect(commitStep(store, 1)).rejects.toThrow('restore');
+  await changeBucket(context.kv, 'runs', (bucket) => ({ ...bucket, restore: undefined }), {});
+  await putFiles(store, filesOf(1));
+  expect(await answer(store)).toBe('unclear');
+});
+
+test('a commit is a JSON document, and repeating it changes nothing', async () => {
+  const { store } = await start();
+  // JavaScript sorts these two names in another order than their bytes.
+  await putFiles(store, ['run/step-1/\uffff', 'run/step-1/\u{10000}"\n']);
+  await putFiles(store, ['run/step-1/'], 0);
+  const request = { path: 'run/step-1', step: 1, expected: { files: 2, bytes: 20 } };
+  const { key, isWritten } = await store.commitCheckpoint('runs', request);
+  expect([key, isWritten]).toEqual(['run/.copyset/commits/999999999999.json', true]);
+  const pieces = await Array.fromAsync((await store.get('runs', key)).buffers, ({ bytes }) => Buffer.from(bytes));
+  expect(JSON.parse(Buffer.concat(pieces).toString())).toMatchObject({ checkpoint: 'step-1/', files: [{}, {}] });
+  expect(await store.commitCheckpoint('runs', request)).toMatchObject({ key, isWritten: false });
+});
+
+test.each([
+  [{ path: 'run/step-9/' }, 'does not exist'],
+  [{ path: 'run/empty' }, 'is empty'],
+  [{ path: 'run/step-1/', step: 1 }, 'has reached step 2'],
+  [{ path: 'run/' }, 'is a run'],
+  [{ path: 'run/.copyset/' }, 'is not an object or a subfolder'],
+  [{ expected: { files: 5, bytes: 50 } }, 'has 4 files with 40 bytes instead of 5'],
+  [{ lastFile: '.metadata' }, 'lacks .metadata'],
+])('the commit %o is refused', async (request, reason) => {
+  const { store } = await start();
+  await saveSteps(store, [1, 2]);
+  await putFiles(store, filesOf(3));
+  await putFiles(store, ['run/empty'], 0);
+  await expect(store.commitCheckpoint('runs', { path: 'run/step-3/', step: 3, ...request })).rejects.toThrow(reason);
+  expect(await answer(store)).toBe('step 2');
+});
+
+test('a run from which no job can resume is not turned back either', async () => {
+  const { store } = await start();
+  await saveSteps(store, [1, 2, 3]);
+  for (const step of [2, 3]) await overwrite(store, step);
+  await expect(commitStep(store, 1)).rejects.toThrow('has reached step 3');
+});
+
+test('a commit warns of a checkpoint that has shrunk', async () => {
+  const { store } = await start();
+  await saveSteps(store, [1]);
+  await putFiles(store, filesOf(2), 6);
+  expect((await commitStep(store, 2)).warnings).toEqual([expect.stringContaining('step 1 has 4 files')]);
+});
+
+test('a commit that loses the race against a higher step is refused', async () => {
+  const { store, context } = await start();
+  await putFiles(store, [...filesOf(1), ...filesOf(2)]);
+  let racing: Promise<unknown> | undefined;
+  const kv = withCommit(context.kv, async (commit) => {
+    racing ??= commitStep(store, 2);
+    await racing;
+    return context.kv.commit(commit);
+  });
+  await expect(commitStep(createObjectStore({ ...context, kv }), 1)).rejects.toThrow('has reached step 2');
+  expect(await answer(store)).toBe('step 2');
+});
+
+test('a commit needs the token of the lock that it names, even if it changes nothing', async () => {
+  const { store } = await start();
+  await saveSteps(store, [1]);
+  const fence = { name: 'job', token: 1 };
+  await expect(store.commitCheckpoint('runs', { path: 'run/step-1/', step: 1 }, { fence })).rejects.toMatchObject({
+    code: 'precondition_failed',
+  });
+});
+
+const header = '{"checkpoint":"step-1/","step":9,"fileCount":2,"bytes":20,"files":[';
+const forge = (...names: string[]) => `${header}\n${names.map((name) => `["${name}",10,"ETAG"]`).join(',\n')}\n]}\n`;
+
+test.each([
+  ['whole', forge('step-1/a', 'step-1/y'), 'step 9'],
+  ['empty', '', 'unclear'],
+  ['truncated', forge('step-1/a', 'step-1/y').slice(0, -4), 'unclear'],
+  ['short of a file', forge('step-1/a'), 'unclear'],
+  ['repeating a file', forge('step-1/a', 'step-1/a'), 'unclear'],
+  ['reaching outside its checkpoint', forge('step-1/a', 'step-2/a'), 'unclear'],
+  ['about a deeper folder', forge('step-1/a', 'step-1/y').replace('step-1/', 'step-1/x/'), 'unclear'],
+  ['one endless line', `${header}\n${' '.repeat(100_000)}`, 'unclear'],
+])('a commit that a client has written, and that is %s, is checked', async (_, text, expected) => {
+  const { store } = await start();
+  await saveSteps(store, [1, 2]);
+  await putText(store, commitKey('run/', 2), text.replaceAll('ETAG', (await store.head('runs', 'run/step-1/a')).etag));
+  expect(await answer(store)).toBe(expected);
+});
+
+test('the name of a changed file is safe to print', async () => {
+  const { store } = await start();
+  await putFiles(store, ['run/step-1/\x1b[2J']);
+  await commitStep(store, 1);
+  await store.delete('runs', 'run/step-1/\x1b[2J');
+  expect(await store.latestCheckpoint('runs', 'run/')).toMatchObject({
+    problem: expect.stringContaining('\\u001b[2J'),
+  });
+});
+
+test('ranks that ask at once share a few searches, and a later question gets a new one', async () => {
+  const { store } = await start();
+  const ask = () => store.latestCheckpoint('runs', 'run/');
+  expect(new Set(await Promise.all(Array.from({ length: 64 }, ask))).size).toBeLessThan(20);
+  await saveSteps(store, [1]);
+  expect(await ask()).toMatchObject({ outcome: 'found' });
+});
+
+test('a listing continues within a run, and after folders that are no runs', async () => {
+  const { store } = await start();
+  await putFiles(
+    store,
+    Array.from({ length: 101 }, (_, at) => `${at}/file`),
+  );
+  for (let step = 0; step < 1002; step++) {
+    const text = `{"checkpoint":"${step}","step":${step},"fileCount":1,"bytes":1,"files":[\n["${step}",1,""]\n]}\n`;
+    await putText(store, commitKey('run/', step), text);
+  }
+  const pages = [await store.listCheckpoints('runs', { prefix: '' })];
+  for (let after = pages[0]?.next; after !== undefined; after = pages.at(-1)?.next)
+    pages.push(await store.listCheckpoints('runs', { prefix: '', after }));
+  expect(pages.map(({ runs, checkpoints }) => [runs.length, checkpoints.length])).toEqual([
+    [0, 0],
+    [1, 1000],
+    [0, 2],
+  ]);
+  expect(pages.at(-1)?.checkpoints.map(({ step }) => step)).toEqual([1, 0]);
+});
