@@ -259,15 +259,6 @@ groups:
           description: "Wait until these deletes are too old for an undo."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#dataundo_incomplete
 
-      - alert: CopysetDataCheckpointsConflict
-        expr: max by (code, job, bucket) (copyset_issue{code="data.checkpoints_conflict"}) > 0
-        for: 30m
-        labels: { severity: warning }
-        annotations:
-          summary: "The steps and the times of some checkpoints contradict each other."
-          description: "Delete those that you have given up, or run `copyset checkpoint accept`."
-          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#datacheckpoints_conflict
-
       - alert: CopysetDataCheckpointsKept
         expr: max by (code, job, bucket) (copyset_issue{code="data.checkpoints_kept"}) > 0
         for: 30m
@@ -276,6 +267,15 @@ groups:
           summary: "A rule cannot delete the old checkpoints of a run."
           description: "Remove the cause in the message."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#datacheckpoints_kept
+
+      - alert: CopysetDataCheckpointsResume
+        expr: max by (code, job, bucket) (copyset_issue{code="data.checkpoints_resume"}) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "A job of a run could not resume, or would lose more than its last save."
+          description: "Commit the checkpoint from which it should resume, and let the job commit each save."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#datacheckpoints_resume
 
       - alert: CopysetDataLifecycleBehind
         expr: max by (code, job, bucket) (copyset_issue{code="data.lifecycle_behind"}) > 0
