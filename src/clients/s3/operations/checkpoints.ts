@@ -2,7 +2,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import type { CheckpointRule, CommitRequest, CommitResult } from '../../../base/checkpoints/contract.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { MiB } from '../../../base/units.ts';
 import type { S3Client, S3SiteOptions } from '../client.ts';
 import type { RequestSender, S3Request } from '../wire/request-sender.ts';
@@ -35,8 +35,16 @@ export function checkpointOperations(sender: RequestSender) {
     latestCheckpoint: (bucket, prefix, options) => get(bucket, { ...onCheckpoints, prefix, view: 'latest' }, options),
     checkpointProgress: (bucket, prefix, options) => get(bucket, { ...onCheckpoints, prefix, view: 'one' }, options),
     commitCheckpoint: (bucket, request, options) =>
-      sender.send({ method: 'POST', bucket, query: commitQuery(request) }, readJson<CommitResult>, options),
+      sender
+        .send({ method: 'POST', bucket, query: commitQuery(request) }, readJson<CommitResult>, options)
+        .catch(explain),
   } satisfies Partial<S3Client>;
+}
+
+/** The store words its refusal of a commit for people, so the name of the request would only distract from it. */
+function explain(cause: unknown): never {
+  if (!isCopysetError(cause, 'request.invalid') || !cause.details.explanation) throw cause;
+  throw new CopysetError(cause.code, String(cause.details.explanation), { cause, details: cause.details });
 }
 
 function commitQuery(request: CommitRequest): NonNullable<S3Request['query']> {

@@ -207,7 +207,7 @@ export function responseError(refusal: ErrorResponse): CopysetError {
       status,
       ...(s3Code !== '' && { s3: s3Code }),
       ...(storeCode !== undefined && { storeCode }),
-      ...(s3Code === 'LockHeld' && { explanation: refusal.message.slice(0, maxMessageLength) }),
+      ...((s3Code === 'LockHeld' || status === 400) && { explanation: refusal.message.slice(0, maxExplanationLength) }),
       ...(what !== undefined && { what }),
       ...(endpoint !== undefined && { endpoint }),
       ...(what === 'bucket' && bucket !== undefined && { bucket }),
@@ -224,6 +224,8 @@ function mapError(s3Code: string, status: number): ErrorMapping {
 }
 
 const maxMessageLength = 300;
+/** An explanation of the store may end with a command that names a long key. */
+const maxExplanationLength = 4096;
 
 function describe({ s3Code, message, region, status }: ErrorResponse): string {
   const moved = region !== undefined && status < 404 ? `; the bucket is in region ${region}` : '';
