@@ -7,8 +7,8 @@ import { divideMemory, type MemoryShares } from './memory-shares.ts';
 /**
  * The memory for blocks that are sent to other sites is in addition to the budget, as docs/operating/limits.md says.
  */
-function sum({ s3Api, blockAnswerBytes: _, ...own }: MemoryShares): number {
-  return [...Object.values(own), ...Object.values(s3Api)].reduce((all, bytes) => all + bytes, 0);
+function sum({ s3Api, ...own }: MemoryShares): number {
+  return [...Object.values(own), ...Object.values(s3Api)].reduce((all, bytes) => all + bytes, -own.blockAnswerBytes);
 }
 
 test('the shares add up to the budget, and most of it is for bodies', () => {
