@@ -11,6 +11,7 @@ export function stepReader(template: string): (name: string) => number | undefin
   const source = RegExp.escape(template)
     .replace(RegExp.escape('{step}'), '(\\d{1,15})')
     .replaceAll(RegExp.escape('{n}'), '\\d+');
+  // Harmless pattern: it has only literal text and runs of digits, and no digit follows such a run.
   const pattern = new RegExp(`^${source}$`);
   return (name) => {
     const digits = pattern.exec(name)?.[1];

@@ -4,6 +4,7 @@ import { type CheckpointRule, defaultGraceMs } from '../../base/checkpoints/cont
 import { mayMatchBelow, mayOverlap, parsePattern } from '../../base/checkpoints/pattern.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { parentFolder } from '../../base/last-files/names.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, printBytes, printDuration } from '../../clients/terminal/print.ts';
@@ -69,7 +70,9 @@ async function removeRule({ client, bucket, output, force }: Session, pattern: s
 
 async function putRule(session: Session, rule: CheckpointRule, { yes }: { readonly yes: boolean }): Promise<void> {
   const { client, bucket, output, confirm, force } = session;
-  const prefix = rule.pattern.replace(/[^/]*[*{].*/s, '');
+  const prefix = rule.pattern.includes('*')
+    ? parentFolder(rule.pattern.slice(0, rule.pattern.indexOf('*') + 1))
+    : rule.pattern;
   const { found, due, dueBytes } = await printCheckpoints(client, { bucket, prefix, rule }, output);
   const warnings = [...(await lifecycleWarnings(session, rule)), ...(await siteWarnings(session, rule))];
   if (found === 0) warnings.push('these runs have no commits yet, and a rule deletes only committed checkpoints');

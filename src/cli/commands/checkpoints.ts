@@ -141,7 +141,7 @@ function describeUncommitted({ files, bytes, entries, isPartial }: Uncommitted):
   const width = Math.min(maxCommandWidth, Math.max(...commands.map(({ length }) => length)));
   const unlisted = entries.reduce((left, entry) => left - entry.files, files);
   return [
-    `Not committed, and therefore never deleted by a rule: ${isPartial ? 'at least ' : ''}${sizeOf({ files, bytes })}. ` +
+    `Not committed, so no rule deletes them: ${isPartial ? 'at least ' : ''}${sizeOf({ files, bytes })}. ` +
       'To remove them, unless a job is still saving them:',
     ...entries.map((entry, at) => `  ${commands[at]?.padEnd(width)}  # ${sizeOf(entry)}`),
     ...(unlisted > 0

@@ -70,7 +70,9 @@ export async function* readFiles(content: AsyncIterable<PooledBuffer>): AsyncGen
     const file = parseFile(line, header);
     const name = utf8(file.name);
     if (count === header.fileCount || compareBytes(name, previous) <= 0) break;
-    [count, bytes, previous] = [count + 1, bytes + file.bytes, name];
+    count++;
+    bytes += file.bytes;
+    previous = name;
     yield file;
   }
   throw malformed();

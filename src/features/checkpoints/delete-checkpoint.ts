@@ -74,7 +74,7 @@ async function readBasis(run: RunReader, { checkpoint, witnesses, newestCommit }
     basis.push(...stillCurrent(run.bucket, found));
   }
   for (const judged of [...witnesses, checkpoint]) {
-    const now = await run.inspect({ ...judged.commit, header: judged, isReplaced: false });
+    const now = await run.inspect({ ...judged.commit, header: judged });
     if (typeof now === 'string' || now.fingerprint !== judged.fingerprint) return undefined;
     const { commit, firstKey, revision } = judged;
     for (const each of judged === checkpoint || firstKey === undefined

@@ -66,10 +66,12 @@ type Pair = { readonly listed?: CommittedFile; readonly file?: File; readonly is
 export const maxCommits = 10_000;
 const maxNamedOthers = 3;
 
+type Caches = { readonly headers: Map<string, Header>; readonly comparisons: Map<string, Comparison> };
+
 /** A commit may have 50 MB, so it is parsed again only when it or its files have changed. */
-const cachesOf = memoize((_: ObjectContext) => ({
-  headers: new BoundedMap<string, Header>(10 * maxCommits),
-  comparisons: new BoundedMap<string, Comparison>(2 * maxCommits),
+const cachesOf = memoize<ObjectContext, Caches>(() => ({
+  headers: new BoundedMap(10 * maxCommits),
+  comparisons: new BoundedMap(2 * maxCommits),
 }));
 
 export class RunReader {
@@ -142,7 +144,7 @@ export class RunReader {
   }
 
   /** Compares a commit with the current files. Rejects with `request.too_large` if the folder has far too many. */
-  async inspect({ header, isReplaced: _, ...commit }: Commit): Promise<Checkpoint | 'unreadable' | 'gone'> {
+  async inspect({ header, ...commit }: Omit<Commit, 'isReplaced'>): Promise<Checkpoint | 'unreadable' | 'gone'> {
     if (header === undefined) return 'unreadable';
     const path = `${this.folder}${header.checkpoint}`;
     const { comparisons } = cachesOf(this.context);

@@ -87,7 +87,8 @@ async function* filesOutside(run: RunReader, skipped: ReadonlySet<string>): Asyn
       await run.step();
       const version = listedVersionDecoder.decode(value);
       const isCurrent = version.key !== previousKey && !version.isDeleteMarker;
-      [from, previousKey] = [successor(key), version.key];
+      from = successor(key);
+      previousKey = version.key;
       if (skipped.has(entryOf(folder, version.key))) continue;
       records++;
       if (isCurrent && !isFolderMarker(version)) yield version;

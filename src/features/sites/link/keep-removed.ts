@@ -3,7 +3,6 @@
  * overwritten is not kept: an undo would never restore it, and a busy bucket would need space for a day of writes.
  */
 
-import { unescape as unescapeQuery } from 'node:querystring';
 import { checkpointField, commitsFolder, entryOf } from '../../../base/checkpoints/commit-keys.ts';
 import { runOf } from '../../../base/checkpoints/pattern.ts';
 import { patternOf } from '../../../store/catalog/checkpoints.ts';
@@ -119,20 +118,21 @@ function rotationCheck(run: LinkRun): (key: string) => Promise<boolean> {
       if (folder === undefined || rule.keep === undefined) continue;
       const next = routine.get(folder) ?? (await findNextToGo(run, folder, rule.keep));
       routine.set(folder, next);
-      if (next.has(key) || next.has(entryOf(folder, key))) return true;
+      if (next.has(key) || next.has(encodeURIComponent(entryOf(folder, key).slice(folder.length)))) return true;
     }
     return false;
   };
 }
 
 /**
- * Returns the checkpoints and the commits that have between `keep` and twice `keep` later commits. With fewer, the rule
- * would keep them. With more, a backlog is being deleted, perhaps by a wrong rule.
+ * Returns the keys of the commits, and the encoded names of their checkpoints, that have between `keep` and twice
+ * `keep` later commits. With fewer, the rule would keep them. With more, a backlog is being deleted, perhaps by a wrong
+ * rule.
  */
 async function findNextToGo({ parts, bucket, call }: LinkRun, folder: string, keep: number): Promise<Set<string>> {
   const query = { prefix: `${folder}${commitsFolder}`, delimiter: '/', after: '', limit: Math.min(1000, 2 * keep + 1) };
   const { versions } = await listKeys(parts.context.kv, bucket, query, call);
-  const pathOf = ({ metadata }: ListedVersion) => `${folder}${unescapeQuery(metadata[checkpointField] ?? '')}`;
-  const kept = new Set(versions.slice(0, keep).map(pathOf));
-  return new Set(versions.slice(keep).flatMap((commit) => [commit.key, pathOf(commit)])).difference(kept);
+  const nameOf = ({ metadata }: ListedVersion) => metadata[checkpointField] ?? '';
+  const kept = new Set(versions.slice(0, keep).map(nameOf));
+  return new Set(versions.slice(keep).flatMap((commit) => [commit.key, nameOf(commit)])).difference(kept);
 }
