@@ -1,14 +1,23 @@
 /** The checkpoint rules of a bucket, and the checkpoints as the server judges them. */
 import type { UseQueryResult } from '@tanstack/react-query';
-import type { CheckpointLayout, CheckpointPage, CheckpointRule } from '../../src/base/checkpoints/contract.ts';
-import { isDenied } from './request.ts';
-import { requirePermission, s3, useS3 } from './s3.ts';
+import { mapBounded } from '../../src/base/async/promises.ts';
+import {
+  type CheckpointPage,
+  type CheckpointProgress,
+  type CheckpointRule,
+  keepTag,
+} from '../../src/base/checkpoints/contract.ts';
+import { CopysetError } from '../../src/base/errors.ts';
+import { type Cursor, getTags, type Listing, listObjects, type ObjectRef, putTags } from './objects.ts';
+import { s3, useS3 } from './s3.ts';
 
 const rulesQuery = { 'copyset-checkpoint-rules': '' };
 /** The server reads every file of a run to judge it, so the console asks seldom and for few pages. */
 const everyMs = 15_000;
 const maxPages = 3;
+const atHome = { 'x-copyset-read': 'home' };
 const homeTimeoutMs = 5000;
+const tagsAtOnce = 4;
 
 export function useCheckpointRules(bucket: string): UseQueryResult<readonly CheckpointRule[]> {
   return useS3({ action: 's3:GetLifecycleConfiguration', bucket }, 'checkpoint rules', async (signal) => {
@@ -21,29 +30,22 @@ export async function removeCheckpointRule(bucket: string, pattern: string): Pro
   await s3('DELETE', { bucket, query: { ...rulesQuery, pattern } });
 }
 
-/** Returns the rules that may match below a prefix. A user who may not list it learns of none. */
-export async function readLayouts(
+export type CheckpointListing = CheckpointPage & {
+  /** Set if the bucket is replicated and its home did not answer, so that this site has said what it has. */
+  readonly isHomeSilent: boolean;
+};
+
+/**
+ * Lists the runs at and below a folder. If this site finds none, that costs one request, which is not repeated until
+ * the folder has commits. The runs of a replicated bucket are read again from its home, which alone knows all sites.
+ * `next` is set if there may be more.
+ */
+export function useCheckpoints(
   bucket: string,
   prefix: string,
-  signal?: AbortSignal,
-): Promise<readonly CheckpointLayout[]> {
-  try {
-    await requirePermission({ action: 's3:ListBucket', bucket, prefix });
-    const query = { 'copyset-checkpoints': '', prefix, view: 'layouts' };
-    return ((await (await s3('GET', { bucket, query, signal })).json()) as CheckpointPage).layouts ?? [];
-  } catch (error) {
-    if (isDenied(error)) return [];
-    throw error;
-  }
-}
-
-/** `next` is set if there may be more runs. */
-export type CheckpointListing = CheckpointPage & { readonly isFromHome: boolean };
-
-/** Asks the bucket's home, which alone knows all sites. If that does not answer, this site says what it has. */
-export function useCheckpoints(bucket: string, prefix: string): UseQueryResult<CheckpointListing> {
-  const list = async (isFromHome: boolean, signal: AbortSignal): Promise<CheckpointListing> => {
-    const headers: Record<string, string> = isFromHome ? { 'x-copyset-read': 'home' } : {};
+  { enabled, hasCommits }: { readonly enabled: boolean; readonly hasCommits: boolean },
+): UseQueryResult<CheckpointListing> {
+  const list = async (headers: Record<string, string>, signal: AbortSignal): Promise<CheckpointListing> => {
     const pages: CheckpointPage[] = [];
     let next: string | undefined;
     do {
@@ -51,17 +53,49 @@ export function useCheckpoints(bucket: string, prefix: string): UseQueryResult<C
       const page = (await (await s3('GET', { bucket, query, headers, signal })).json()) as CheckpointPage;
       pages.push(page);
       next = page.next;
-    } while (next !== undefined && pages.length < maxPages);
-    const checkpoints = pages.flatMap((page) => page.checkpoints);
-    return { checkpoints, problems: pages.flatMap((page) => page.problems), next, isFromHome };
+    } while (next !== undefined && pages.length < maxPages && pages.some(({ runs }) => runs.length > 0));
+    const [runs, checkpoints] = [pages.flatMap((page) => page.runs), pages.flatMap((page) => page.checkpoints)];
+    return { runs, checkpoints, next, isHomeSilent: false };
   };
-  const load = async (signal: AbortSignal) => {
-    try {
-      return await list(true, AbortSignal.any([signal, AbortSignal.timeout(homeTimeoutMs)]));
-    } catch (error) {
-      if (signal.aborted || isDenied(error)) throw error;
-      return await list(false, signal);
-    }
+  const load = async (signal: AbortSignal): Promise<CheckpointListing> => {
+    const own = await list({}, signal);
+    const isReplicated =
+      own.checkpoints.some(({ durableIn }) => durableIn.length > 0) ||
+      own.runs.some(({ latest }) => latest.outcome === 'ask-home');
+    if (!isReplicated) return own;
+    return await list(atHome, AbortSignal.any([signal, AbortSignal.timeout(homeTimeoutMs)])).catch(() => ({
+      ...own,
+      isHomeSilent: true,
+    }));
   };
-  return useS3({ action: 's3:ListBucket', bucket, prefix }, 'checkpoints', load, { everyMs });
+  return useS3({ action: 's3:ListBucket', bucket, prefix }, ['checkpoints', hasCommits], load, {
+    enabled,
+    everyMs,
+    repeatsIf: ({ runs }) => runs.length > 0,
+  });
+}
+
+/** Does what `copyset checkpoint keep` does. `key` is that of the checkpoint's object, or its folder. */
+export async function setKept({ bucket, key }: ObjectRef, isKept: boolean, signal: AbortSignal): Promise<void> {
+  const readProgress = async () => {
+    const query = { 'copyset-checkpoints': '', prefix: key, view: 'one' };
+    return (await (await s3('GET', { bucket, query, headers: atHome, signal })).json()) as CheckpointProgress;
+  };
+  const mark = async (file: { readonly key: string }) => {
+    const object = { bucket, key: file.key };
+    const tags = await getTags(object, signal);
+    const others = tags.filter(({ Key }) => Key !== keepTag);
+    if (isKept) await putTags(object, [...others, { Key: keepTag, Value: 'true' }]);
+    else if (others.length < tags.length) await putTags(object, others);
+  };
+  const { firstKey } = await readProgress();
+  if (firstKey === undefined) throw new CopysetError('not_found', 'The files of this checkpoint have been deleted.');
+  await mark({ key: firstKey });
+  // Other tools may have tagged any file of the folder.
+  if (isKept || !key.endsWith('/') || (await readProgress()).checkpoint?.isTagged !== true) return;
+  for (let after: Cursor | undefined = {}; after !== undefined; ) {
+    const page: Listing = await listObjects({ bucket, prefix: key, after }, signal);
+    await mapBounded(page.objects, tagsAtOnce, mark);
+    after = page.next;
+  }
 }

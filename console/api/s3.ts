@@ -74,16 +74,24 @@ export async function requirePermission(permission: Permission): Promise<void> {
     throw new ApiError(403, 'AccessDenied', `Your permissions do not include \`${permission.action}\` here`);
 }
 
+type Timing<Data> = {
+  readonly enabled?: boolean;
+  readonly everyMs?: number;
+  readonly repeatsIf?: (data: Data) => boolean;
+};
+
 /** Loads something that needs a permission. `key` must differ between all uses with the same permission. */
 export function useS3<Data>(
   permission: Permission,
   key: unknown,
   load: (signal: AbortSignal) => Promise<Data>,
-  { everyMs }: { readonly everyMs?: number } = {},
+  { enabled = true, everyMs, repeatsIf = () => true }: Timing<Data> = {},
 ): UseQueryResult<Data> {
   return useQuery({
     queryKey: ['s3', permission, key],
+    enabled,
     queryFn: ({ signal }) => requirePermission(permission).then(() => load(signal)),
-    refetchInterval: ({ state }) => state.error === null && (everyMs ?? false),
+    refetchInterval: ({ state: { data, error } }) =>
+      error === null && data !== undefined && repeatsIf(data) && (everyMs ?? false),
   });
 }

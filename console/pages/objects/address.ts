@@ -29,6 +29,11 @@ export function s3Url({ bucket, key }: { readonly bucket: string; readonly key: 
   return `s3://${bucket}/${key}`;
 }
 
+/** Returns the key in the result of `s3Url`. */
+export function keyOf(url: string): string {
+  return url.slice(url.indexOf('/', 's3://'.length) + 1);
+}
+
 /** Returns `a/` for `a/b` and for `a/`. */
 export function folderOf(key: string): string {
   return key.slice(0, key.lastIndexOf('/') + 1);

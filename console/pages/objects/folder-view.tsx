@@ -22,7 +22,7 @@ import { SearchInput } from '../../ui/search-input.tsx';
 import { folderOf, hrefOf, nameOf, nameToConfirm, s3Url } from './address.ts';
 import { Breadcrumbs } from './breadcrumbs.tsx';
 import { approximate } from './bucket-size.ts';
-import { Checkpoints } from './checkpoints/section.tsx';
+import { Checkpoints, useFolderRuns } from './checkpoints/section.tsx';
 import { DeleteEffect } from './object-actions.tsx';
 import { ObjectList } from './object-list.tsx';
 import { useSaving } from './saving.ts';
@@ -53,6 +53,8 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
   };
   const about = folder === '' && status !== undefined && describeBucket(status, versioning.data?.Status !== undefined);
   const saving = useSaving(bucket, folder);
+  const runs = useFolderRuns({ bucket, folder });
+  const except = searched === '' && !withDeleted ? runs.shown : undefined;
   const title = folder === '' ? bucket : nameOf(folder);
   return (
     <Page
@@ -96,8 +98,8 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
     >
       {mayUpload && <DropZone label={`Drop to upload to ${title}`} onFiles={upload} />}
       <Uploads bucket={bucket} />
-      <Checkpoints {...{ bucket, folder }} />
-      <Content {...{ bucket, folder, search, searched, withDeleted, mayUpload }} />
+      <Checkpoints {...{ bucket, folder, ...runs }} />
+      <Content {...{ bucket, folder, search, searched, withDeleted, mayUpload, except }} />
       {dialog === 'new' && <NewFolder {...{ bucket, folder }} onClose={() => setDialog(undefined)} />}
       {dialog === 'delete' && <DeleteFolder {...{ bucket, folder }} onClose={() => setDialog(undefined)} />}
     </Page>
@@ -105,9 +107,13 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
 }
 
 /** `searched` follows `search` when the user pauses. */
-type ContentProps = Props & { readonly searched: string; readonly mayUpload: boolean };
+type ContentProps = Props & {
+  readonly searched: string;
+  readonly mayUpload: boolean;
+  readonly except: ReadonlySet<string> | undefined;
+};
 
-function Content({ bucket, folder, search, searched, withDeleted, mayUpload }: ContentProps) {
+function Content({ bucket, folder, search, searched, withDeleted, mayUpload, except }: ContentProps) {
   const [, navigate] = useLocation();
   const versioning = useDocument(bucket, 'versioning');
   const mayListVersions = useCan('s3:ListBucketVersions', { bucket, prefix: folder });
@@ -134,7 +140,11 @@ function Content({ bucket, folder, search, searched, withDeleted, mayUpload }: C
           />
         )}
       </Group>
-      <ObjectList key={`${withDeleted}/${searched}`} {...{ bucket, folder, withDeleted }} prefix={folder + searched}>
+      <ObjectList
+        key={`${withDeleted}/${searched}`}
+        {...{ bucket, folder, withDeleted, except }}
+        prefix={folder + searched}
+      >
         {searched === '' ? (
           <Empty
             icon={FolderOpen}

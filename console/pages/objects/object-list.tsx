@@ -20,6 +20,8 @@ type Props = {
   readonly folder: string;
   readonly prefix: string;
   readonly withDeleted: boolean;
+  /** The keys of the checkpoints that the page shows above this list. They are left out here. */
+  readonly except: ReadonlySet<string> | undefined;
   /** The children are shown if the list is empty. */
   readonly children: ReactNode;
 };
@@ -33,7 +35,7 @@ const rowsAhead = 50;
 /** The row that was opened in a list. When the user returns to that list, the row is in view and has the focus. */
 const openedRows = new Map<string, number>();
 
-function useListing({ bucket, prefix, withDeleted }: Pick<Props, 'bucket' | 'prefix' | 'withDeleted'>) {
+export function useListing({ bucket, prefix, withDeleted }: Pick<Props, 'bucket' | 'prefix' | 'withDeleted'>) {
   const isShort = (pages: readonly Listing[] | undefined) => pages?.length === 1 && pages[0]?.next === undefined;
   return useInfiniteQuery({
     queryKey: ['objects', bucket, prefix, withDeleted],
@@ -50,10 +52,13 @@ function useListing({ bucket, prefix, withDeleted }: Pick<Props, 'bucket' | 'pre
   });
 }
 
-export function ObjectList({ bucket, folder, prefix, withDeleted, children }: Props) {
+export function ObjectList({ bucket, folder, prefix, withDeleted, except, children }: Props) {
   const query = useListing({ bucket, prefix, withDeleted });
   const { data, hasNextPage, isFetching, isError, fetchNextPage } = query;
-  const entries = useMemo(() => data?.pages.flatMap((page) => entriesOf(page, folder)) ?? [], [data, folder]);
+  const entries = useMemo(
+    () => data?.pages.flatMap((page) => entriesOf(page, folder)).filter(({ key }) => !except?.has(key)) ?? [],
+    [data, folder, except],
+  );
   const scroller = useRef<HTMLDivElement>(null);
   const list = hrefOf(bucket, { prefix, deleted: String(withDeleted) });
   const returnsTo = useRef(openedRows.get(list));
@@ -105,7 +110,7 @@ export function ObjectList({ bucket, folder, prefix, withDeleted, children }: Pr
           </Table.Tbody>
         </Table>
       </div>
-      <Count entries={entries.length} hasMore={hasNextPage} />
+      <Count entries={entries.length} hasMore={hasNextPage} hasOthers={Boolean(except?.size)} />
     </>
   );
   return <Loaded query={query}>{() => (entries.length === 0 && !hasNextPage ? children : table)}</Loaded>;
@@ -127,10 +132,13 @@ function Head() {
   );
 }
 
-function Count({ entries, hasMore }: { readonly entries: number; readonly hasMore: boolean }) {
+type CountProps = { readonly entries: number; readonly hasMore: boolean; readonly hasOthers: boolean };
+
+function Count({ entries, hasMore, hasOthers }: CountProps) {
   return (
     <Text size="xs" c="dimmed" px="lg" py="xs">
       {counted(entries, 'entry', 'entries')}
+      {hasOthers && ' besides the checkpoints'}
       {hasMore && ' so far. Scroll for more, or search.'}
     </Text>
   );

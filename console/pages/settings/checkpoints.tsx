@@ -27,8 +27,8 @@ export function CheckpointRules({ bucket }: BucketProps) {
         onClose={onClose}
       >
         <Text>
-          Without a rule for {title}, jobs can no longer ask for their latest checkpoint or wait for one. If another
-          rule matches the same checkpoints, it may delete those that this one keeps.
+          The runs {title} keep their commits, and jobs still resume from them. If another rule names the same runs, it
+          may delete checkpoints that this one keeps.
         </Text>
       </ActionDialog>
     );
@@ -36,22 +36,19 @@ export function CheckpointRules({ bucket }: BucketProps) {
   return (
     <Setting
       title="Checkpoints"
-      description="Keeps the newest complete checkpoints of each run, and deletes older ones."
+      description="Keeps the newest committed checkpoints of each run, and deletes older ones. Files that nobody has committed stay."
       query={query}
       edit={false}
     >
       <Rules rules={rules} describe={describeRule} remove={mayChange && remove} />
-      {mayChange && rules.length === 0 && (
-        <Command>{`${commandFor('*/step-{step}/')} --last-file .metadata --keep 3`}</Command>
-      )}
+      {mayChange && rules.length === 0 && <Command>{`${commandFor('*/')} --keep 3`}</Command>}
     </Setting>
   );
 }
 
-function describeRule({ pattern, lastFile, keep, every, sites, graceMs = defaultGraceMs }: CheckpointRule) {
+function describeRule({ pattern, keep, every, sites, graceMs = defaultGraceMs }: CheckpointRule) {
   const multiples = every === undefined ? '' : ` and the multiples of ${printCount(every)}`;
   const sentences = [
-    lastFile && `The last file is ${printLine(lastFile)}.`,
     keep === undefined
       ? 'The rule deletes nothing.'
       : `The rule keeps the newest ${keep}${multiples}, with a grace period of ${printDuration(graceMs)}.`,

@@ -1,99 +1,142 @@
-/** The table of one run's checkpoints, and that of several runs. Both get the checkpoints by ascending step. */
+/** The table of one run's checkpoints, and that of several runs. Both get the newest commit of a run first. */
 import { Anchor, Button, Group, Text } from '@mantine/core';
 import { type ComponentProps, useState } from 'react';
 import { Link } from 'wouter';
-import { keepReasons, type ListedCheckpoint } from '../../../../src/base/checkpoints/contract.ts';
+import {
+  type CheckpointInfo,
+  keepReasons,
+  type ListedCheckpoint,
+  type RunInfo,
+} from '../../../../src/base/checkpoints/contract.ts';
 import { printBytes, printCount, printLine } from '../../../../src/clients/terminal/print.ts';
 import { useBucket } from '../../../api/buckets.ts';
 import { Ago, type Column, DataTable } from '../../../ui/data.tsx';
 import { Named } from '../../../ui/named.tsx';
 import { Badge } from '../../../ui/state.tsx';
-import { hrefOf, nameOf, s3Url } from '../address.ts';
+import { hrefOf, keyOf, nameOf } from '../address.ts';
+import { KeepButton } from './keep.tsx';
 
 type Props = { readonly bucket: string; readonly checkpoints: readonly ListedCheckpoint[] };
 
-const states = {
-  complete: { tone: 'good', detail: undefined },
-  incomplete: { tone: 'neutral', detail: 'has no last file' },
-  changed: { tone: 'warn', detail: 'written to after its last file' },
-  undersized: { tone: 'warn', detail: 'its save may have been cut short' },
-} as const;
-
 export function CheckpointTable({ bucket, checkpoints }: Props) {
   const columns: readonly Column<ListedCheckpoint>[] = [
-    { head: 'Checkpoint', cell: ({ url }) => <Place bucket={bucket} url={url} print={nameOf} /> },
+    {
+      head: 'Checkpoint',
+      cell: ({ url, step }) => (
+        <Named detail={`step ${printCount(step)}`}>
+          <Place bucket={bucket} url={url} print={nameOf} />
+        </Named>
+      ),
+    },
     {
       head: 'State',
-      cell: ({ state }) => (
-        <Named detail={states[state].detail}>
-          <Badge tone={states[state].tone}>{state}</Badge>
+      cell: ({ state, change }) => (
+        <Named detail={change && printLine(change)}>
+          <Badge tone={state === 'intact' ? 'neutral' : 'warn'}>{state}</Badge>
         </Named>
       ),
     },
     { head: 'Safe in', cell: (checkpoint) => <SafeIn bucket={bucket} checkpoint={checkpoint} /> },
-    {
-      head: 'Retention',
-      cell: ({ isDue, keptBecause }) =>
-        isDue ? (
-          <Named detail="after the grace period">will be deleted</Named>
-        ) : (
-          <Named detail={keptBecause && keepReasons[keptBecause]}>kept</Named>
-        ),
-    },
+    { head: 'Retention', cell: (checkpoint) => <Retention {...checkpoint} /> },
     { head: 'Size', right: true, cell: ({ bytes }) => printBytes(bytes) },
-    { head: 'Written', right: true, cell: ({ modifiedAtMs }) => <Ago ms={modifiedAtMs} /> },
+    { head: 'Committed', right: true, cell: ({ committedAtMs }) => <Ago ms={committedAtMs} /> },
+    {
+      head: 'Actions',
+      right: true,
+      isHeadHidden: true,
+      cell: (checkpoint) => <KeepButton bucket={bucket} checkpoint={checkpoint} />,
+    },
   ];
-  return <ShortTable label="Checkpoints" columns={columns} rows={checkpoints.toReversed()} keyOf={({ url }) => url} />;
+  return <ShortTable label="Checkpoints" columns={columns} rows={checkpoints} keyOf={({ url }) => url} />;
 }
 
-export function RunTable({ bucket, checkpoints }: Props) {
-  const runs = [...Map.groupBy(checkpoints, ({ run }) => run)]
-    .map(([url, all]) => ({
-      url,
-      count: all.length,
-      hasConflict: all.some(({ keptBecause }) => keptBecause === 'conflict'),
-      highest: all.findLast(({ state }) => state === 'complete'),
-      bytes: all.reduce((sum, { bytes }) => sum + bytes, 0),
-      modifiedAtMs: all.reduce((newest, { modifiedAtMs }) => Math.max(newest, modifiedAtMs), 0),
-    }))
-    .toSorted((left, right) => right.modifiedAtMs - left.modifiedAtMs);
-  const columns: readonly Column<(typeof runs)[number]>[] = [
+function Retention({ isDue, isTagged, keptBecause }: ListedCheckpoint) {
+  if (isDue) return <Named detail="after the grace period">will be deleted</Named>;
+  if (isTagged) return <Named detail={keepReasons.tag}>always kept</Named>;
+  return <Named detail={keptBecause && keepReasons[keptBecause]}>kept</Named>;
+}
+
+type RunsProps = Props & { readonly folder: string; readonly runs: readonly RunInfo[] };
+
+export function RunTable({ bucket, folder, runs, checkpoints }: RunsProps) {
+  const byRun = Map.groupBy(checkpoints, ({ run }) => run);
+  const rows = runs
+    .map((run) => ({ ...run, all: byRun.get(run.url) ?? [] }))
+    .toSorted((left, right) => (right.all[0]?.committedAtMs ?? 0) - (left.all[0]?.committedAtMs ?? 0));
+  const print = (key: string) => printLine(key.slice(folder.length));
+  const columns: readonly Column<(typeof rows)[number]>[] = [
+    { head: 'Run', cell: ({ url }) => <Place bucket={bucket} url={url} print={print} /> },
+    { head: 'A job resumes from', cell: (run) => <ResumesFrom run={run} hasCommits={run.all.length > 0} /> },
     {
-      head: 'Run',
-      cell: ({ url, hasConflict }) => (
-        <Group gap="xs">
-          <Place bucket={bucket} url={url} print={printLine} />
-          {hasConflict && <Badge tone="warn">conflict</Badge>}
-        </Group>
+      head: 'Safe in',
+      cell: ({ latest }) => (
+        <SafeIn bucket={bucket} checkpoint={latest.outcome === 'found' ? latest.checkpoint : undefined} />
       ),
     },
-    { head: 'Highest complete step', cell: ({ highest }) => (highest ? printCount(highest.step) : 'none') },
-    { head: 'Safe in', cell: ({ highest }) => <SafeIn bucket={bucket} checkpoint={highest} /> },
-    { head: 'Checkpoints', right: true, cell: ({ count }) => printCount(count) },
-    { head: 'Size', right: true, cell: ({ bytes }) => printBytes(bytes) },
-    { head: 'Written', right: true, cell: ({ modifiedAtMs }) => <Ago ms={modifiedAtMs} /> },
+    { head: 'Checkpoints', right: true, cell: ({ all }) => printCount(all.length) },
+    { head: 'Size', right: true, cell: ({ all }) => printBytes(all.reduce((sum, { bytes }) => sum + bytes, 0)) },
+    {
+      head: 'Not committed',
+      right: true,
+      cell: ({ uncommitted: { files, bytes, isPartial } }) =>
+        files === 0 ? '–' : `${isPartial ? 'at least ' : ''}${printBytes(bytes)}`,
+    },
+    {
+      head: 'Last commit',
+      right: true,
+      cell: ({ all: [newest] }) => (newest ? <Ago ms={newest.committedAtMs} /> : '–'),
+    },
   ];
-  return <ShortTable label="Runs" columns={columns} rows={runs} keyOf={({ url }) => url} />;
+  return <ShortTable label="Runs" columns={columns} rows={rows} keyOf={({ url }) => url} />;
+}
+
+/** The server's reasons are too long for a row, so they are left to the run's own page. */
+function ResumesFrom({
+  run: { latest, problem },
+  hasCommits,
+}: {
+  readonly run: RunInfo;
+  readonly hasCommits: boolean;
+}) {
+  switch (latest.outcome) {
+    case 'found':
+      return (
+        <Group gap="xs">
+          step {printCount(latest.checkpoint.step)}
+          {(latest.warnings.length > 0 || problem !== undefined) && <Badge tone="warn">has warnings</Badge>}
+        </Group>
+      );
+    case 'unclear':
+      return (
+        <Named detail={hasCommits ? 'open the run to see why' : 'nothing is committed'}>
+          <Badge tone="bad">cannot resume</Badge>
+        </Named>
+      );
+    case 'ask-home':
+      return <Badge tone="warn">nothing in this site</Badge>;
+    case 'none':
+      return 'scratch';
+  }
 }
 
 type PlaceProps = { readonly bucket: string; readonly url: string; readonly print: (key: string) => string };
 
 function Place({ bucket, url, print }: PlaceProps) {
-  const key = url.slice(s3Url({ bucket, key: '' }).length);
+  const key = keyOf(url);
   const href = hrefOf(bucket, key.endsWith('/') ? { prefix: key } : { key });
   return (
-    <Anchor component={Link} href={href} fw={500} style={{ overflowWrap: 'anywhere' }}>
+    <Anchor component={Link} href={href} fw={500} display="block" miw="6.5rem" style={{ overflowWrap: 'anywhere' }}>
       {print(key)}
     </Anchor>
   );
 }
 
-type SafeInProps = { readonly bucket: string; readonly checkpoint: ListedCheckpoint | undefined };
+type SafeInProps = { readonly bucket: string; readonly checkpoint: CheckpointInfo | undefined };
 
-/** Only a complete checkpoint is safe, however many sites have the files of another one. */
+/** Only an intact checkpoint is safe, however many sites have the files of another one. */
 function SafeIn({ bucket, checkpoint }: SafeInProps) {
   const sites = useBucket(bucket)?.sites ?? [];
-  if (checkpoint?.state !== 'complete') return <Text c="dimmed">–</Text>;
+  if (checkpoint?.state !== 'intact') return <Text c="dimmed">–</Text>;
   const { durableIn } = checkpoint;
   const lacking = durableIn.length === 0 ? [] : sites.filter((site) => !durableIn.includes(site));
   return (
