@@ -14,8 +14,10 @@ import { shellWord } from '../../base/shell-word.ts';
 import { KiB } from '../../base/units.ts';
 import { printBytes } from '../../clients/terminal/print.ts';
 import { planFences } from '../../store/catalog/fences.ts';
+import { findCurrent, stillCurrent } from '../../store/catalog/find-version.ts';
 import type { VersionRecord } from '../../store/catalog/records/version.ts';
 import { requireHome } from '../../store/catalog/replicated.ts';
+import type { Expectation } from '../../store/kv/kv.ts';
 import { putObject } from '../../store/object/objects.ts';
 import type { CommitOptions, WriteCondition } from '../../store/object/store.ts';
 import { type Header, maxFiles, printFile, printHeader, problemOfName, trailer } from './commit-file.ts';
@@ -77,8 +79,8 @@ async function add(run: RunReader, request: NewCommit, options: CommitOptions): 
   if (chosen === newest && chosen?.path === path && chosen.step === header.step && chosen.fileCount === fileCount)
     return { checkpoint: chosen, isWritten: false, warnings: [] };
   const previous = chosen ?? (await newestHeader(run));
-  if (request.isRollback === true) await requireAllFiles(run, path);
-  else if (previous !== undefined && header.step < previous.step)
+  const expect = request.isRollback === true ? await expectNoDeletion(run, path) : [];
+  if (request.isRollback !== true && previous !== undefined && header.step < previous.step)
     throw refusal(
       `The run ${run.urlOf(run.folder)} has reached step ${previous.step}, so step ${header.step} would turn it ` +
         'back. If another job writes to it, stop one of the two. To roll it back on purpose, run ' +
@@ -87,7 +89,7 @@ async function add(run: RunReader, request: NewCommit, options: CommitOptions): 
   const key = commitKey(run.folder, Math.min(number, maxCommitNumber));
   if (number > maxCommitNumber) throw refusal(`No number is left after ${run.urlOf(key)}. Remove that object`);
 
-  const checkpoint = await write(run, { key, header, files, survey, condition: { ifNoneMatch: '*' } }, options);
+  const checkpoint = await write(run, { key, header, files, survey, expect, condition: { ifNoneMatch: '*' } }, options);
   const hasShrunk = previous !== undefined && request.isRollback !== true && isSmaller(header, previous);
   return { checkpoint, isWritten: true, warnings: hasShrunk ? [describeShrinking(header, previous)] : [] };
 }
@@ -156,11 +158,17 @@ async function checkFiles(run: RunReader, request: NewCommit, { fileCount, bytes
   );
 }
 
-/** A rule may have begun to delete the checkpoint to which a run is rolled back. */
-async function requireAllFiles(run: RunReader, path: string): Promise<void> {
+/**
+ * A rule may be about to delete the checkpoint to which a run is rolled back. The commit expects the file with which
+ * that deletion begins, and the deletion expects no new commit, so only one of the two succeeds.
+ */
+async function expectNoDeletion(run: RunReader, path: string): Promise<readonly Expectation[]> {
   const earlier = await inspectCommitted(run, path);
-  if (earlier === undefined || earlier.missingFiles === 0) return;
-  const lack = `${run.urlOf(path)} lacks ${counted(earlier.missingFiles, 'file')} of its earlier commit`;
+  if (earlier === undefined) return [];
+  const first = earlier.firstKey && (await findCurrent(run.context.kv, run.bucket, earlier.firstKey, run.call));
+  const missing = earlier.missingFiles || (first && first.current?.record.isDeleteMarker !== false ? 1 : 0);
+  if (missing === 0) return first ? stillCurrent(run.bucket, first) : [];
+  const lack = `${run.urlOf(path)} lacks ${counted(missing, 'file')} of its earlier commit`;
   throw refusal(`${lack}. Roll back to an intact checkpoint; \`copyset checkpoint ls\` shows them`);
 }
 
@@ -181,6 +189,7 @@ type Writing = {
   readonly files: Files;
   readonly survey: Survey;
   readonly condition: WriteCondition;
+  readonly expect?: readonly Expectation[];
 };
 
 /** Stores the commit, and rejects if the checkpoint has changed before or right after that. */
@@ -194,7 +203,7 @@ async function write(run: RunReader, writing: Writing, options: CommitOptions): 
   const metadata = { [checkpointField]: encodeURIComponent(header.checkpoint) };
   const object = { body, encryption, headers: { contentType: 'application/json', metadata } };
   const call = { ...run.call, origin, condition: { ...condition, ...(fence && { fence }) } };
-  await putObject(run.context, { bucket: run.bucket.name, key }, object, call);
+  await putObject(run.context, { bucket: run.bucket.name, key }, object, call, writing.expect);
   const written = await inspectCommitted(run, path);
   if (written === undefined || written.change !== undefined) throw hasChanged(run, path);
   return written;

@@ -3,7 +3,7 @@
  * any two.
  *
  * 1. The checkpoint and its successors are read again. They must be as they were judged, and no newer commit may name
- *    the checkpoint.
+ *    any of them.
  * 2. Last files such as `.metadata` go first, because some readers look only for those.
  * 3. The other committed files and the open uploads follow, but none that is newer than the judgment.
  * 4. The commit goes last, so the next pass continues a deletion that was interrupted.
@@ -64,7 +64,8 @@ async function readBasis(run: RunReader, { checkpoint, witnesses, newestCommit }
   let next = newestCommit + 1;
   for await (const { number, header } of run.commits()) {
     if (number <= newestCommit) break;
-    if (header === undefined || header.checkpoint === checkpoint.checkpoint) return undefined;
+    if (header === undefined || [checkpoint, ...witnesses].some((each) => each.checkpoint === header.checkpoint))
+      return undefined;
     next = Math.max(next, number + 1);
   }
   const basis: Expectation[] = [];

@@ -1,6 +1,5 @@
 /** Operations on objects: put, get, head, delete and tags. */
 
-import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type BucketCall, findBucket } from '../catalog/buckets.ts';
@@ -78,11 +77,13 @@ export async function withSession<T>(
   }
 }
 
+/** `expect` is a further condition of the write, about other records. If it fails, so does the write, like If-Match. */
 export async function putObject(
   context: ObjectContext,
   path: ObjectPath,
   object: NewObject & { readonly body: AnyBody },
   options: PutOptions,
+  expect: readonly Expectation[] = [],
 ): Promise<ObjectInfo> {
   const { key } = path;
   checkKey(key);
@@ -124,9 +125,17 @@ export async function putObject(
       }
       const version = { ...newVersion(key, object, written), ...(secret && { encryption: secret.record }) };
       await options.toStandby?.finish(version, call);
-      const commit = { session, bucket, version, condition, found: await found, event: putEvent(options.origin) };
+      const commit = {
+        session,
+        bucket,
+        version,
+        condition,
+        expect,
+        found: await found,
+        event: putEvent(options.origin),
+      };
       const info = await tryCommitVersion(context, commit, call);
-      assert(info !== 'lost-race', 'a put has no expectations of its own that could fail');
+      if (info === 'lost-race') throw preconditionFailed('If-Match');
       return info;
     },
     options,
