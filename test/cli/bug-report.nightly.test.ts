@@ -84,7 +84,7 @@ async function fill(): Promise<void> {
   const policy = await write('policy', JSON.stringify({ Version: '2012-10-17', Statement: [statement] }));
   const created = await run(`key create canary-team --policy ${policy}`);
   secrets.push(String(created.accessKeyId), String(created.secretAccessKey));
-  await run('checkpoint rule s3://canary-bucket/canary-run/step-{step}/ --last-file canary --keep 1 --yes');
+  await run('checkpoint rule s3://canary-bucket/canary-run/ --keep 2 --yes');
   const hub = new Uploader(`${dev.ready.endpoint}/_hf/canary-bucket`, key);
   secrets.push(hub.token);
   const repository = { organization: 'canary', name: 'canary-model' };

@@ -1,6 +1,6 @@
 /**
  * The folder into which one run of the benchmark writes, and its removal. The folder has a random name, so no other
- * client uses it. The names contain no digits, which a checkpoint rule could mistake for a step number.
+ * client uses it.
  */
 import { eachBounded } from '../../base/async/promises.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
@@ -10,7 +10,7 @@ import { unlessDenied } from '../../clients/transfer/denied.ts';
 import { prefixBelow, printS3Location } from '../s3-location.ts';
 
 const folderName = /(^|\/)copyset-bench-[a-z]{16}\/$/;
-const objectName = /^(probe|shard|sample)-[a-j]+$/;
+const objectName = /^(probe|shard|sample)-\d+$/;
 const parallelDeletes = 16;
 /** A request whose connection broke can take effect late, so the folder is listed again until it is empty. */
 const maxRounds = 4;
@@ -44,8 +44,7 @@ export class RunFolder {
   }
 
   path(kind: 'probe' | 'shard' | 'sample', number = 0): S3Path {
-    const letters = String(number).replace(/\d/g, (digit) => String.fromCharCode(97 + Number(digit)));
-    return { bucket: this.bucket, key: `${this.prefix}${kind}-${letters}` };
+    return { bucket: this.bucket, key: `${this.prefix}${kind}-${number}` };
   }
 
   /** Deletes the run's uploads, objects, versions and delete markers. Resolves only after an empty listing. */

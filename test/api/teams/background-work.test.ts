@@ -56,12 +56,15 @@ function withHangingDeletes(inner: Kv) {
 }
 
 test.each([
-  ['checkpoint', checkpointPassesOf, 2, { checkpointRules: { put: { pattern: '*/{step}', keep: 1, graceMs: 0 } } }],
+  ['checkpoint', checkpointPassesOf, 3, { checkpointRules: { put: { pattern: '*/', keep: 2, graceMs: 0 } } }],
   ['lifecycle', passesOf, 1, { lifecycle: lifecycleOf({ expireAtMs: 0 }) }],
 ])("a new %s rule is applied while another team's buckets never finish", async (_, passes, objects, change) => {
-  const { context, addBucket, keysOf } = await start();
-  for (let at = 0; at < 6; at++) await addBucket(`busy-${at}`, change, objects);
-  await addBucket('quiet', {}, objects);
+  const { context, store, addBucket, keysOf } = await start();
+  for (const name of [...[0, 1, 2, 3, 4, 5].map((at) => `busy-${at}`), 'quiet']) {
+    await addBucket(name, name === 'quiet' ? {} : change, objects);
+    if ('checkpointRules' in change)
+      for (let step = 1; step <= objects; step++) await store.commitCheckpoint(name, { path: `${name}/${step}`, step });
+  }
   using hanging = withHangingDeletes(context.kv);
   const round = passes({ ...context, kv: hanging.kv, clock: eager }).round();
   await expect.poll(() => hanging.charged, patiently).not.toEqual([]);
@@ -81,7 +84,7 @@ test.each(['a/', '*/'])('a pass over 100 rules with 240 times %s pauses, and rea
     'deep',
     [0, 1].map((at) => `${at}/${'a/'.repeat(240)}1`),
   );
-  const checkpointRules = Array.from({ length: 100 }, (_, at) => ({ pattern: `${at}/${folder.repeat(240)}{step}` }));
+  const checkpointRules = Array.from({ length: 100 }, (_, at) => ({ pattern: `${at}/${folder.repeat(240)}` }));
   await changeBucket(context.kv, 'deep', (bucket) => ({ ...bucket, checkpointRules }));
   // Each read takes a millisecond on this clock.
   const reads = { all: 0, inTurn: 0, mostInTurn: 0 };

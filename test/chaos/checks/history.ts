@@ -46,11 +46,12 @@ export type StoredObject = {
   readonly hasOwnKey?: boolean;
 };
 
-/** A checkpoint whose shards were acknowledged, and whose last file was sent. */
+/** A save that has begun. */
 export type SavedCheckpoint = {
   readonly step: number;
   readonly shards: readonly StoredObject[];
-  readonly lastFile: StoredObject;
+  /** Set if a commit was sent and not refused. Until it is acknowledged, its key is only that of its folder. */
+  commit?: StoredObject | undefined;
 };
 
 /** A read that had to see all writes and deletes that were acknowledged before `asOfMs`. */

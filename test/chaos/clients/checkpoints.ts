@@ -3,6 +3,7 @@
  * are not among the objects of the history, and checks/checkpoints.ts looks after them.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { CommitResult } from '../../../src/base/checkpoints/contract.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
 import type { SavedCheckpoint, StoredObject } from '../checks/history.ts';
 import { checkpointRule } from '../deployment/tenants.ts';
@@ -31,21 +32,30 @@ export async function saveCheckpoints(world: World, random: Random, signal: Abor
   }
 }
 
-/** Like a real trainer, this one writes the last file only after all shards were acknowledged. */
+/** Like a real trainer, this one commits only after all shards were acknowledged. */
 async function save(session: Session, step: number): Promise<boolean> {
   const { world, tenant, bucket, endpoint } = session;
-  const begin = (name: string, bytes: number): StoredObject => {
-    const key = `${checkpointRule.run}step-${step}/${name}`;
+  const begin = (key: string, bytes: number): StoredObject => {
     const write = { calledMs: now(), returnedMs: Infinity };
     return { tenant: tenant.name, bucket: bucket.name, site: endpoint.site, key, label: key, bytes, write };
   };
   const put = async (file: StoredObject) =>
     endWrite(file, await session.s3('PUT', file.key, { body: contentOf(file) }));
-  const shards = shardBytes.map((bytes, rank) => begin(`shard-${rank}`, bytes));
-  if (!(await Promise.all(shards.map(put))).every(Boolean)) return false;
-  // The trainer crashes during two saves in a row, which a rule must not count among those that it keeps.
-  if (step % 8 >= 6) return false;
-  const checkpoint: SavedCheckpoint = { step, shards, lastFile: begin(checkpointRule.lastFile, 100) };
+  const folder = `${checkpointRule.run}step-${step}/`;
+  const shards = shardBytes.map((bytes, rank) => begin(`${folder}shard-${rank}`, bytes));
+  const checkpoint: SavedCheckpoint = { step, shards };
   world.history.checkpoints.push(checkpoint);
-  return await put(checkpoint.lastFile);
+  if (!(await Promise.all(shards.map(put))).every(Boolean)) return false;
+  // The trainer crashes before two commits in a row. A rule must neither count these saves nor delete them.
+  if (step % 8 >= 6) return false;
+  const commit = begin(`${checkpointRule.run}.copyset/commits/`, 0);
+  checkpoint.commit = commit;
+  // A failover may have lost a shard, and the store would commit the others if it were not told what to expect.
+  const expected = `files=${shards.length}&bytes=${shards.reduce((sum, shard) => sum + contentOf(shard).length, 0)}`;
+  const { status, body } = await session.s3('POST', `?copyset-commit&prefix=${folder}&step=${step}&${expected}`);
+  if (status === 400) checkpoint.commit = undefined;
+  if (status !== 200) return false;
+  const { key } = JSON.parse(body.toString()) as CommitResult;
+  checkpoint.commit = { ...commit, key, write: { ...commit.write, returnedMs: now() } };
+  return true;
 }

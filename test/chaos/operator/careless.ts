@@ -153,8 +153,8 @@ export const carelessTopics = {
         `${ruleArguments(bucket)} --yes`,
         `${ruleArguments(bucket, checkpointRule.keep + 2)} --yes`,
         // Without --yes, this stricter rule must delete nothing.
-        ruleArguments(bucket, 1),
-        `s3://${choose.bucket()}/spare/step-{step}.pt ${choose.oneOf('--keep 1', '--off')} --yes`,
+        ruleArguments(bucket, checkpointRule.keep - 1),
+        `s3://${choose.bucket()}/spare/ ${choose.oneOf('--keep 2', '--off')} --yes`,
       );
     },
     'checkpoint ls': (choose) => `s3://${choose.checkpointBucket()}/`,

@@ -88,9 +88,11 @@ export async function listVersions(desk: Desk, bucket: string) {
   }));
 }
 
-/** Checks that the bucket has exactly these objects. */
-export async function checkFixture(desk: Desk, { bucket, files }: Fixture): Promise<void> {
-  const page = (await desk.request('GET', `${bucket}?list-type=2`)).body.toString();
+/** Checks that the bucket has exactly these objects under the prefix. */
+export async function checkFixture(desk: Desk, { bucket, files }: Fixture, prefix = ''): Promise<void> {
+  const page = (
+    await desk.request('GET', `${bucket}?list-type=2&prefix=${encodeURIComponent(prefix)}`)
+  ).body.toString();
   const keys = [...page.matchAll(/<Key>(.*?)<\/Key>/g)].map(([, key]) => key);
   checkEqual(keys, Object.keys(files).sort(), `the objects of ${bucket} at ${desk.node.name}`);
   for (const [key, content] of Object.entries(files)) {

@@ -89,7 +89,7 @@ test('a whole restore names the missing key and the disabled rules', async () =>
   const { site, client, from, path, create, keyFile } = await rotatedStore();
   const Rules = [{ ID: 'old', Status: 'Enabled' as const, Filter: {}, Expiration: { Days: 30 } }];
   await client.putBucketLifecycleConfiguration({ Bucket: 'models', LifecycleConfiguration: { Rules } });
-  await runHere('checkpoint', 'rule', 's3://models/{step}.pt', '--keep', '1', '--yes', '--dir', site.directory);
+  await runHere('checkpoint', 'rule', 's3://models/*/', '--keep', '2', '--yes', '--dir', site.directory);
   await create();
   const restore = (...flags: readonly string[]) =>
     runWithText(['backup', 'restore', ...from, '--volumes', '1', ...flags]);

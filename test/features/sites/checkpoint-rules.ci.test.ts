@@ -4,7 +4,7 @@ import { runCommand } from '../../support/run-command.ts';
 import { TestEdge } from '../../support/test-edge.ts';
 
 const bucket = 'runs';
-const rule = 'checkpoint rule s3://runs/*/step-{step}/ --last-file done --keep 1 --yes';
+const rule = 'checkpoint rule s3://runs/*/ --keep 2 --yes';
 
 function run(
   { server: { endpoint, credentials } }: { server: Pick<TestSite['server'], 'endpoint' | 'credentials'> },
@@ -20,24 +20,28 @@ function run(
 async function save(site: TestSite, step: number) {
   for (const name of ['shard', 'done'])
     await site.client().putObject({ Bucket: bucket, Key: `a/step-${step}/${name}`, Body: name });
+  expect(await run(site, `checkpoint commit s3://runs/a/step-${step}/ --step ${step}`)).toMatchObject({ code: 0 });
 }
 
-test('replicas and edges answer, multi-primary is refused, and wait ends after a failover', async () => {
+test('replicas forward commits, they and edges answer, multi-primary is refused, and wait ends after a failover', async () => {
   await using sites = await startJoinedSites(['a', 'b'], { threads: 2 });
   const { a, b } = sites;
   for (const Bucket of [bucket, 'both']) await a.client().createBucket({ Bucket });
   await a.admin.replicateBucket({ bucket, sites: ['a', 'b'] });
   await a.admin.replicateBucket({ bucket: 'both', sites: ['a', 'b'], isMultiPrimary: true });
-  expect((await run(a, 'checkpoint rule s3://both/{step} --yes')).err).toContain('is multi-primary');
+  expect((await run(a, 'checkpoint rule s3://both/*/ --yes')).err).toContain('multi-primary');
+  await a.client().putObject({ Bucket: 'both', Key: 'a/1.pt', Body: 'weights' });
+  expect((await run(a, 'checkpoint commit s3://both/a/1.pt --step 1')).err).toContain('multi-primary');
   await vi.waitFor(async () => expect(await run(b, rule)).toMatchObject({ code: 0 }), 30_000);
   await expect(a.admin.replicateBucket({ bucket, isMultiPrimary: true })).rejects.toThrow('checkpoint rules');
 
-  await save(a, 1);
+  await save(a, 0);
+  await save(b, 1);
   expect((await run(b, 'wait s3://runs/a/step-1/')).last).toMatchObject({ durableIn: ['a', 'b'] });
   expect((await run(b, 'checkpoint latest s3://runs/a')).last).toMatchObject({ step: 1 });
   expect((await run(b, 'checkpoint latest s3://runs/new')).code).toBe(4);
   await a.client().putObject({ Bucket: bucket, Key: 'new/last.ckpt', Body: 'weights' });
-  expect((await run(b, 'checkpoint latest s3://runs/new')).err).toContain('new/last.ckpt');
+  expect((await run(b, 'checkpoint latest s3://runs/new')).err).toContain('has files, but no commit');
   {
     await using edge = await TestEdge.start(a.admin, 'lab', [bucket]);
     const server = { endpoint: edge.status.endpoint, credentials: edge.grant };
@@ -48,9 +52,11 @@ test('replicas and edges answer, multi-primary is refused, and wait ends after a
   expect((await run(b, 'checkpoint latest s3://runs/a')).last).toMatchObject({ step: 1 });
   await b.admin.takeOverBucket({ bucket, force: true });
   await save(b, 2);
-  expect((await run(b, 'checkpoint ls s3://runs')).lines).toMatchObject([
-    { step: 1, isDue: false, keptBecause: 'not-durable' },
+  expect((await run(b, 'checkpoint ls s3://runs/a/')).lines).toMatchObject([
     { step: 2, durableIn: ['b'] },
+    { step: 1 },
+    { step: 0, isDue: false, keptBecause: 'not-durable' },
+    { url: 's3://runs/a/' },
   ]);
   expect((await run(b, 'wait s3://runs/a/step-2/')).err).toContain('site a has not returned');
   expect((await run(b, 'wait s3://runs/a/step-2/ --sites 1')).code).toBe(0);

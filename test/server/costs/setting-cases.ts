@@ -165,10 +165,26 @@ function ruleCase(operation: string, details: Details, variant?: string): Case {
   return s3Case(operation, (world) => withRules(world).then(() => details), variant);
 }
 
+const committedSteps = 100;
+
+const withCommits = memoize(async (world: World) => {
+  for (let step = 0; step < committedSteps; step++) {
+    const query = { prefix: `${deepFolder}step-${step}/`, step: String(step) };
+    await askS3(world, 'CommitCopysetCheckpoint', { query });
+  }
+});
+
+function runCase(query: Details['query'], count: number, variant: string): Case {
+  const details: Details = { query: { prefix: deepFolder, ...query }, contains: ['"step"', count] };
+  return s3Case('ListCopysetCheckpoints', (world) => withCommits(world).then(() => details), variant);
+}
+
 export const ruleCases: readonly Case[] = [
+  ruleCase('CommitCopysetCheckpoint', { query: { prefix: deepFolder, step: '1' }, contains: ['"intact"', 1] }),
   ruleCase('PutCopysetCheckpointRule', { body: JSON.stringify({ ...deepRule(1), keep: 2 }).padEnd(8 * KiB) }),
   ruleCase('GetCopysetCheckpointRules', { contains: ['"pattern"', ruleCount] }),
   ruleCase('ListCopysetCheckpoints', {}),
-  ruleCase('ListCopysetCheckpoints', { query: { prefix: deepFolder }, contains: ['"step"', 100] }, 'of one run'),
+  runCase({}, committedSteps, 'of one run'),
+  runCase({ view: 'latest' }, 1, 'for the latest one'),
   ruleCase('DeleteCopysetCheckpointRule', { query: { pattern: deepRule(1).pattern }, status: 200 }),
 ];

@@ -223,8 +223,8 @@ test.each<[string, string, (store: ObjectStore) => Promise<unknown>]>([
   ['listLocks', 'a', (store) => store.listLocks(bucket, { prefix: '', after: '', limit: 1 })],
 ])('with readsLatest, %s fails once site %s is cut off', (_, site, ask) =>
   tellRoles({ roles: { standby: 'b', readsLatest: true } }, async (sites) => {
-    await sites.client('a').changeBucket(bucket, { checkpointRules: { put: { pattern: 'run/{step}' } } });
     await sites.write('a', 'run/1');
+    await sites.client('a').commitCheckpoint(bucket, { path: 'run/1', step: 1 });
     await sites.settled('a', 'b', 'c');
     await ask(sites.client(site));
     sites.cutOff(site);
@@ -232,26 +232,29 @@ test.each<[string, string, (store: ObjectStore) => Promise<unknown>]>([
   }),
 );
 
-test('a replica with unseen writes names its own latest checkpoint, unless they have changed that one', () =>
+test.each(['change', 'commit'])('a replica with unseen writes names its own latest checkpoint, until a %s', (kind) =>
   tellRoles({ replicas: ['b'] }, async (sites) => {
     const replica = sites.client('b');
     const forwarded = (...keys: string[]) => sites.replication('b').awaitForwarded({ bucket, site: 'a', keys });
-    await sites.client('a').changeBucket(bucket, { checkpointRules: { put: { pattern: 'run/{step}' } } });
     await sites.write('a', 'run/1');
+    await sites.client('a').commitCheckpoint(bucket, { path: 'run/1', step: 1 });
     await sites.settled('a', 'b');
     sites.cutOff('b');
     for (const key of ['run/10', 'run/log']) await sites.write('a', key);
+    const { key } = await sites.client('a').commitCheckpoint(bucket, { path: 'run/10', step: 10 });
     await forwarded('run/10', 'run/log');
     expect(await replica.latestCheckpoint(bucket, 'run/')).toMatchObject({ checkpoint: { step: 1 } });
     expect(await replica.listCheckpoints(bucket, { prefix: '' })).toMatchObject({ checkpoints: [{ step: 1 }] });
     expect(await replica.checkpointProgress(bucket, 'run/1')).toMatchObject({ checkpoint: { step: 1 } });
 
-    await sites.client('a').delete(bucket, 'run/1');
-    await forwarded('run/1');
+    if (kind === 'change') await sites.client('a').delete(bucket, 'run/1');
+    await forwarded(kind === 'change' ? 'run/1' : key);
     await expect(replica.latestCheckpoint(bucket, 'run/')).rejects.toMatchObject(unreachable);
     await expect(replica.listCheckpoints(bucket, { prefix: '' })).rejects.toMatchObject(unreachable);
-    await expect(replica.checkpointProgress(bucket, 'run/1')).rejects.toMatchObject({ code: 'site.not_home' });
+    if (kind === 'change')
+      await expect(replica.checkpointProgress(bucket, 'run/1')).rejects.toMatchObject({ code: 'site.not_home' });
     sites.heal();
     await sites.settled('a', 'b');
     expect(await replica.latestCheckpoint(bucket, 'run/')).toMatchObject({ checkpoint: { step: 10 } });
-  }));
+  }),
+);

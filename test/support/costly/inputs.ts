@@ -46,9 +46,9 @@ export function objectElements(keys: readonly string[]): string {
 
 export const ruleCount = 100;
 
-/** All rules lead through the folders of `deepKey`, and the first one matches its checkpoints. */
+/** All rules name the folder of `deepKey`. Each has one name in another place, and otherwise stars. */
 export function deepRule(number: number) {
-  return { pattern: `${'*/'.repeat(depth)}step${number || ''}-{step}/`, lastFile: 'done', keep: 1 };
+  return { pattern: times(depth, (at) => (at === number + 1 ? 'd/' : '*/')).join(''), keep: 2, every: 1 };
 }
 
 export function putDeepRule(bucket: string, number: number): Request {

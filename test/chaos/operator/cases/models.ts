@@ -2,6 +2,7 @@
 
 import { writeFile } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
+import type { ListedCheckpoint, RunInfo } from '../../../../src/base/checkpoints/contract.ts';
 import { makeToken } from '../../../../src/clients/hub/format/tokens.ts';
 import { rootKey } from '../../deployment/deployment.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
@@ -17,20 +18,36 @@ function checkpointFiles(...steps: number[]): Files {
 }
 
 function ruleLine(bucket: string, flags: string): string {
-  return `checkpoint rule s3://${bucket}/run/step-{step}/ --last-file done --grace 0ms ${flags}`;
+  return `checkpoint rule s3://${bucket}/run/ --grace 0ms ${flags}`;
 }
 
-/** Returns a run with the steps 8 to 11 and an unfinished step 12, under a rule that deletes nothing. */
+function commitLine(bucket: string, step: number): string {
+  return `checkpoint commit s3://${bucket}/run/step-${step}/ --step ${step}`;
+}
+
+/** Returns a run with the committed steps 7 to 11 and an unfinished step 12, under a rule that deletes nothing. */
 async function newRun(desk: Desk): Promise<Fixture> {
-  const fixture = await newFixture(desk, without(checkpointFiles(8, 9, 10, 11, 12), 'run/step-12/done'));
+  const fixture = await newFixture(desk, without(checkpointFiles(7, 8, 9, 10, 11, 12), 'run/step-12/done'));
+  for (const step of [7, 8, 9, 10, 11]) await desk.run(commitLine(fixture.bucket, step));
   await desk.run(ruleLine(fixture.bucket, '--yes'));
   return fixture;
+}
+
+/** Checks that the bucket has exactly these files, besides the commits. */
+function checkRun(desk: Desk, fixture: Fixture): Promise<void> {
+  return checkFixture(desk, fixture, 'run/step-');
 }
 
 /** Waits until exactly these steps are gone. */
 async function untilDeleted(desk: Desk, { bucket, files }: Fixture, steps: readonly number[]): Promise<void> {
   const left = steps.reduce((rest, step) => without(rest, `run/step-${step}/`), files);
-  await desk.until('the work of the rule', () => checkFixture(desk, { bucket, files: left }));
+  await desk.until('the work of the rule', () => checkRun(desk, { bucket, files: left }));
+}
+
+/** Returns the steps that `checkpoint ls` lists, and its line for the run. */
+async function listRun(desk: Desk, bucket: string) {
+  const rows = await desk.rows<Partial<ListedCheckpoint & RunInfo>>(`checkpoint ls s3://${bucket}/run/`);
+  return { steps: rows.flatMap(({ step }) => step ?? []).sort((left, right) => left - right), run: rows.at(-1) };
 }
 
 async function checkLatest(desk: Desk, bucket: string, step: number): Promise<void> {
@@ -84,7 +101,7 @@ export const models: Topic = {
     'checkpoint rule': {
       'a preview, and the rule': dangerous(async (desk) => {
         const run = await newRun(desk);
-        await desk.run(ruleLine(run.bucket, '--keep 1'));
+        await desk.run(ruleLine(run.bucket, '--keep 2'));
         checkEqual(
           (await desk.value<{ keep?: number }>(`checkpoint rule s3://${run.bucket}`)).keep,
           undefined,
@@ -92,26 +109,21 @@ export const models: Topic = {
         );
         await desk.change(ruleLine(run.bucket, '--keep 2 --every 4 --yes'));
         await desk.refused(ruleLine(run.bucket, '--keep 2 --yes'), /--force/);
-        await untilDeleted(desk, run, [9]);
+        await untilDeleted(desk, run, [7, 9]);
       }),
       off: async (desk) => {
         const run = await newRun(desk);
-        await desk.change(`checkpoint rule s3://${run.bucket}/run/step-{step}/ --off`);
-        checkEqual(await desk.rows(`checkpoint ls s3://${run.bucket}`), [], 'the checkpoints');
-        await checkFixture(desk, run);
+        await desk.change(`checkpoint rule s3://${run.bucket}/run/ --off`);
+        checkEqual(await desk.rows(`checkpoint rule s3://${run.bucket}`), [], 'the rules');
+        await checkLatest(desk, run.bucket, 11);
+        await checkRun(desk, run);
       },
     },
     'checkpoint ls': {
       'a run': async (desk) => {
-        const rows = await desk.rows<{ step: number; state: string }>(
-          `checkpoint ls s3://${(await newRun(desk)).bucket}`,
-        );
-        const states = Object.fromEntries(rows.map(({ step, state }) => [step, state]));
-        checkEqual(
-          states,
-          { 8: 'complete', 9: 'complete', 10: 'complete', 11: 'complete', 12: 'incomplete' },
-          'the states',
-        );
+        const { steps, run } = await listRun(desk, (await newRun(desk)).bucket);
+        checkEqual(steps, [7, 8, 9, 10, 11], 'the steps');
+        checkEqual(run?.uncommitted?.bytes, 2_000, 'the size of the uncommitted files');
       },
     },
     'checkpoint latest': { 'during a save': async (desk) => await checkLatest(desk, (await newRun(desk)).bucket, 11) },
@@ -119,18 +131,35 @@ export const models: Topic = {
       'an old step': async (desk) => {
         const run = await newRun(desk);
         await desk.change(`checkpoint keep s3://${run.bucket}/run/step-8/`);
-        await desk.run(ruleLine(run.bucket, '--keep 1 --yes'));
-        await untilDeleted(desk, run, [9, 10]);
+        await desk.run(ruleLine(run.bucket, '--keep 2 --yes'));
+        await untilDeleted(desk, run, [7, 9]);
       },
     },
-    'checkpoint accept': {
-      'a changed step': dangerous(async (desk) => {
-        const { bucket, files } = await newRun(desk);
-        const changed = await putFiles(desk, bucket, newFiles(['run/step-11/shard'], 2_000));
-        await desk.refused(`wait s3://${bucket}/run/step-11/ --sites 1 --timeout 1s`, /has changed/);
-        await desk.change(`checkpoint accept s3://${bucket}/run/step-11/ --yes`);
+    'checkpoint commit': {
+      'the next step': dangerous(async (desk) => {
+        const { bucket } = await newRun(desk);
+        const line = `${commitLine(bucket, 12)} --last-file done`;
+        await desk.refused(line, /done/);
         await checkLatest(desk, bucket, 11);
-        await checkFixture(desk, { bucket, files: { ...files, ...changed } });
+        await putFiles(desk, bucket, newFiles(['run/step-12/done'], 2_000));
+        await desk.change(line);
+        await checkLatest(desk, bucket, 12);
+      }),
+      'a rollback': dangerous(async (desk) => {
+        const run = await newRun(desk);
+        await desk.refused(commitLine(run.bucket, 8), /rollback/);
+        await checkLatest(desk, run.bucket, 11);
+        await desk.change(`${commitLine(run.bucket, 8)} --rollback`);
+        await checkLatest(desk, run.bucket, 8);
+        await checkRun(desk, run);
+      }),
+      'an existing run': dangerous(async (desk) => {
+        const run = await newFixture(desk, without(checkpointFiles(9, 10, 11), 'run/step-11/done'));
+        await desk.refused(`checkpoint latest s3://${run.bucket}/run/`, /commit/);
+        await desk.change(`checkpoint commit s3://${run.bucket}/run/ --each step-{step}/ --last-file done`);
+        checkEqual((await listRun(desk, run.bucket)).steps, [9, 10], 'the steps');
+        await checkLatest(desk, run.bucket, 10);
+        await checkRun(desk, run);
       }),
     },
     'hub token': {

@@ -318,9 +318,9 @@ export const replication: Topic = {
     wait: {
       'for a site that is cut off': async (desk) => {
         const { bucket, replica } = await withGuestReplica(desk);
-        await desk.run(`checkpoint rule s3://${bucket}/step-{step}/ --last-file done --yes`);
         const reconnect = await cutOff(replica);
-        const files = await putFiles(desk, bucket, { ...someFiles(), ...newFiles(['step-1/shard', 'step-1/done']) });
+        const files = await putFiles(desk, bucket, newFiles(['a/1', 'step-1/shard', 'step-1/done']));
+        await desk.run(`checkpoint commit s3://${bucket}/step-1/ --step 1`);
         for (const key of ['a/1', 'step-1/'])
           await desk.refused(`wait s3://${bucket}/${key} --sites 2 --timeout 1s`, /durable in 1/);
         await reconnect();
@@ -328,7 +328,9 @@ export const replication: Topic = {
         await replica.node.host.cutPower();
         await cutOff(replica);
         await replica.start();
-        await checkFixture(replica, { bucket, files });
+        for (const prefix of ['a/', 'step-1/'])
+          await checkFixture(replica, { bucket, files: below(files, prefix) }, prefix);
+        await replica.run(`checkpoint latest s3://${bucket}`);
       },
     },
     conflicts: {
