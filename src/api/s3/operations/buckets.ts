@@ -140,6 +140,8 @@ const headBucket = {
   level: 'bucket',
   method: 'HEAD',
   action: 's3:ListBucket',
+  // It counts as a listing of no keys. A policy could otherwise not allow it without allowing a listing of all keys.
+  conditionValues: () => ({ 's3:max-keys': '0' }),
   body: 'none',
   async handle({ target, store, region, signal }) {
     const { sites } = await store.headBucket(target.bucket, { signal });
