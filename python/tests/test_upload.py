@@ -17,16 +17,15 @@ MIB = 2**20
 
 
 @pytest.fixture
-def run(bucket, add_rule):
-    add_rule(pattern="*/step-{step}/", lastFile=".metadata")
-    add_rule(pattern="*/checkpoint-{step}/", lastFile="_SUCCESS")
+def run(bucket):
     return f"s3://{bucket}/run/"
 
 
 @pytest.fixture
 def stored(s3, bucket):
     def read():
-        keys = [each["Key"] for each in s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
+        listed = s3.list_objects_v2(Bucket=bucket).get("Contents", [])
+        keys = [each["Key"] for each in listed if "/.copyset/" not in each["Key"]]
         return {key.split("/", 2)[2]: s3.get_object(Bucket=bucket, Key=key)["Body"].read() for key in keys}
 
     return read
@@ -44,47 +43,50 @@ def test_all_files_arrive(run, tmp_path, stored):
     save(tmp_path, files)
     (tmp_path / "file-link").symlink_to(".metadata")
     (tmp_path / "folder-link").symlink_to("model")
-    assert copyset.upload(tmp_path, f"{run}step-1") == copyset.latest(run) == f"{run}step-1/"
+    assert copyset.upload(tmp_path, f"{run}step-1", step=1) == copyset.latest(run) == f"{run}step-1/"
     assert stored() == {**files, "file-link": b"m", "folder-link/empty": b""}
 
 
 def test_a_last_file_never_stands_beside_the_shards_of_another_save(run, tmp_path, stored):
-    old, new = {".metadata": b"1", "0": b"1", "stale": b"1"}, {".metadata": b"2", "0": b"2"}
-    copyset.upload(save(tmp_path / "old", old), f"{run}step-1/")
+    old = {"_SUCCESS": b"1", "model/.metadata": b"1", "model/0": b"1", "stale": b"1"}
+    new = {"_SUCCESS": b"2", "model/.metadata": b"2", "model/0": b"2"}
+    copyset.upload(save(tmp_path / "old", old), f"{run}step-1/", step=1)
     seen = []
-    copyset.upload(save(tmp_path / "new", new), f"{run}step-1/", gather=lambda own: seen.append(stored()) or own)
-    assert all(files in (old, new) for files in seen if ".metadata" in files)
-    assert {".copyset-replacing/": b"", "0": b"2"} in seen and stored() == new
 
-
-def test_a_job_does_not_start_anew_because_its_checkpoint_was_being_replaced(run, tmp_path, stored):
-    def kill(own):
-        if "_SUCCESS" not in stored():
-            raise SystemExit
+    def watch(own):
+        if stored() not in seen:
+            seen.append(stored())
         return own
 
-    url = copyset.upload(save(tmp_path / "old", {"0": b"1"}), f"{run}checkpoint-1/")
-    with pytest.raises(SystemExit):
-        copyset.upload(save(tmp_path / "new", {"1": b"2"}), url, gather=kill)
-    with pytest.raises(copyset.CannotResume, match="upload"):
-        copyset.latest(run)
-    assert copyset.upload(tmp_path / "new", url) == copyset.latest(run)
-    assert stored() == {"1": b"2", "_SUCCESS": b""}
+    copyset.upload(save(tmp_path / "new", new), f"{run}step-1/", step=1, gather=watch)
+    assert seen == [old, {"model/0": b"1"}, {"model/0": b"2"}, {"model/0": b"2", "model/.metadata": b"2"}, new]
+
+
+@pytest.mark.parametrize("can_resume", [True, False])
+def test_a_step_that_is_too_low_replaces_nothing(run, tmp_path, s3, bucket, can_resume):
+    for step in (1, 2, 3):
+        copyset.upload(save(tmp_path, {f"{step}": b"old"}), f"{run}step-{step}/", step=step)
+    for step in () if can_resume else (2, 3):
+        s3.delete_object(Bucket=bucket, Key=f"run/step-{step}/1")
+    with pytest.raises(copyset.Refused, match="rollback"):
+        copyset.upload(tmp_path, f"{run}step-1/", step=1)
+    assert s3.list_objects_v2(Bucket=bucket, Prefix="run/step-1/")["KeyCount"] == 1
+    assert copyset.upload(tmp_path, f"{run}step-1/", step=1, rollback=True) == copyset.latest(run)
 
 
 def test_a_kept_checkpoint_is_not_replaced(run, tmp_path):
-    url = copyset.upload(save(tmp_path, {"0": b"1"}), f"{run}checkpoint-1/")
+    url = copyset.upload(save(tmp_path, {"0": b"1"}), f"{run}checkpoint-1/", step=1)
     copyset.keep(url)
     with pytest.raises(ValueError, match="kept"):
-        copyset.upload(tmp_path, url)
+        copyset.upload(tmp_path, url, step=1)
     copyset.keep(url, off=True)
-    copyset.upload(tmp_path, url)
+    copyset.upload(tmp_path, url, step=1)
 
 
 @pytest.mark.parametrize(
     "spoil",
     [
-        lambda folder: (folder / ".metadata").unlink(),
+        lambda folder: save(folder, {".copyset/commits/999999999999.json": b"{}"}),
         lambda folder: (folder / "broken").symlink_to("nothing"),
         lambda folder: (folder / "loop").symlink_to("."),
         lambda folder: os.mkfifo(folder / "pipe"),
@@ -92,53 +94,24 @@ def test_a_kept_checkpoint_is_not_replaced(run, tmp_path):
     ],
 )
 def test_a_doubtful_folder_replaces_nothing(run, tmp_path, spoil):
-    url = copyset.upload(save(tmp_path, {".metadata": b"m", "0": b"0"}), f"{run}step-1/")
+    url = copyset.upload(save(tmp_path, {".metadata": b"m", "0": b"0"}), f"{run}step-1/", step=1)
     spoil(tmp_path)
     with pytest.raises(ValueError):
-        copyset.upload(tmp_path, url)
+        copyset.upload(tmp_path, url, step=1)
     assert copyset.latest(run) == url
-
-
-def test_a_job_that_is_killed_in_its_first_upload_starts_from_scratch(run, tmp_path, stored):
-    def kill(own):
-        if stored():
-            raise SystemExit
-        return own
-
-    save(tmp_path, {".metadata": b"m", "model.safetensors": b"w", "trainer_state.json": b"{}"})
-    with pytest.raises(SystemExit):
-        copyset.upload(tmp_path, f"{run}checkpoint-1/", gather=kill)
-    assert copyset.latest(run) is None
-
-
-def test_a_job_that_waits_for_a_smaller_save_goes_on(run, tmp_path):
-    def upload(step, size):
-        return copyset.upload(save(tmp_path, {"0": bytes(size)}), f"{run}checkpoint-{step}/")
-
-    upload(1, 100_000)
-    with pytest.warns(copyset.ResumeWarning, match="checkpoint accept"):
-        copyset.wait(upload(2, 30_000), timeout=1)
-    with pytest.raises(copyset.Timeout, match="undersized"):
-        copyset.wait(upload(3, 674), timeout=0.5)
-
-
-def test_the_wrong_folder_does_not_replace_a_checkpoint(run, tmp_path, stored):
-    url = copyset.upload(save(tmp_path / "save", {"model": b"weights"}), f"{run}checkpoint-1/")
-    with pytest.raises(ValueError, match="half"):
-        copyset.upload(save(tmp_path / "logs", {"log": b"1"}), url)
-    assert stored() == {"model": b"weights", "_SUCCESS": b""}
 
 
 def test_it_needs_files_and_the_url_of_a_checkpoint(run, tmp_path, stored):
     with pytest.raises(ValueError, match="no files"):
-        copyset.upload(tmp_path, f"{run}checkpoint-1/")
-    with pytest.raises(copyset.Refused, match="rule"):
-        copyset.upload(save(tmp_path, {"0": b"0"}), run)
-    assert stored() == {}
+        copyset.upload(tmp_path, f"{run}checkpoint-1/", step=1)
+    copyset.upload(save(tmp_path, {"0": b"0"}), f"{run}checkpoint-1/", step=1)
+    with pytest.raises(ValueError, match="commits of a run"):
+        copyset.upload(tmp_path, run, step=2)
+    assert stored() == {"0": b"0"}
 
 
 @pytest.mark.parametrize("is_local", [True, False])
-def test_another_writer_prevents_the_last_file(run, tmp_path, stored, s3, bucket, is_local):
+def test_another_writer_prevents_the_commit(run, tmp_path, s3, bucket, is_local):
     numbers = count(1)
 
     def disturb(own):
@@ -148,15 +121,15 @@ def test_another_writer_prevents_the_last_file(run, tmp_path, stored, s3, bucket
             s3.put_object(Bucket=bucket, Key="run/checkpoint-1/foreign")
         return own
 
-    with pytest.raises(copyset.Error, match="during the upload"):
-        copyset.upload(save(tmp_path, {"0": b"0"}), f"{run}checkpoint-1/", gather=disturb)
-    assert "_SUCCESS" not in stored()
+    with pytest.raises(copyset.Error, match="during the upload" if is_local else "files"):
+        copyset.upload(save(tmp_path, {"0": b"0"}), f"{run}checkpoint-1/", step=1, gather=disturb)
+    assert copyset.checkpoints(run) == []
 
 
 def test_a_rank_does_not_pass_its_own_files_off_as_the_checkpoint(run, tmp_path, monkeypatch):
     monkeypatch.setenv("RANK", "8")
     with pytest.raises(ValueError, match="gather"):
-        copyset.upload(save(tmp_path, {"8": b"8"}), f"{run}checkpoint-1/")
+        copyset.upload(save(tmp_path, {"8": b"8"}), f"{run}checkpoint-1/", step=1)
 
 
 def upload_together(folders, url):
@@ -171,7 +144,7 @@ def upload_together(folders, url):
             barrier.wait()
             return joined
 
-        copyset.upload(folders[rank], url, gather=gather)
+        copyset.upload(folders[rank], url, step=1, gather=gather)
 
     with ThreadPoolExecutor(len(folders)) as pool:
         return [each.exception() for each in [pool.submit(upload, rank) for rank in range(len(folders))]]
@@ -179,7 +152,7 @@ def upload_together(folders, url):
 
 def test_several_machines_succeed_or_fail_together(run, tmp_path, stored, s3, bucket):
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
-    first = save(tmp_path / "a", {"0": b"0", "state": b"a"})
+    first = save(tmp_path / "a", {"0": b"0", "state": b"a", "_SUCCESS": b""})
     second = save(tmp_path / "b", {"1": b"1", "state": b"b", "x" * 250 + ("/" + "x" * 250) * 4: b"too long a key"})
     folders, url = [first, first, second, tmp_path / "none"], f"{run}checkpoint-1/"
     assert [type(error) for error in upload_together(folders, url)] == [copyset.Refused] * 4
@@ -210,9 +183,9 @@ def test_a_large_file_survives_broken_connections_in_little_memory(run, tmp_path
         tracemalloc.start()
         try:
             endpoint = f"{store.scheme}://127.0.0.1:{relay.server_address[1]}"
-            copyset.upload(tmp_path, f"{run}checkpoint-1/", endpoint_url=endpoint)
+            copyset.upload(tmp_path, f"{run}checkpoint-1/", step=1, endpoint_url=endpoint)
             assert tracemalloc.get_traced_memory()[1] < 280 * MIB
         finally:
             tracemalloc.stop()
             relay.shutdown()
-    assert [(each.state, each.bytes) for each in copyset.checkpoints(run)] == [("complete", 300 * MIB)]
+    assert [(each.state, each.bytes) for each in copyset.checkpoints(run)] == [("intact", 300 * MIB)]

@@ -6,6 +6,7 @@ The endpoint and the credentials come from the standard AWS settings, unless a c
 
 from ._cache import Cache
 from ._checkpoints import Checkpoint, checkpoints, keep, latest
+from ._commit import commit
 from ._errors import (
     CannotResume,
     ConfigurationError,
@@ -37,6 +38,7 @@ __all__ = [
     "Timeout",
     "Unavailable",
     "checkpoints",
+    "commit",
     "keep",
     "latest",
     "lock",

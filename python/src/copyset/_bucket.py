@@ -10,18 +10,21 @@ from urllib3.exceptions import HTTPError
 from ._attempts import patiently
 from ._connection import AT_HOME, Connection, error_of
 from ._errors import Unavailable
+from ._fences import set_fence
 
 
 class Bucket:
     """Threads may share a bucket. It reads from the home, because its callers write according to what they read."""
 
-    def __init__(self, connection: Connection, name: str, timeout: float) -> None:
+    def __init__(self, connection: Connection, name: str, timeout: float, fence: str | None = None) -> None:
         self._name = name
         self._timeout = timeout
         # The retries of botocore would draw from the global random generator, which belongs to the training.
         config = Config(retries={"total_max_attempts": 1}, s3={"addressing_style": "path"})
         self._client = connection.create_client(config)
         self._client.meta.events.register("before-sign.s3", _read_at_home)
+        if fence is not None:
+            set_fence(self._client, name, fence)
 
     def call(self, operation: str, **parameters: Any) -> Any:
         return patiently(lambda: self.call_once(operation, **parameters), self._timeout)

@@ -1,7 +1,7 @@
-"""Asks the store about checkpoints. The store judges them by the bucket's rules."""
+"""Asks the store about the checkpoints that have been committed."""
 
 import warnings
-from collections.abc import Mapping
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import datetime, timezone
@@ -17,24 +17,24 @@ _KEEP_TAG = "copyset-keep"
 
 @dataclass(frozen=True)
 class Checkpoint:
-    """One line of `copyset checkpoint ls`. Load only a checkpoint whose state is `complete`."""
+    """One line of `copyset checkpoint ls`. Load only a checkpoint whose state is `intact`."""
 
     url: str
     step: int
-    state: Literal["complete", "incomplete", "changed", "undersized"]
+    state: Literal["intact", "changed"]
+    files: int
     bytes: int
-    modified_at: datetime
+    committed_at: datetime
     durable_in: tuple[str, ...]
     is_due: bool
     kept_because: str | None
 
 
 def latest(run: str, *, timeout: float = 60, endpoint_url: str | None = None, profile: str | None = None) -> str | None:
-    """Returns the URL of the highest complete step in this site. `run` is the folder that has the checkpoints.
+    """Returns the URL of the checkpoint to resume from in this site. `run` is the folder that has the checkpoints.
 
-    The result is None if the store finds nothing that looks like a finished save. Raises `CannotResume` if the run
-    seems to have checkpoints but none can be chosen, `Refused` if no rule matches, and `Unavailable` after `timeout`
-    seconds without an answer. Emits a `ResumeWarning` for each reason to doubt the result.
+    The result is None only if the run has no objects. Raises `CannotResume` if a person must act, and `Unavailable`
+    after `timeout` seconds without an answer. Emits a `ResumeWarning` for each reason to doubt the result.
     """
     bucket, folder = parse_folder(run)
     query = {"copyset-checkpoints": "", "prefix": folder, "view": "latest"}
@@ -70,30 +70,24 @@ def _url_in(answer: dict[str, Any]) -> str | None:
 def checkpoints(
     run: str, *, timeout: float = 60, endpoint_url: str | None = None, profile: str | None = None
 ) -> list[Checkpoint]:
-    """Returns the checkpoints that a run has in this site, in any state, beginning with the highest step.
+    """Returns the committed checkpoints that a run has in this site, beginning with the newest commit.
 
-    An empty list does not mean that the job may start from scratch; only `latest` says so. Raises `Refused` if no rule
-    matches, and `Error` if the run is too large to be judged.
+    An empty list does not mean that the job may start from scratch; only `latest` says so.
     """
     bucket, folder = parse_folder(run)
-    found: list[Checkpoint] = []
     with connect(endpoint_url, profile, timeout) as connection:
+        return [_checkpoint_of(row) for row in rows_of(connection, bucket, folder, timeout, {})]
 
-        def ask(**more: str) -> Any:
-            query = {"copyset-checkpoints": "", "prefix": folder, **more}
-            return patiently(lambda: connection.send("GET", bucket, query=query).json(), timeout)
 
-        page = ask()
-        while True:
-            if page["problems"]:
-                raise Error(page["problems"][0])
-            found += (_checkpoint_of(row) for row in page["checkpoints"] if row["run"] == f"s3://{bucket}/{folder}")
-            if "next" not in page:
-                break
-            page = ask(after=page["next"])
-        if not found:
-            ask(view="latest")  # Unlike a listing, this fails if no rule matches.
-    return sorted(found, key=lambda each: (each.step, each.modified_at), reverse=True)
+def rows_of(connection: Connection, bucket: str, run: str, timeout: float, headers: dict[str, str]) -> Iterator[Any]:
+    """Yields the store's `ListedCheckpoint`s of one run, beginning with the newest commit."""
+    query = {"copyset-checkpoints": "", "prefix": run}
+    while True:
+        page = patiently(lambda: connection.send("GET", bucket, query=query, headers=headers).json(), timeout)
+        yield from (row for row in page["checkpoints"] if row["run"] == f"s3://{bucket}/{run}")
+        if "next" not in page:
+            return
+        query["after"] = page["next"]
 
 
 def _checkpoint_of(row: dict[str, Any]) -> Checkpoint:
@@ -101,8 +95,9 @@ def _checkpoint_of(row: dict[str, Any]) -> Checkpoint:
         url=row["url"],
         step=row["step"],
         state=row["state"],
+        files=row["files"],
         bytes=row["bytes"],
-        modified_at=datetime.fromtimestamp(row["modifiedAtMs"] / 1000, timezone.utc),
+        committed_at=datetime.fromtimestamp(row["committedAtMs"] / 1000, timezone.utc),
         durable_in=tuple(row["durableIn"]),
         is_due=row["isDue"],
         kept_because=row.get("keptBecause"),
@@ -114,18 +109,16 @@ def keep(
 ) -> None:
     """Marks a checkpoint so that no checkpoint rule deletes it, or removes the mark if `off` is true.
 
-    The checkpoint's state and its other tags stay as they are. Raises `Refused` if there is no such checkpoint.
+    The checkpoint's state and its other tags stay as they are. Raises `Refused` if no commit names it.
     """
     name, path = parse_url(url)
     with connect(endpoint_url, profile, timeout) as connection, closing(Bucket(connection, name, timeout)) as bucket:
-        path, progress = patiently(lambda: _find(connection, name, path), timeout)
-        sizes = bucket.sizes(path) if path.endswith("/") else {path: 0}
-        keys = [key for key in sizes if off or not key.endswith("/")]
-        if not keys:
-            raise Refused(f"{url} has no files; a rule may have deleted it (NoSuchKey)", 404, "NoSuchKey")
-        # The tag counts on any file. A deletion begins with the last file, so a tag there either stops it or fails.
-        last_keys = [path + file for file in progress["lastFiles"] if path + file in sizes]
-        for key in keys if off else last_keys or keys[:1]:
+        progress = patiently(lambda: progress_of(connection, name, path), timeout)
+        if "checkpoint" not in progress or "firstKey" not in progress:
+            raise Refused(f"{url} is not committed, or has been deleted (NoSuchKey)", 404, "NoSuchKey")
+        _, path = parse_url(progress["checkpoint"]["url"])
+        # The tag counts on any file. A deletion begins with the first key, so a tag there either stops it or fails.
+        for key in bucket.sizes(path) if off and path.endswith("/") else [progress["firstKey"]]:
             tags = bucket.call("get_object_tagging", Key=key)["TagSet"]
             others = [tag for tag in tags if tag["Key"] != _KEEP_TAG]
             wanted = others if off else [*others, {"Key": _KEEP_TAG, "Value": "true"}]
@@ -133,20 +126,10 @@ def keep(
                 bucket.call("put_object_tagging", Key=key, Tagging={"TagSet": wanted})
 
 
-def _find(connection: Connection, bucket: str, path: str) -> tuple[str, Any]:
-    """Returns the path and the progress of a checkpoint whose final slash may be missing."""
-    try:
-        return path, progress_of(connection, bucket, path)
-    except Refused as error:
-        if error.status != 400 or path.endswith("/"):
-            raise
-    return f"{path}/", progress_of(connection, bucket, f"{path}/")
-
-
-def progress_of(connection: Connection, bucket: str, path: str, *, headers: Mapping[str, str] = AT_HOME) -> Any:
-    """Returns the store's `CheckpointProgress`. Raises `Refused` if no rule matches."""
+def progress_of(connection: Connection, bucket: str, path: str) -> Any:
+    """Returns the `CheckpointProgress` at the bucket's home. A folder may lack its final slash."""
     query = {"copyset-checkpoints": "", "prefix": path, "view": "one"}
-    return connection.send("GET", bucket, query=query, headers=headers).json()
+    return connection.send("GET", bucket, query=query, headers=AT_HOME).json()
 
 
 def parse_folder(url: str) -> tuple[str, str]:

@@ -24,11 +24,11 @@ class Unavailable(Error):
 
 
 class CannotResume(Error):
-    """The run seems to have checkpoints, but the store cannot tell which one is right. The message says why."""
+    """The run has files, but no commit to resume from. The message says why, and names the ways on."""
 
 
 class ResumeWarning(UserWarning):
-    """There is a reason to doubt the answer of `latest` or `wait`, such as a higher step that was skipped."""
+    """The store has a reason to doubt a checkpoint, such as a commit that is much smaller than the previous one."""
 
 
 class Timeout(Error, TimeoutError):

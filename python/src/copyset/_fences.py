@@ -1,10 +1,12 @@
 """Adds fencing tokens to the writes of a boto3 client, whose deletes accept no metadata."""
 
+import os
 from typing import Any
 from weakref import WeakKeyDictionary
 
 from botocore.client import BaseClient
 
+FENCE_HEADER = "x-amz-meta-copyset-lock"
 # The store refuses a token on other changes, such as those of tags.
 _FENCED_OPERATIONS = {
     "AbortMultipartUpload",
@@ -19,6 +21,12 @@ _FENCED_OPERATIONS = {
 }
 
 _fences_by_client: WeakKeyDictionary[BaseClient, dict[str, str]] = WeakKeyDictionary()
+
+
+def inherited_fence(bucket: str) -> str | None:
+    """Returns the fence of the innermost `copyset lock` in this bucket under which the program runs."""
+    held = (each.partition("/") for each in os.environ.get("COPYSET_LOCKS", "").split())
+    return {name: fence for name, _, fence in held}.get(bucket)
 
 
 def set_fence(client: BaseClient, bucket: str, fence: str) -> None:
@@ -36,4 +44,4 @@ def set_fence(client: BaseClient, bucket: str, fence: str) -> None:
 
 def _add_header(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
     if fence := context.get("copyset_fence"):
-        params["headers"]["x-amz-meta-copyset-lock"] = fence
+        params["headers"][FENCE_HEADER] = fence

@@ -1,42 +1,38 @@
-"""Uploads a local folder as a checkpoint. Its last file is absent until all other files are in place."""
+"""Uploads a local folder as a checkpoint, and commits it."""
 
 import os
-import re
-import uuid
-from collections.abc import Callable, Mapping
-from contextlib import ExitStack, closing
+from collections.abc import Iterable, Mapping
+from contextlib import ExitStack
 from functools import partial
-from typing import Any, TypeVar
-from urllib.parse import quote
+from itertools import groupby
 
-from ._attempts import patiently
 from ._bucket import Bucket
-from ._checkpoints import parse_folder, progress_of
-from ._connection import connect
-from ._errors import ConfigurationError, Error
+from ._checkpoints import parse_folder
+from ._commit import Save
+from ._errors import Error
 from ._files import File, find_files, in_parallel, send_files
+from ._group import Gather, Group
+from ._locks import Lock
 
-_T = TypeVar("_T")
-_Gather = Callable[[list[Any]], list[Any]]
-
-# A file with such a name has no content. Any other last file is the framework's, which writes it when a save ends.
-_MARKER = re.compile(r"[._]*(success|done|completed?|committed|finished|ready|uploaded)_*", re.IGNORECASE)
-# While this folder marker stands for a deleted last file, the store lets no job start from scratch.
-_REPLACING = ".copyset-replacing/"
+# Spark, DCP and others read no commits, and take these files to mean that their folder is whole.
+_LAST_NAMES = [".metadata", "meta.pt", "commit_success.txt", "_SUCCESS"]
 
 
 def upload(
     folder: str | os.PathLike[str],
     url: str,
     *,
-    gather: _Gather | None = None,
+    step: int,
+    rollback: bool = False,
+    gather: Gather | None = None,
+    lock: Lock | None = None,
     timeout: float = 60,
     endpoint_url: str | None = None,
     profile: str | None = None,
 ) -> str:
-    """Replaces the checkpoint at `url` with the files below `folder`, and returns its URL with a final slash.
+    """Replaces the files at `url` with those below `folder`, commits them, and returns the URL with a final slash.
 
-    The rule's last file is written last. The folder must have it, unless it is only a marker such as `_SUCCESS`.
+    `step`, `rollback` and `lock` are those of `commit`. A step that is too low is refused before anything is changed.
     Each request is repeated while the store is unavailable, for up to `timeout` seconds.
 
     In a job of several processes, all call this function with `gather`, such as `accelerate.utils.gather_object`. It
@@ -44,10 +40,11 @@ def upload(
     """
     name, prefix = parse_folder(url)
     url = f"s3://{name}/{prefix}"
+    save = Save(url, step, rollback=rollback, lock=lock, timeout=timeout, endpoint_url=endpoint_url, profile=profile)
     # Each process would delete the shards of the others, and then declare its own to be the whole checkpoint.
     if gather is None and os.environ.get("RANK", "0") not in ("0", "-1"):
         raise ValueError("in a job of several processes, pass `gather`; use gather=list if this one has all the files")
-    group = _Group(gather or list, url)
+    group = Group(gather or list, url)
 
     def own_files() -> dict[str, File]:
         # A machine of a larger job may have had nothing to save.
@@ -55,49 +52,30 @@ def upload(
 
     found = group.collect(own_files)
     senders = _choose_senders(found)
-    own = {key: file for key, file in found[group.rank].items() if senders[key] == group.rank}
+    sizes = {key: found[rank][key].size for key, rank in senders.items()}
+    if not sizes:
+        raise ValueError(f"{folder} has no files to upload")
+
+    def clear() -> None:
+        old = bucket.sizes(prefix)
+        for place, keys in ((url, old), (folder, sizes)):
+            if any("/.copyset/" in key for key in keys):
+                raise ValueError(f"{place} has the commits of a run; name the folder of one checkpoint")
+        save.check_step()
+        save.check_not_kept()
+        _delete_old_files(bucket, old, sizes)
+
+    def send(keys: list[str]) -> None:
+        send_files(bucket, {key: found[group.rank][key] for key in keys if senders[key] == group.rank})
+        if own_files() != found[group.rank]:
+            raise Error(f"{folder} has changed during the upload; upload it when the save has finished")
+
     with ExitStack() as stack:
-        connection = group.each(lambda: stack.enter_context(connect(endpoint_url, profile, timeout)))
-        bucket = stack.enter_context(closing(Bucket(connection, name, timeout)))
-        progress = group.one(lambda: patiently(lambda: progress_of(connection, name, prefix), timeout))
-        last_files, old = progress["lastFiles"], progress.get("checkpoint")
-        if len(last_files) != 1:
-            raise ConfigurationError(f"the rules for {url} name different last files; remove one of them")
-        last_key = prefix + last_files[0]
-        shards = {key: found[rank][key].size for key, rank in senders.items() if key != last_key}
-        is_marker = _MARKER.fullmatch(last_key.rpartition("/")[2])
-        if last_key not in senders and not is_marker:
-            raise ValueError(f"{folder} lacks {last_files[0]}, the last file of the rule; has the save finished?")
-        if is_marker and not shards:
-            raise ValueError(f"{folder} has no files to upload")
-        if progress["isTagged"]:
-            raise ValueError(f"{url} is marked to be kept; to replace it, call keep(url, off=True) first")
-        size = sum(found[rank][key].size for key, rank in senders.items())
-        if old and old["state"] == "complete" and 2 * size < old["bytes"]:
-            raise ValueError(f"{folder} has under half the bytes of {url}; to replace that checkpoint, delete it first")
-
-        def send_shards() -> None:
-            # This lets the store tell an interrupted upload from a finished folder under a wrong rule.
-            metadata = {"copyset-last-file": quote(last_files[0], safe="!*'()")}
-            send_files(bucket, {key: file for key, file in own.items() if key != last_key}, metadata)
-            if own_files() != found[group.rank]:
-                raise Error(f"{folder} has changed during the upload; upload it when the save has finished")
-
-        def finish() -> None:
-            in_parallel(partial(bucket.call, "delete_object", Key=key) for key in stale if key != marker)
-            if _stored_files(bucket, prefix) != shards:
-                raise Error(f"something else has changed {url} during the upload; processes of one job need `gather`")
-            if last_key in own:
-                send_files(bucket, {last_key: own[last_key]}, {})
-            else:
-                bucket.call("put_object", Key=last_key, Body=b"")
-            if marker in stale:
-                bucket.call("delete_object", Key=marker)
-
-        marker = prefix + _REPLACING
-        stale = group.one(lambda: _clear(bucket, prefix, last_key, shards))
-        group.each(send_shards)
-        group.one(finish, rank=senders.get(last_key, 0))
+        bucket = group.each(lambda: stack.enter_context(save.open_bucket()))
+        group.one(clear)
+        for keys in _in_rounds(sizes):
+            group.each(partial(send, keys))
+    group.one(lambda: save.commit({"files": len(sizes), "bytes": sum(sizes.values())}))
     return url
 
 
@@ -114,55 +92,18 @@ def _choose_senders(found: list[dict[str, File]]) -> dict[str, int]:
     return senders
 
 
-def _clear(bucket: Bucket, prefix: str, last_key: str, shards: Mapping[str, int]) -> list[str]:
-    """Deletes the last file of an earlier save, and those that will not be replaced. Returns what must go later."""
-    marker = prefix + _REPLACING
-    old = bucket.sizes(prefix).keys()
-    if last_key in old:
-        bucket.call("put_object", Key=marker, Body=b"")
-        bucket.call("delete_object", Key=last_key)
-    stale = [key for key in old if key not in shards and key != last_key and not key.endswith("/")]
-    later = [marker] if last_key in old or marker in old else []
-    # The store takes no notice of a folder without files.
-    if later and stale and old.isdisjoint(shards):
-        later.append(stale.pop())
-    in_parallel(partial(bucket.call, "delete_object", Key=key) for key in stale)
-    return later
+def _delete_old_files(bucket: Bucket, old: Iterable[str], new: Mapping[str, int]) -> None:
+    """Deletes the last files of an earlier save, and then the files that will not be replaced."""
+    doomed = (key for key in old if _round_of(key) or (key not in new and not key.endswith("/")))
+    for keys in reversed(_in_rounds(doomed)):
+        in_parallel(partial(bucket.call, "delete_object", Key=key) for key in keys)
 
 
-def _stored_files(bucket: Bucket, prefix: str) -> dict[str, int]:
-    return {key: size for key, size in bucket.sizes(prefix).items() if not key.endswith("/")}
+def _in_rounds(keys: Iterable[str]) -> list[list[str]]:
+    """Returns the ordinary files, and then the last files, beginning with the deepest."""
+    return [list(same) for _, same in groupby(sorted(keys, key=_round_of), _round_of)]
 
 
-class _Group:
-    """The processes that upload one checkpoint. A step ends when it has ended in all, and fails in all or in none."""
-
-    def __init__(self, gather: _Gather, url: str) -> None:
-        self._gather = gather
-        identity = (uuid.uuid4().hex, url)
-        # This also waits until all processes have saved their files.
-        members = gather([identity])
-        if identity not in members or any(other != url for _, other in members):
-            raise ValueError("all processes must name the same URL, and `gather` must join their lists into one")
-        self.rank = members.index(identity)
-        self.size = len(members)
-
-    def each(self, step: Callable[[], _T]) -> _T:
-        """Runs the step in every process, and returns the result of this one."""
-        try:
-            result = step()
-        except Exception as error:
-            self._gather([error if isinstance(error, Error | ValueError) else Error(repr(error))])
-            raise
-        for failure in self._gather([None]):
-            if failure is not None:
-                raise failure
-        return result
-
-    def collect(self, step: Callable[[], _T]) -> list[_T]:
-        """Runs the step in every process, and returns all results."""
-        return self._gather([self.each(step)])
-
-    def one(self, step: Callable[[], Any], *, rank: int = 0) -> Any:
-        """Runs the step in one process, and returns its result in all."""
-        return self.collect(lambda: step() if rank == self.rank else None)[rank]
+def _round_of(key: str) -> tuple[int, ...]:
+    *folders, name = key.split("/")
+    return (-len(folders), _LAST_NAMES.index(name)) if name in _LAST_NAMES else ()

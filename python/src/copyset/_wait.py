@@ -1,13 +1,11 @@
 """Waits for a checkpoint or an object. The decisions must be those of src/cli/commands/wait.ts."""
 
-import re
-import warnings
 from typing import Any
 
 from ._attempts import attempts
 from ._checkpoints import progress_of
 from ._connection import AT_HOME, Connection, connect, parse_url
-from ._errors import ConfigurationError, Refused, ResumeWarning, SiteAbsent, Timeout, Unavailable
+from ._errors import ConfigurationError, Refused, SiteAbsent, Timeout, Unavailable
 
 
 def wait(
@@ -18,11 +16,11 @@ def wait(
     endpoint_url: str | None = None,
     profile: str | None = None,
 ) -> list[str]:
-    """Waits until a checkpoint or any other object is complete and durable. The `url` of a folder ends with a slash.
+    """Waits until a checkpoint is committed, intact and durable. The `url` of a folder ends with a slash.
 
-    By default, a checkpoint must be in as many `sites` as its rule says, and another object in all, but at least two.
-    Returns the names of the sites that have it; a bucket that is not replicated has none. Raises `Timeout` after
-    `timeout` seconds, `ConfigurationError` if the bucket has too few sites, and `Refused` if no rule matches.
+    By default, a checkpoint must be in as many `sites` as its rule says. An object that no commit names must be in all
+    sites, and at least two. Returns the names of the sites that have it; a bucket that is not replicated has none.
+    Raises `Timeout` after `timeout` seconds, and `ConfigurationError` if the bucket has too few sites.
     A checkpoint that needs a site from which the bucket has failed over raises `SiteAbsent` at once.
     """
     bucket, key = parse_url(url)
@@ -30,11 +28,10 @@ def wait(
         raise ValueError(f"{url!r} names no checkpoint or object")
     if sites is not None and sites < 1:
         raise ValueError(f"sites must be at least 1, not {sites}")
-    check = _check_folder if key.endswith("/") else _check_object
     with connect(endpoint_url, profile, timeout) as connection:
         for _ in attempts(timeout):
             try:
-                return check(connection, bucket, key, sites)
+                return _check(connection, bucket, key, sites)
             except _NotYet as reason:
                 obstacle = str(reason)
             except Unavailable as error:
@@ -46,22 +43,27 @@ class _NotYet(Exception):
     """The message is the end of a sentence about the checkpoint or object."""
 
 
-def _check_folder(connection: Connection, bucket: str, folder: str, sites: int | None) -> list[str]:
-    progress = progress_of(connection, bucket, folder)
-    wanted = _reachable_sites(bucket, folder, progress, sites)
-    _expect_full_size(progress)
+def _check(connection: Connection, bucket: str, path: str, sites: int | None) -> list[str]:
+    is_folder = path.endswith("/")
+    try:
+        progress = progress_of(connection, bucket, path)
+    except Refused:
+        # The key may be allowed to read an object that it may not list.
+        if is_folder:
+            raise
+        progress = {}
     checkpoint = progress.get("checkpoint")
+    if checkpoint is None and not is_folder:
+        return _check_object(connection, bucket, path, sites)
+    wanted = _reachable_sites(bucket, path, progress, sites)
     if checkpoint is None:
-        raise _NotYet("does not exist yet")
-    if checkpoint["state"] not in ("complete", "undersized"):
-        raise _NotYet(f"is {checkpoint['state']}")
+        raise _NotYet("is not committed yet")
+    if checkpoint["state"] != "intact":
+        raise _NotYet(f"has changed since its commit: {checkpoint['change']}")
     return _expect_durable(checkpoint["durableIn"], wanted)
 
 
 def _check_object(connection: Connection, bucket: str, key: str, sites: int | None) -> list[str]:
-    if progress := _progress_if_known(connection, bucket, key):
-        sites = _reachable_sites(bucket, key, progress, sites)
-        _expect_full_size(progress)
     try:
         headers = connection.send("HEAD", f"{bucket}/{key}", headers=AT_HOME).headers
     except Refused as error:
@@ -71,8 +73,6 @@ def _check_object(connection: Connection, bucket: str, key: str, sites: int | No
         names = headers.get("x-copyset-durable-in")
         wanted = _wanted_sites(bucket, sites, int(headers.get("x-copyset-site-count", 1)))
         return _expect_durable(names.split(",") if names else [], wanted)
-    if _progress_if_known(connection, bucket, f"{key}/"):
-        raise ValueError(f"a checkpoint rule says that s3://{bucket}/{key} is a folder; add a final slash")
     # A reply to HEAD does not say whether the object or the bucket is missing.
     try:
         _wanted_sites(bucket, sites, int(connection.send("HEAD", bucket).headers.get("x-copyset-site-count", 1)))
@@ -82,18 +82,6 @@ def _check_object(connection: Connection, bucket: str, key: str, sites: int | No
         if error.status != 403:
             raise
     raise _NotYet("does not exist yet")
-
-
-def _progress_if_known(connection: Connection, bucket: str, path: str) -> Any:
-    """Returns None if no rule matches, or if the access key may not list the path."""
-    if not re.search(r"\d[^/]*/?$", path):
-        return None
-    try:
-        # This site knows the rules. Asking it first lets a writer of a multi-primary bucket do without the home.
-        progress_of(connection, bucket, path, headers={})
-    except Refused:
-        return None
-    return progress_of(connection, bucket, path)
 
 
 def _reachable_sites(bucket: str, path: str, progress: dict[str, Any], sites: int | None) -> int:
@@ -110,13 +98,6 @@ def _wanted_sites(bucket: str, sites: int | None, available: int) -> int:
         advice = f"pass sites={available}, or add sites with `copyset bucket replicate`"
         raise ConfigurationError(f"bucket {bucket} is in only {available} of {wanted} sites; {advice}")
     return wanted
-
-
-def _expect_full_size(progress: dict[str, Any]) -> None:
-    if "warning" in progress:
-        warnings.warn(progress["warning"], ResumeWarning, stacklevel=4)
-    elif progress.get("checkpoint", {}).get("state") == "undersized":
-        raise _NotYet("is undersized, as if its save was cut short; if it is whole, run `copyset checkpoint accept`")
 
 
 def _expect_durable(durable_in: list[str], wanted: int) -> list[str]:

@@ -7,9 +7,11 @@ import { expect, onTestFinished, test } from 'vitest';
 import { MiB } from '../../../src/base/units.ts';
 import { awsEnvironment } from '../../api/s3/stock-clients/python-tool.ts';
 import { output } from '../../api/s3/stock-clients/support/presence.ts';
-import { describePython, trainersClient } from '../../features/hub/clients.ts';
+import { describePython, rayClient, rayEnvironment, trainersClient } from '../../features/hub/clients.ts';
+import { S3Client } from '../../support/client.ts';
 import { TestSite } from '../../support/joined-sites.ts';
-import { runHere, runWithText } from '../../support/run-command.ts';
+import { runWithText } from '../../support/run-command.ts';
+import { startGuideStore } from './guide-store.ts';
 import { createTrainerKey } from './trainer-key.ts';
 import { buildWheel } from './wheel.ts';
 
@@ -17,8 +19,6 @@ async function prepare(site: TestSite) {
   const folder = await mkdtemp(join(tmpdir(), 'copyset-narrow-'));
   onTestFinished(() => rm(folder, { recursive: true }));
   await site.admin.createBucket({ bucket: 'runs' });
-  const rules = [['s3://runs/*/step-{step}/', '--last-file', '.metadata'], ['s3://runs/*/epoch={n}-step={step}.ckpt']];
-  for (const rule of rules) await runHere('checkpoint', 'rule', ...rule, '--yes', '--dir', site.directory);
   await site.client().putObject({ Bucket: 'runs', Key: 'large-2/step-1/.metadata', Body: 'done' });
   const credentials = await createTrainerKey(site.directory, 'large');
   return { folder, credentials, env: awsEnvironment({ ...credentials, endpoint: site.server.endpoint }) };
@@ -36,10 +36,11 @@ test('the commands work in the run, with or without a final slash', async () => 
       `cp -r ${folder}/run/ ${run} ${state}`,
       `sync ${folder}/run/ ${run} ${state}`,
       `cp -r ${run} ${folder}/copy ${state}`,
+      `checkpoint commit ${run} --each step-{step}/ --last-file .metadata`,
+      'checkpoint commit s3://runs/large/step-1/ --step 1',
+      `checkpoint commit ${run} --copied`,
       `checkpoint ls ${run}`,
       `checkpoint latest ${run}`,
-      `checkpoint accept ${run}`,
-      'checkpoint accept s3://runs/large/step-1/',
       'checkpoint keep s3://runs/large/step-1/',
       'wait s3://runs/large/step-1/ --timeout 1min',
       `du ${run}`,
@@ -50,15 +51,34 @@ test('the commands work in the run, with or without a final slash', async () => 
     }
 });
 
-test('the key neither sees nor touches a run whose name begins with its own', async () => {
-  await using site = await TestSite.start('a');
-  const { credentials } = await prepare(site);
-  const s3 = new S3({ endpoint: site.server.endpoint, region: 'us-east-1', credentials });
-  onTestFinished(() => s3.destroy());
+test.for(['access-keys.md', 'ml-teams.md'])('the key of %s neither sees nor touches another run', async (page) => {
+  const { site, endpoint, key, command } = await startGuideStore('large');
+  const credentials = page === 'ml-teams.md' ? key : await createTrainerKey(site.directory, 'large');
   const Bucket = 'runs';
+  await site.client().putObject({ Bucket, Key: 'large-2/step-1/.metadata', Body: 'done' });
+  await command('checkpoint', 'commit', 's3://runs/large-2/step-1/', '--step', '1');
+  const s3 = new S3({ endpoint, region: 'us-east-1', credentials });
+  onTestFinished(() => s3.destroy());
+  using raw = new S3Client({ ...credentials, endpoint });
   const refused = (httpStatusCode: number) => ({ $metadata: { httpStatusCode } });
-  for (const Prefix of [undefined, '', 'large', 'large-2/'])
-    await expect(s3.listObjectsV2({ Bucket, Prefix, Delimiter: '/' })).rejects.toMatchObject(refused(403));
+  await s3.headBucket({ Bucket });
+
+  const listings = ['list-type=2', 'marker=', 'versions=', 'uploads=', 'copyset-checkpoints=', 'copyset-locks='];
+  const views = ['latest', 'one'].map((view) => `copyset-checkpoints=&view=${view}`);
+  for (const listing of [...listings, ...views])
+    for (const prefix of ['', '&prefix=', '&prefix=large', '&prefix=large-2%2F', '&prefix=large-2%2Fstep-1%2F'])
+      for (const limit of ['', '&max-keys=', '&max-keys=1', '&max-keys=0']) {
+        // The client signs the query as it is, so it must be sorted.
+        const target = `/runs?${`${listing}${prefix}${limit}`.split('&').sort().join('&')}`;
+        const { body } = await raw.ask({ method: 'GET', target });
+        // A listing of no keys is allowed, and does not even say whether there are any.
+        if (limit === '&max-keys=0' && /^(list-type|marker)/.test(listing)) {
+          expect(String(body), target).toContain('<IsTruncated>false<');
+          expect(String(body), target).not.toMatch(/<(Contents|CommonPrefixes|Next\w+)>/);
+        } else expect(String(body), target).toMatch(/<Code>(AccessDenied|InvalidArgument)</);
+      }
+  const commit = '/runs?copyset-commit=&prefix=large-2%2Fstep-1%2F&step=2';
+  expect(String((await raw.ask({ method: 'POST', target: commit })).body)).toContain('AccessDenied');
   for (const Key of ['large-2', 'large-2/missing', 'large-2/step-1/.metadata']) {
     await expect(s3.headObject({ Bucket, Key })).rejects.toMatchObject(refused(403));
     await expect(s3.putObject({ Bucket, Key, Body: '' })).rejects.toMatchObject(refused(403));
@@ -68,10 +88,18 @@ test('the key neither sees nor touches a run whose name begins with its own', as
 });
 
 await describePython('the trainers', trainersClient, ({ python }) => {
-  test('s3fs, Lightning, DCP and the Python package work in the run', async () => {
+  test('s3fs, DCP and the Python package work in the run', async () => {
     await using site = await TestSite.start('a');
     const { folder, env } = await prepare(site);
     const variables = { ...env, PYTHONPATH: await buildWheel(folder), OMP_NUM_THREADS: '1' };
     await output(python, [join(import.meta.dirname, 'narrow_key.py'), folder], variables);
+  }, 300_000);
+});
+
+await describePython('Ray', rayClient, ({ python }) => {
+  test('Ray Data and the checkpoints of Ray Train work in the run', async () => {
+    await using site = await TestSite.start('a');
+    const { folder, env } = await prepare(site);
+    await output(python, [join(import.meta.dirname, 'narrow_key_ray.py')], { ...env, ...rayEnvironment(folder) });
   }, 300_000);
 });

@@ -8,10 +8,16 @@ import torch
 import torch.distributed.checkpoint as dcp
 from torch.distributed.checkpoint._fsspec_filesystem import FsspecReader
 
-step = 0
+step, url = 0, None
 while True:
-    url = copyset.latest(sys.argv[1])
-    assert url is not None or step == 0, "the run has lost its checkpoints"
+    previous = url
+    try:
+        url = copyset.latest(sys.argv[1])
+    except copyset.CannotResume:
+        # The run has files but no commit during its first save.
+        if previous is not None:
+            raise
+    assert url is not None or previous is None, "the run has lost its checkpoints"
     if url is not None:
         items = FsspecReader(url).read_metadata().state_dict_metadata
         state = {name: torch.zeros(item.size) if hasattr(item, "size") else 0 for name, item in items.items()}

@@ -23,8 +23,8 @@ import { buildWheel } from './wheel.ts';
 const run = 's3://runs/large/';
 const graceMs = 5_000;
 const patiently = { timeout: 180_000, interval: 100 };
-/** One checkpoint gets this many more files, so that its deletion takes long enough to be interrupted. */
-const extraFiles = 900;
+/** These steps get more files, so that the deletion of the first takes long enough to be interrupted. */
+const [largeSteps, extraFiles] = [[1300, 1400, 1500, 1600], 900];
 
 type Site = LinkedSite & { readonly s3: S3Client; readonly python: string; readonly env: NodeJS.ProcessEnv };
 
@@ -59,13 +59,13 @@ async function train(site: Site, lastStep: number): Promise<string> {
 
 /** Returns the steps that have a last file, and those that lack it. The test fails if a last file lacks a shard. */
 async function stepsIn({ s3 }: Site): Promise<{ whole: number[]; partial: number[] }> {
-  const keys = (await s3.list('runs')).map(({ key }) => key);
+  const keys = (await s3.list('runs')).map(({ key }) => key).filter((key) => !key.includes('/.copyset/'));
   const byStep = Map.groupBy(keys, (key) => Number(/step-(\d+)/.exec(key)?.[1]));
   const steps = [...byStep.keys()].sort((a, b) => a - b);
   const whole = steps.filter((step) => keys.includes(`large/step-${step}/.metadata`));
   for (const step of whole) {
     const shards = byStep.get(step)?.filter((key) => key.endsWith('.distcp'));
-    expect.soft(shards?.length, `the shards of step ${step}`).toBe(step === 1300 ? 2 + extraFiles : 2);
+    expect.soft(shards?.length, `the shards of step ${step}`).toBe(largeSteps.includes(step) ? 2 + extraFiles : 2);
   }
   return { whole, partial: steps.filter((step) => !whole.includes(step)) };
 }
@@ -75,7 +75,7 @@ async function saveTwelveSteps(home: Site, replica: Site): Promise<void> {
   for (const reader of readers) await expect.poll(reader.printed, patiently).toContain('0\n');
   expect(await train(home, 1200)).toContain("The result is durable in ['home', 'replica']");
   for (const site of [home, replica])
-    await expect.poll(() => stepsIn(site), patiently).toEqual({ whole: [500, 1000, 1100, 1200], partial: [] });
+    await expect.poll(() => stepsIn(site), patiently).toEqual({ whole: [0, 500, 1000, 1100, 1200], partial: [] });
   for (const reader of readers) {
     await expect.poll(reader.printed).toContain('1200\n');
     await reader.kill();
@@ -86,12 +86,15 @@ async function saveTwelveSteps(home: Site, replica: Site): Promise<void> {
 
 async function freezeReplica(home: Site, replica: Site): Promise<void> {
   for (let file = 0; file < extraFiles; file++)
-    await home.s3.put('runs', `large/step-1300/extra-${file}.distcp`, Buffer.from('x'));
+    await Promise.all(
+      largeSteps.map((step) => home.s3.put('runs', `large/step-${step}/extra-${file}.distcp`, Buffer.from('x'))),
+    );
   process.kill(replica.dev.ready.pid, 'SIGSTOP');
   try {
     const ranks = await startRanks(home, 1600);
-    const all = { whole: [500, 1000, 1100, 1200, 1300, 1400, 1500, 1600], partial: [] };
-    await expect.poll(() => stepsIn(home), { ...patiently, interval: 500 }).toEqual(all);
+    const all = { whole: [0, 500, 1000, 1100, 1200, 1300, 1400, 1500, 1600], partial: [] };
+    const latest = async () => JSON.stringify(await command(home, 'checkpoint', 'latest', run));
+    await expect.poll(latest, { ...patiently, interval: 500 }).toContain('step-1600/');
     for (const rank of ranks) expect(rank.printed()).toContain('Resumed after step 1200');
     await Promise.all(ranks.map((rank) => rank.kill()));
     // No condition shows that nothing happens, so the rule gets the time in which it would have deleted.
@@ -108,12 +111,12 @@ async function killHomeDuringDeletion(home: Site, replica: Site): Promise<void> 
   await expect.poll(lastFile, { ...patiently, interval: 2 }).toBeUndefined();
   await home.dev.end('SIGKILL');
   await command(replica, 'failover', '--from', 'home', '--force');
-  expect(await stepsIn(replica)).toEqual({ whole: [500, 1000, 1400, 1500, 1600], partial: [1300] });
+  expect(await stepsIn(replica)).toEqual({ whole: [0, 500, 1000, 1400, 1500, 1600], partial: [1300] });
 
   const printed = await train(replica, 1800);
   expect(printed).toContain('Resumed after step 1600');
   expect(printed).toContain('step-1800/ cannot reach 2 sites: site home has not returned');
-  expect((await stepsIn(replica)).whole).toEqual([500, 1000, 1400, 1500, 1600, 1700, 1800]);
+  expect((await stepsIn(replica)).whole).toEqual([0, 500, 1000, 1400, 1500, 1600, 1700, 1800]);
 }
 
 await describePython('PyTorch', installTorch, ({ python }) => {
@@ -137,8 +140,8 @@ await describePython('PyTorch', installTorch, ({ python }) => {
     const [home, replica] = [connect(sites.home), connect(sites.replica)];
     await home.s3.createBucket('runs');
     await command(home, 'bucket', 'replicate', 'runs', '--sites', 'replica');
-    const rule = ['--last-file', '.metadata', '--keep', '3', '--every', '500', '--grace', `${graceMs}ms`];
-    await command(home, 'checkpoint', 'rule', 's3://runs/*/step-{step}/', ...rule, '--yes');
+    const rule = ['--keep', '3', '--every', '500', '--grace', `${graceMs}ms`];
+    await command(home, 'checkpoint', 'rule', 's3://runs/*/', ...rule, '--yes');
 
     await saveTwelveSteps(home, replica);
     await freezeReplica(home, replica);

@@ -6,7 +6,6 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { awsEnvironment, installUv } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient, output } from '../../api/s3/stock-clients/support/presence.ts';
 import { TestSite } from '../../support/joined-sites.ts';
-import { runCommand } from '../../support/run-command.ts';
 import { testCertificate } from '../../support/test-certificate.ts';
 import { buildWheel, pythonProject, uv } from './wheel.ts';
 
@@ -35,8 +34,6 @@ describeClient('the Python package', await installUv(), () => {
   test('the examples of the manual need nothing but the wheel', async () => {
     await using site = await TestSite.start('a');
     for (const bucket of ['runs', 'results']) await site.admin.createBucket({ bucket });
-    const rule = ['s3://runs/*/step-{step}/', '--last-file', '.metadata', '--yes'];
-    await runCommand(['checkpoint', 'rule', ...rule, '--dir', site.directory]);
     await site.client().putObject({ Bucket: 'runs', Key: 'large/step-7/.metadata', Body: 'done' });
     const page = await readFile(join(pythonProject, '../docs/python.md'), 'utf8');
     const examples = [...page.matchAll(/^```python\n(.*?)^```$/gms)].map(([, code]) => code);

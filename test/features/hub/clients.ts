@@ -43,6 +43,18 @@ export function orbaxClient(): Promise<PythonTool | Missing> {
   return pythonTool('orbax', ['orbax-checkpoint', 'jax', 's3fs']);
 }
 
+/** The newest Ray Train and Ray Data, with the same PyTorch. */
+export async function rayClient(): Promise<PythonTool | Missing> {
+  const torch = await installTorch();
+  const packages = ['ray[train,data]', '--excludes', join(import.meta.dirname, 'inherited.txt')];
+  return 'missing' in torch ? torch : await pythonToolOn(torch, 'ray', packages);
+}
+
+/** Ray Data needs CPUs beside those of two workers. Ray's files go into the folder, whose path must be short. */
+export function rayEnvironment(folder: string): NodeJS.ProcessEnv {
+  return { HOME: folder, RAY_TMPDIR: folder, RAY_OVERRIDE_RESOURCES: '{"CPU": 4}', RAY_USAGE_STATS_ENABLED: '0' };
+}
+
 /** The newest libraries `kernels` and `gguf`, with PyTorch. */
 export async function kernelsClient(): Promise<PythonTool | Missing> {
   const torch = await installTorch();

@@ -15,13 +15,21 @@ import { buildWheel } from '../../clients/python/wheel.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
 import { runCommand } from '../../support/run-command.ts';
 import { startTestS3Api } from '../../support/s3-api.ts';
-import { datasetsClient, hubClient, hubEnvironment, orbaxClient, trainersClient } from './clients.ts';
+import {
+  datasetsClient,
+  hubClient,
+  hubEnvironment,
+  orbaxClient,
+  rayClient,
+  rayEnvironment,
+  trainersClient,
+} from './clients.ts';
 import { storeRepository } from './stored-repository.ts';
 import { Uploader } from './uploader.ts';
 
 const root = join(import.meta.dirname, '../../..');
 
-type Tools = Readonly<Record<'hf' | 'transformers' | 'datasets' | 'orbax', PythonTool>>;
+type Tools = Readonly<Record<'hf' | 'transformers' | 'datasets' | 'orbax' | 'ray', PythonTool>>;
 
 async function installTools(): Promise<Tools | Missing> {
   const tools = {
@@ -29,6 +37,7 @@ async function installTools(): Promise<Tools | Missing> {
     transformers: await trainersClient(),
     datasets: await datasetsClient(),
     orbax: await orbaxClient(),
+    ray: await rayClient(),
   };
   return Object.values(tools).find((tool) => 'missing' in tool) ?? (tools as Tools);
 }
@@ -42,7 +51,9 @@ const withKeyOf = `with_key_of() {
 
 function pythonCommand(code: string, tools: Tools): string {
   if (code.startsWith('# train.py')) return `printf %s ${shellWord(code)} > train.py`;
-  const library = (['datasets', 'orbax'] as const).find((name) => new RegExp(`^(from|import) ${name}`, 'm').test(code));
+  const library = (['datasets', 'orbax', 'ray'] as const).find((name) =>
+    new RegExp(`^(from|import) ${name}`, 'm').test(code),
+  );
   const { python } = tools[library ?? 'transformers'];
   const twoRanks = `${python} -m torch.distributed.run --standalone --nproc-per-node 2 --no-python`;
   const command = `${code.includes('TrainingArguments') ? twoRanks : ''} ${python} -c ${shellWord(code)}`;
@@ -86,6 +97,7 @@ function environmentOf({ server, directory }: TestSite, home: string, { hf }: To
     ...awsEnvironment({ endpoint: server.endpoint, ...server.credentials }),
     // The guide must set the endpoint itself, and nothing may reach the public Hub before it has.
     ...hubEnvironment({ endpoint: 'http://127.0.0.1:1', home }),
+    ...rayEnvironment(home),
     PATH: [dirname(process.execPath), dirname(hf.python), process.env.PATH].join(':'),
     COPYSET_DIR: directory,
     // Python would import the cache's folder `datasets` if it were in the working directory.
@@ -96,24 +108,31 @@ function environmentOf({ server, directory }: TestSite, home: string, { hf }: To
   };
 }
 
-/** Runs the examples that upload folders for more steps. They must not write their first steps again. */
+/**
+ * Runs the examples that the test of kills does not cover for more steps. They must not write their first steps again.
+ */
 async function resumeTrainers(tools: Tools, site: TestSite, env: NodeJS.ProcessEnv): Promise<void> {
   const list = async () => (await site.client().listObjectsV2({ Bucket: 'runs' })).Contents ?? [];
-  const before = await list();
+  // The rule may remove the commit that the rollback has replaced.
+  const before = (await list()).filter(({ Key }) => !Key?.startsWith('large/'));
   const longer = [
     edited(exampleWith('TrainingArguments'), 'max_steps=4', 'max_steps=8'),
     `${edited(exampleWith('orbax'), '200', '300')}assert state["weights"][0] == 300`,
+    edited(exampleWith('TorchTrainer'), '"s3://work/ray/", 2', '"s3://work/ray/", 3'),
   ].map((code) => pythonCommand(code, tools));
   await runSteps(longer, tools, { ...env, HF_HUB_OFFLINE: '1' });
   const after = await list();
   expect(after).toEqual(expect.arrayContaining(before));
-  expect(after.map(({ Key }) => Key)).toContain('jax/checkpoint-300/_SUCCESS');
-  expect(after.map(({ Key }) => Key)).toContain('trainer/checkpoint-8/_SUCCESS');
+  for (const [run, steps] of Object.entries({ jax: [300, 200, 100, 0], trainer: [8, 6, 4, 2, 1], ray: [3, 2, 1, 0] })) {
+    const { lines } = await runCommand(['checkpoint', 'ls', `s3://runs/${run}/`, '--dir', site.directory]);
+    const intact = lines.filter(({ state }) => state === 'intact').map(({ step }) => step);
+    expect(new Set(intact), run).toEqual(new Set(steps));
+  }
   expect(after.map(({ Key }) => Key)).toContain('trainer/checkpoint-8/rng_state_1.pth');
 }
 
 describeClient('huggingface_hub', await installTools(), (tools) => {
-  test('the examples of the guide work', { timeout: 600_000 }, async () => {
+  test('the examples of the guide work', { timeout: 900_000 }, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-guide-'));
     onTestFinished(() => rm(folder, { recursive: true }));
     await using upstream = await startTestS3Api();

@@ -79,7 +79,6 @@ describe.skipIf(missing !== undefined)(`an empty system${missing === undefined ?
   test('the wheel runs the examples of its page against that store', async () => {
     await inside(`python3 -m venv /env && . /env/bin/activate && ${documented('pip install', pythonPage)}`);
     await inside(`copyset bucket create runs && copyset bucket create results
-      copyset checkpoint rule 's3://runs/*/step-{step}/' --last-file .metadata --yes
       copyset cp /etc/hostname s3://runs/large/step-7/.metadata`);
     const key = JSON.parse(await inside('cat /var/lib/copyset/root-key.json')) as Record<string, string>;
     const credentials = `AWS_ACCESS_KEY_ID=${key.accessKeyId} AWS_SECRET_ACCESS_KEY=${key.secretAccessKey}`;

@@ -1,19 +1,18 @@
 /**
- * Kills the training programs of docs/ml-teams.md again and again, with the guide's rules and key. A proxy sees which
- * saves have finished. Each restart must read only the newest of them, and begin with the weights of that step.
+ * Kills the training programs of docs/ml-teams.md again and again, with the guide's rule and key. A proxy sees which
+ * commits have succeeded. Each restart must read only the newest of them, and begin with the weights of that step.
  */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { beforeAll, expect, onTestFinished, test } from 'vitest';
+import { beforeAll, expect, test } from 'vitest';
 import { pick, type Random, seededRandom } from '../../../../src/base/random.ts';
 import { awsEnvironment } from '../../../api/s3/stock-clients/python-tool.ts';
 import { describePython, trainersClient } from '../../../features/hub/clients.ts';
-import { TestSite } from '../../../support/joined-sites.ts';
-import { runHere } from '../../../support/run-command.ts';
 import { seedsToRun, trace } from '../../../support/seeds.ts';
 import { sized } from '../../../support/size.ts';
-import { edited, examples, exampleWith } from '../guide.ts';
+import { edited, exampleWith } from '../guide.ts';
+import { type GuideStore, startGuideStore } from '../guide-store.ts';
 import { buildWheel } from '../wheel.ts';
 import { type Job, Launcher } from './launcher.ts';
 import { startWitness } from './witness.ts';
@@ -27,7 +26,7 @@ type Program = {
   readonly stepsPerSave: number;
   readonly writesPerSave: number;
   readonly jobUntil: (lastStep: number) => Job;
-  /** The first jobs are killed just before these requests, which chance could miss. */
+  /** After the first commit, jobs are killed just before these requests, which chance could miss. */
   readonly firstKills: readonly RegExp[];
 };
 
@@ -36,6 +35,8 @@ type Kill = { readonly at: RegExp; readonly count: number; readonly signal: Node
 
 /** The requests that put DCP's last file or Lightning's only file in place. */
 const finishesSave = /^PUT \S+\.(metadata|ckpt)$|^POST \S+\.ckpt\?uploadId=/;
+const commits = /^POST \S+copyset-commit/;
+const writes = /^(PUT|POST|DELETE)/;
 const ballast = 'torch.rand(2_700_000)';
 
 function dcp(code: string) {
@@ -43,11 +44,11 @@ function dcp(code: string) {
   return { run: 'large', stepsPerSave: 100, jobUntil };
 }
 
-function lightning(code: string, options = '') {
+function lightning(code: string, options = '', ranks = 1) {
   const jobUntil = (lastStep: number) => ({
     code: edited(code, 'max_steps=20', `${options}max_steps=${lastStep}`),
     args: [],
-    ranks: 1,
+    ranks,
   });
   return { run: 'lightning', stepsPerSave: 10, jobUntil };
 }
@@ -59,41 +60,41 @@ const programs: readonly Program[] = [
   {
     name: 'DCP',
     ...dcp(dcpCode),
-    writesPerSave: 5,
+    writesPerSave: 6,
     // DCP renames .metadata.tmp by a copy and a delete.
     firstKills: [/^PUT .*\.metadata\.tmp$/, finishesSave, /^DELETE|\?delete/, /^GET .*distcp/],
   },
   {
     name: 'DCP with multipart uploads',
     ...dcp(edited(dcpCode, '"step": step}', `"step": step, "ballast": ${ballast}}`)),
-    writesPerSave: 8,
-    firstKills: [/partNumber=2/, /^POST .*step-200.*uploadId/],
+    writesPerSave: 9,
+    firstKills: [/partNumber=2/, /^POST .*uploadId/],
   },
-  { name: 'Lightning', ...lightning(lightningCode), writesPerSave: 1, firstKills: [finishesSave] },
+  { name: 'Lightning', ...lightning(lightningCode), writesPerSave: 2, firstKills: [finishesSave] },
   {
-    // Such a job saves the step again from which it has resumed. Here, every second save also ends an epoch.
+    name: 'Lightning with two processes',
+    ...lightning(lightningCode, 'devices=2, strategy="ddp", ', 2),
+    writesPerSave: 2,
+    firstKills: [],
+  },
+  {
+    // In such a job, several batches share a step. Every second save also ends an epoch.
     name: 'Lightning with parts and accumulation',
     ...lightning(
       edited(lightningCode, '\nrun = ', `\n${enlargeModel}\nrun = `),
       'accumulate_grad_batches=2, limit_train_batches=40, ',
     ),
-    writesPerSave: 5,
-    firstKills: [
-      finishesSave,
-      /step=20.*partNumber=2/,
-      /^POST .*step=30.*uploadId/,
-      /step=20.*partNumber=2/,
-      /^POST .*step=30/,
-    ],
+    writesPerSave: 6,
+    firstKills: [/partNumber=2/, finishesSave],
   },
 ];
 
-/** Most kills fall into one of the job's first three saves, and the others into its start. */
+/** Most kills fall into one of the job's first three saves or commits, and the others into its start. */
 function randomKill(random: Random, { writesPerSave }: Program): Kill {
-  const moment =
-    random.integer(8) === 0
-      ? { at: /^/, count: 1 + random.integer(6) }
-      : { at: /^(PUT|POST|DELETE)/, count: 1 + random.integer(3 * writesPerSave) };
+  const inSave = { at: writes, count: 1 + random.integer(3 * writesPerSave) };
+  const atCommit = { at: commits, count: 1 + random.integer(3) };
+  const atStart = { at: /^/, count: 1 + random.integer(6) };
+  const moment = pick(random, [inSave, inSave, inSave, inSave, inSave, atCommit, atCommit, atStart]);
   const signal = pick(random, ['SIGKILL', 'SIGTERM'] as const);
   // Lightning handles SIGTERM by finishing its save, so its request must pass.
   return {
@@ -103,27 +104,7 @@ function randomKill(random: Random, { writesPerSave }: Program): Kill {
   };
 }
 
-/** Starts a store with the guide's rules, and with its key for this run. */
-async function startStore(run: string, editPolicy = (policy: string) => policy) {
-  const site = await TestSite.start('a');
-  onTestFinished(() => site[Symbol.asyncDispose]());
-  const command = async (...args: string[]) => {
-    const { code, out, err } = await runHere(...args, '--dir', site.directory);
-    expect(code, err).toBe(0);
-    return out;
-  };
-  await site.admin.createBucket({ bucket: 'runs' });
-  for (const rule of examples.flatMap(({ code }) => code.match(/(?<=^copyset )checkpoint rule .*/gm) ?? []))
-    await command(...rule.replaceAll("'", '').split(' '));
-  const policy = join(site.directory, '../trainer.json');
-  await writeFile(policy, /^\{.*^\}/ms.exec(editPolicy(exampleWith('trainer.json')))?.[0] ?? '');
-  const key = JSON.parse(await command('key', 'create', run, '--policy', policy)) as typeof site.server.credentials;
-  return { endpoint: site.server.endpoint, key, command };
-}
-
-type Store = Awaited<ReturnType<typeof startStore>>;
-
-async function runJob(launcher: Launcher, store: Store, job: Job, kill: Kill | undefined) {
+async function runJob(launcher: Launcher, store: GuideStore, job: Job, kill: Kill | undefined) {
   let matches = 0;
   let killedAt: string | undefined;
   const witness = await startWitness(store.endpoint, (asked) => {
@@ -144,6 +125,7 @@ async function runJob(launcher: Launcher, store: Store, job: Job, kill: Kill | u
     killedAt,
     readSteps: stepsOf(/^GET [^?]+\.(metadata|distcp|ckpt)/),
     savedSteps: stepsOf(finishesSave),
+    committedSteps: stepsOf(commits),
   };
 }
 
@@ -158,41 +140,68 @@ await describePython('PyTorch and Lightning', trainersClient, (tool) => {
     };
   }, 60_000);
 
-  test.for(programs)('$name resumes from its newest finished save', { timeout: 600_000 }, async (program) => {
-    const store = await startStore(program.run);
+  test.for(programs)('$name resumes from its newest commit', { timeout: 600_000 }, async (program) => {
+    const store = await startGuideStore(program.run);
+    const run = `s3://runs/${program.run}/`;
     const random = seededRandom(seed);
-    let finished: { step: number; weights?: number | undefined } = { step: 0 };
+    let committed: { step: number; weights?: number | undefined } | undefined;
+    /** Returns whether the job has ended between a save and its commit. */
     const restart = async (saves: number, kill?: Kill) => {
-      const job = program.jobUntil(finished.step + saves * program.stepsPerSave);
-      const { weights, readSteps, savedSteps, killedAt, hasSucceeded, log } = await runJob(launcher, store, job, kill);
-      trace(JSON.stringify({ readSteps, savedSteps, signal: kill?.signal, killedAt }));
+      const start = committed?.step ?? 0;
+      const job = program.jobUntil(start + saves * program.stepsPerSave);
+      const { weights, log, ...seen } = await runJob(launcher, store, job, kill);
+      const { readSteps, savedSteps, committedSteps, killedAt, hasSucceeded } = seen;
+      trace(JSON.stringify({ ...seen, signal: kill?.signal }));
       expect(kill === undefined ? hasSucceeded : killedAt !== undefined, log).toBe(true);
       if (weights.length > 0 || readSteps.length > 0 || hasSucceeded)
-        expect(readSteps, log).toEqual(finished.step === 0 ? [] : [finished.step]);
-      if (weights.length > 0 && finished.step > 0) expect(weights[0], log).toBe(finished.weights);
-      const step = Math.max(...savedSteps);
-      if (step > finished.step) finished = { step, weights: weights[step - finished.step] };
+        expect(readSteps, log).toEqual(committed === undefined ? [] : [start]);
+      if (weights.length > 0 && committed?.weights !== undefined) expect(weights[0], log).toBe(committed.weights);
+      if (committed !== undefined)
+        expect(savedSteps, 'the step to resume from is never rewritten').not.toContain(start);
+      const step = committedSteps.at(-1);
+      if (step !== undefined) committed = { step, weights: weights[step - start] };
+      return savedSteps.some((saved) => !committedSteps.includes(saved));
     };
 
+    // Only a crash before the first commit needs a person.
+    await restart(20, { at: commits, count: 1, signal: 'SIGKILL' });
+    expect((await runJob(launcher, store, program.jobUntil(1), undefined)).log).toContain('CannotResume');
+    await store.command('rm', '-r', run, '--yes');
+    expect(await restart(20, { at: commits, count: 2, signal: 'SIGKILL' })).toBe(true);
+    expect(committed?.step).toBe(0);
+
     for (const at of program.firstKills) await restart(20, { at, count: 1, signal: 'SIGKILL' });
-    for (let round = 0; round < randomKills; round++) await restart(20, randomKill(random, program));
+    let betweenSaveAndCommit = 0;
+    for (let round = 0; round < randomKills; round++)
+      if (await restart(20, randomKill(random, program))) betweenSaveAndCommit++;
     await restart(1);
-    // A job can also be killed after its final save.
+    // A job can also be killed after its final commit.
     await restart(0);
+    console.log(JSON.stringify({ program: program.name, randomKills, betweenSaveAndCommit, step: committed?.step }));
 
-    // What the killed jobs have left behind must not keep the rule from deleting.
-    const listed = await store.command('checkpoint', 'ls', `s3://runs/${program.run}/`);
-    expect(listed).not.toMatch(/incomplete|changed|conflict|not-superseded/);
-    expect(listed.trim().split('\n')).toHaveLength(finished.step / program.stepsPerSave);
+    // No kill has spoiled a committed checkpoint.
+    const lines = (await store.command('checkpoint', 'ls', run, '--json')).trim().split('\n');
+    const states = lines.flatMap((line) => (JSON.parse(line) as { state?: string }).state ?? []);
+    expect(states).toEqual(Array((committed?.step ?? 0) / program.stepsPerSave + 1).fill('intact'));
   });
 
-  test('Lightning ignores saves that are denied, so only the final wait notices them', {
-    timeout: 60_000,
-  }, async () => {
-    const store = await startStore('lightning', (policy) => edited(policy, 's3:*', 's3:GetObject'));
-    const job = lightning(edited(lightningCode, 'best_model_path', 'best_model_path, timeout=0')).jobUntil(20);
-    const result = await runJob(launcher, store, job, undefined);
+  test('Lightning ignores a denied save, but the object of an earlier attempt is not committed for it', async () => {
+    const denial = '{ "Effect": "Deny", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::runs/*=10.ckpt" },';
+    const store = await startGuideStore('lightning', (policy) => edited(policy, '[\n', `[${denial}`));
+    const { jobUntil } = lightning(lightningCode);
+    await runJob(launcher, store, jobUntil(5), undefined);
+    await store.site.client().putObject({ Bucket: 'runs', Key: 'lightning/step=10.ckpt', Body: 'earlier' });
+    const result = await runJob(launcher, store, jobUntil(20), undefined);
+    expect(result).toMatchObject({ hasSucceeded: false, readSteps: [5], committedSteps: [] });
+    expect(result.log).toContain('Refused');
+  }, 120_000);
+
+  test('a job of Lightning that does not resume stops in all processes, and overwrites nothing', async () => {
+    const store = await startGuideStore('lightning');
+    await runJob(launcher, store, lightning(lightningCode).jobUntil(10), undefined);
+    const forgetful = lightning(edited(lightningCode, 'copyset.latest(run)', 'None'), 'devices=2, strategy="ddp", ', 2);
+    const result = await runJob(launcher, store, forgetful.jobUntil(20), undefined);
     expect(result).toMatchObject({ hasSucceeded: false, savedSteps: [] });
-    expect(result.weights).toHaveLength(21);
-  });
+    expect(result.log.match(/step 0 would turn the run back/g)).toHaveLength(2);
+  }, 120_000);
 });

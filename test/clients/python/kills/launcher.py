@@ -40,7 +40,8 @@ def start_rank(job, rank):
     try:
         torch.seed()
         if job["ranks"] > 1:
-            os.environ.update(RANK=str(rank), WORLD_SIZE=str(job["ranks"]), MASTER_PORT=str(job["port"]))
+            os.environ.update(RANK=str(rank), LOCAL_RANK=str(rank))
+            os.environ.update(WORLD_SIZE=str(job["ranks"]), MASTER_PORT=str(job["port"]))
         if rank == 0:
             register_optimizer_step_pre_hook(functools.partial(report_weights, "before"))
             register_optimizer_step_post_hook(functools.partial(report_weights, "after"))

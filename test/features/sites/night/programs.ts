@@ -3,7 +3,6 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { expect } from 'vitest';
 import { awsEnvironment, type PythonTool } from '../../../api/s3/stock-clients/python-tool.ts';
 import { edited, exampleWith } from '../../../clients/python/guide.ts';
 import { createTrainerKey } from '../../../clients/python/trainer-key.ts';
@@ -86,9 +85,6 @@ export async function startJob(places: Places, { python }: PythonTool): Promise<
   const { files, local } = places.clients;
   const code = edits.reduce((text, [from, to]) => edited(text, from, to), exampleWith('# train.py'));
   await writeFile(join(files, 'train.py'), preamble + code);
-  const rule = ['checkpoint', 'rule', 's3://runs/*/step-{step}/', '--last-file', '.metadata', '--yes'];
-  const adding = start(places, places.east.nodes[0].target, [...copyset, ...rule]);
-  expect(await adding.ended, adding.err).toBe(0);
   return start(places, await createTrainerKey(places.east.dir, 'large'), [
     ...[...copyset, 'lock', 's3://runs/large/job', '--'],
     // The job shares its cores with the servers, and must not starve them.

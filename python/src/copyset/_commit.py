@@ -1,0 +1,157 @@
+"""Tells the store that a save has succeeded."""
+
+import logging
+import operator
+import threading
+import warnings
+from collections.abc import Mapping
+from concurrent.futures import Future
+from contextlib import closing
+from typing import Any, overload
+
+from ._attempts import patiently
+from ._bucket import Bucket
+from ._checkpoints import progress_of, rows_of
+from ._connection import AT_HOME, connect, parse_url
+from ._errors import LockLost, Refused, ResumeWarning
+from ._fences import FENCE_HEADER, inherited_fence
+from ._locks import Lock
+
+
+@overload
+def commit(
+    url: str,
+    *,
+    step: int,
+    rollback: bool = ...,
+    after: None = ...,
+    lock: Lock | None = ...,
+    timeout: float = ...,
+    endpoint_url: str | None = ...,
+    profile: str | None = ...,
+) -> str: ...
+@overload
+def commit(
+    url: str,
+    *,
+    step: int,
+    rollback: bool = ...,
+    after: Future[Any],
+    lock: Lock | None = ...,
+    timeout: float = ...,
+    endpoint_url: str | None = ...,
+    profile: str | None = ...,
+) -> Future[str]: ...
+def commit(
+    url: str,
+    *,
+    step: int,
+    rollback: bool = False,
+    after: Future[Any] | None = None,
+    lock: Lock | None = None,
+    timeout: float = 60,
+    endpoint_url: str | None = None,
+    profile: str | None = None,
+) -> str | Future[str]:
+    """Records the files that the folder or object at `url` has now as the checkpoint of `step`, and returns its URL.
+
+    One process of a job calls this, when all have saved. It raises `Refused` if the checkpoint is empty, or if the step
+    is below the one from which a job would resume and `rollback` is false. It raises `LockLost` if `lock` has ended.
+
+    With `after`, the call returns a future at once, and commits when that save has succeeded. The future's `result()`
+    raises the error of the save or of the commit.
+    """
+    save = Save(url, step, rollback=rollback, lock=lock, timeout=timeout, endpoint_url=endpoint_url, profile=profile)
+    if after is None:
+        return save.commit()
+    if not callable(getattr(after, "result", None)):
+        raise ValueError(f"`after` must be a future, such as the `upload_completion` of a save, not {after!r}")
+    committed: Future[str] = Future()
+    committed.set_running_or_notify_cancel()
+
+    def commit_later() -> None:
+        try:
+            after.result()
+            committed.set_result(save.commit())
+        except BaseException as error:  # DCP's CheckpointException is not an Exception.
+            # The program may never ask for the result.
+            logging.getLogger("copyset").error("The save or the commit of %s has failed: %r", url, error)
+            committed.set_exception(error)
+
+    # The interpreter waits for this thread when it exits.
+    threading.Thread(target=commit_later, name="copyset-commit", daemon=False).start()
+    return committed
+
+
+class Save:
+    """A checkpoint that is to be committed. It holds no connection between its calls."""
+
+    def __init__(
+        self,
+        url: str,
+        step: int,
+        *,
+        rollback: bool = False,
+        lock: Lock | None = None,
+        timeout: float = 60,
+        endpoint_url: str | None = None,
+        profile: str | None = None,
+    ) -> None:
+        self._url = url
+        self._bucket, self.path = parse_url(url)
+        if not self.path:
+            raise ValueError(f"{url!r} names no checkpoint; expected a folder or an object in the folder of a run")
+        if not hasattr(step, "__index__") or step < 0:
+            raise ValueError(f"step must be a whole number that is not negative, not {step!r}")
+        self._step = operator.index(step)
+        self._rollback = rollback
+        self._fence = lock.metadata["copyset-lock"] if lock else inherited_fence(self._bucket)
+        self._timeout = timeout
+        self._settings = (endpoint_url, profile, timeout)
+
+    def open_bucket(self) -> closing[Bucket]:
+        """Returns the checkpoint's bucket, whose writes carry the fence."""
+        with connect(*self._settings) as connection:
+            return closing(Bucket(connection, self._bucket, self._timeout, self._fence))
+
+    def check_step(self) -> int | None:
+        """Raises if the store would refuse the step. Returns the step from which a job would resume, if any."""
+        run = self.path[: self.path.removesuffix("/").rfind("/") + 1]
+        query = {"copyset-checkpoints": "", "prefix": run, "view": "latest"}
+        with connect(*self._settings) as connection:
+            answer = patiently(
+                lambda: connection.send("GET", self._bucket, query=query, headers=AT_HOME).json(), self._timeout
+            )
+            newest = resumed = answer.get("checkpoint")
+            if resumed is None and answer["outcome"] != "none":
+                newest = next(rows_of(connection, self._bucket, run, self._timeout, AT_HOME), None)
+        if newest and newest["step"] > self._step and not self._rollback:
+            problem = f"step {self._step} would turn the run back, because {newest['url']} has step {newest['step']}"
+            advice = "resume from `copyset.latest`, commit an older checkpoint with rollback=True, or use another run"
+            raise Refused(f"{problem}; {advice} (InvalidRequest)", 400, "InvalidRequest")
+        return resumed["step"] if resumed else None
+
+    def check_not_kept(self) -> None:
+        with connect(*self._settings) as connection:
+            progress = patiently(lambda: progress_of(connection, self._bucket, self.path), self._timeout)
+        if progress.get("checkpoint", {}).get("isTagged"):
+            raise ValueError(f"{self._url} is marked to be kept; to replace it, call keep(url, off=True) first")
+
+    def commit(self, expected: Mapping[str, int] | None = None) -> str:
+        """`expected` has the numbers of `files` and `bytes` that the checkpoint must have."""
+        query = {"copyset-commit": "", "prefix": self.path, "step": self._step, **(expected or {})}
+        if self._rollback:
+            query["rollback"] = "true"
+        headers = {FENCE_HEADER: self._fence} if self._fence else {}
+        with connect(*self._settings) as connection:
+            try:
+                result = patiently(
+                    lambda: connection.send("POST", self._bucket, query=query, headers=headers).json(), self._timeout
+                )
+            except Refused as error:
+                if self._fence and error.status == 412:
+                    raise LockLost(f"{self._url} was not committed: {error}") from None
+                raise
+        for text in result["warnings"]:
+            warnings.warn(text, ResumeWarning, stacklevel=3)
+        return str(result["checkpoint"]["url"])

@@ -1,0 +1,60 @@
+"""The callback for the Trainer of transformers. Only this module needs that package, accelerate and s3fs."""
+
+import os
+import shutil
+import socket
+from typing import Any
+
+from accelerate.utils import gather_object
+from s3fs import S3FileSystem
+from transformers import TrainerCallback, TrainerControl, TrainerState, TrainingArguments
+
+from ._checkpoints import latest, parse_folder
+from ._group import Group
+from ._upload import upload
+
+__all__ = ["CommitCallback"]
+
+
+class CommitCallback(TrainerCallback):
+    """Uploads each save to `RUN/checkpoint-N/`, and commits it. A failure stops the training in all processes."""
+
+    def __init__(self, run: str, *, timeout: float = 60) -> None:
+        self._run = "s3://{}/{}".format(*parse_folder(run))
+        self._timeout = timeout
+        self._saved_step = 0
+
+    def download_latest(self, args: TrainingArguments) -> str | None:
+        """Returns the value for `resume_from_checkpoint`. All processes call this, and each machine gets one copy."""
+        is_downloading = args.local_process_index == 0
+        group = Group(gather_object, self._run)
+        url = group.one(lambda: latest(self._run, timeout=self._timeout))
+        if url is None:
+            return None
+        # Machines may share the output folder.
+        folder = os.path.join(args.output_dir, f"resumed-{socket.gethostname()}")
+
+        def download() -> None:
+            if os.path.exists(folder):
+                shutil.rmtree(folder)
+            S3FileSystem(use_listings_cache=False).get(url, f"{folder}/", recursive=True)
+
+        group.each(lambda: download() if is_downloading else None)
+        return folder
+
+    def on_train_begin(self, args: TrainingArguments, state: TrainerState, *_: Any, **__: Any) -> None:
+        self._saved_step = state.global_step
+
+    def on_step_end(self, args: TrainingArguments, state: TrainerState, control: TrainerControl, **_: Any) -> None:
+        # A run needs a commit early, and the Trainer cannot save before its first step.
+        if state.global_step == 1:
+            control.should_save = True
+
+    def on_save(self, args: TrainingArguments, state: TrainerState, *_: Any, **__: Any) -> None:
+        step = state.global_step
+        # A kill during a second upload of this step would spoil the checkpoint to resume from.
+        if step > self._saved_step:
+            name = f"checkpoint-{step}"
+            folder = os.path.join(args.output_dir, name)
+            upload(folder, self._run + name, step=step, gather=gather_object, timeout=self._timeout)
+            self._saved_step = step
