@@ -27,6 +27,8 @@ export type CommittedFile = { readonly name: string; readonly bytes: number; rea
 
 export const maxFiles = 500_000;
 const maxNameBytes = 255;
+const maxKeyBytes = 1024;
+const maxEtagLength = 128;
 /** A key has 1,024 bytes, and JSON may need six characters for each. */
 export const maxLineBytes = 8 * KiB;
 
@@ -51,7 +53,7 @@ export function printFile({ name, bytes, etag }: CommittedFile, index: number): 
 
 export const trailer = `\n${lastLine}\n`;
 
-/** Reads only the first line. Rejects with `format.damaged` if that is no header. */
+/** Reads only the first line. Rejects with `format.damaged` about the `commit` if that is no header. */
 export async function readHeader(content: AsyncIterable<PooledBuffer>): Promise<Header> {
   for await (const line of linesOf(content)) return parseHeader(line);
   throw malformed();
@@ -88,8 +90,9 @@ function parseHeader(line: string): Header {
 
 function parseFile(line: string, { checkpoint }: Header): CommittedFile {
   const fields = parseJson(line.endsWith(',') ? line.slice(0, -1) : line);
-  const [name, bytes, etag]: unknown[] = Array.isArray(fields) ? fields : [];
+  const [name, bytes, etag]: unknown[] = Array.isArray(fields) && fields.length === 3 ? fields : [];
   if (typeof name !== 'string' || !isCount(bytes) || typeof etag !== 'string') throw malformed();
+  if (Buffer.byteLength(name) > maxKeyBytes || etag.length > maxEtagLength) throw malformed();
   if (checkpoint.endsWith('/') ? !name.startsWith(checkpoint) : name !== checkpoint) throw malformed();
   return { name, bytes, etag };
 }
@@ -126,5 +129,5 @@ async function* linesOf(content: AsyncIterable<PooledBuffer>): AsyncGenerator<st
 }
 
 function malformed(): CopysetError {
-  return new CopysetError('format.damaged', 'the object is no commit');
+  return new CopysetError('format.damaged', 'the object is no commit', { details: { what: 'commit' } });
 }

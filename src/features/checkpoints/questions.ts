@@ -27,8 +27,11 @@ import { findLatest, isBeingRestored, unfinishedRestore } from './latest.ts';
 import { readRun } from './read-run.ts';
 import { RunReader } from './run-reader.ts';
 
-/** A page ends when it reaches one of these numbers. `effort` counts the records that were read. */
-const perPage = { folders: 100, checkpoints: 1000, effort: 100_000 } as const;
+/**
+ * A page ends when it reaches one of these numbers. `rows` counts checkpoints and uncommitted entries, and `effort` the
+ * records that were read.
+ */
+const perPage = { folders: 100, rows: 1000, effort: 100_000 } as const;
 
 /** A call keeps a summary of a whole run in memory. All ranks of a large job may ask at once. */
 const capacity = { capacity: 16, capacityOfTeam: 2, maxWaitersOfTeam: 4096 };
@@ -110,7 +113,7 @@ async function list(
   const durability = await readDurability(context.kv, bucket, { signal });
   const start = parsePosition(after);
   const page = { runs: [] as RunInfo[], checkpoints: [] as ListedCheckpoint[] };
-  let [count, effort] = [0, 0];
+  let [count, effort, entries] = [0, 0, 0];
   for await (const folder of findRuns(context.kv, bucket, {
     ...start,
     patterns,
@@ -127,11 +130,12 @@ async function list(
     for (const { checkpoint, keptBecause } of run?.verdicts ?? []) {
       const { number } = checkpoint.commit;
       if (isContinued && number > start.number) continue;
-      if (page.checkpoints.length === perPage.checkpoints) return { ...page, next: `${folder}${number}` };
+      if (page.checkpoints.length === perPage.rows) return { ...page, next: `${folder}${number}` };
       page.checkpoints.push({ ...durability.describe(checkpoint), isDue: keptBecause === undefined, keptBecause });
     }
     effort += reader.effort;
-    if (++count >= perPage.folders || effort >= perPage.effort || page.checkpoints.length >= perPage.checkpoints)
+    entries += run?.info.uncommitted.entries.length ?? 0;
+    if (++count >= perPage.folders || effort >= perPage.effort || entries + page.checkpoints.length >= perPage.rows)
       return { ...page, next: folder };
   }
   return page;

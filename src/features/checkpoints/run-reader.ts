@@ -66,7 +66,7 @@ type Pair = { readonly listed?: CommittedFile; readonly file?: File; readonly is
 export const maxCommits = 10_000;
 const maxNamedOthers = 3;
 
-type Caches = { readonly headers: Map<string, Header>; readonly comparisons: Map<string, Comparison> };
+type Caches = { readonly headers: Map<string, Header | 'unreadable'>; readonly comparisons: Map<string, Comparison> };
 
 /** A commit may have 50 MB, so it is parsed again only when it or its files have changed. */
 const cachesOf = memoize<ObjectContext, Caches>(() => ({
@@ -124,7 +124,7 @@ export class RunReader {
       if (place?.run !== this.folder) continue;
       const id = hex(sha256(utf8(JSON.stringify([this.bucket.id, key, stamp, site, etag]))));
       const commit = { key, etag, modifiedAtMs, revision, id, number: place.number };
-      const header = await this.#readHeader(commit).catch(classify);
+      const header = await this.#readHeader(commit).catch((error: unknown) => this.#classify(commit, error));
       if (header === 'gone') continue;
       if (header === 'unreadable') yield { ...commit, header: undefined, isReplaced: false };
       else {
@@ -150,7 +150,9 @@ export class RunReader {
     const { comparisons } = cachesOf(this.context);
     const tally = new Tally(this, commit);
     for await (const file of this.files(path)) tally.addFile(file);
-    const comparison = comparisons.get(tally.end().fingerprint) ?? (await this.#compare(commit, path).catch(classify));
+    const known = comparisons.get(tally.end().fingerprint);
+    const comparison =
+      known ?? (await this.#compare(commit, path).catch((error: unknown) => this.#classify(commit, error)));
     if (typeof comparison === 'string') return comparison;
     comparisons.set(comparison.fingerprint, comparison);
     return { ...header, ...comparison, path, commit };
@@ -180,7 +182,7 @@ export class RunReader {
     return tally.end();
   }
 
-  async #readHeader(commit: CommitObject): Promise<Header> {
+  async #readHeader(commit: CommitObject): Promise<Header | 'unreadable'> {
     const { headers } = cachesOf(this.context);
     const header = headers.get(commit.id) ?? (await readHeader(await this.#open(commit, maxLineBytes)));
     headers.set(commit.id, header);
@@ -193,22 +195,24 @@ export class RunReader {
     if (info.etag !== etag) throw new CopysetError('busy', `${this.urlOf(key)} has just been replaced; try again`);
     return buffers;
   }
-}
 
-/** An empty object has no range, and one with a client's own key cannot be opened. Other failures may pass. */
-function classify(error: unknown): 'unreadable' | 'gone' {
-  if (isCopysetError(error, 'not_found')) return 'gone';
-  if (isCopysetError(error, 'format.damaged', 'request.invalid')) return 'unreadable';
-  throw error;
+  /** An empty object has no range, and one with a client's own key cannot be opened. Other failures may pass. */
+  #classify({ id }: CommitObject, error: unknown): 'unreadable' | 'gone' {
+    if (isCopysetError(error, 'not_found')) return 'gone';
+    if (!isCopysetError(error, 'format.damaged', 'request.invalid')) throw error;
+    // Malformed text stays so, and its mistake may be in the last line.
+    if (error.details.what === 'commit') cachesOf(this.context).headers.set(id, 'unreadable');
+    return 'unreadable';
+  }
 }
 
 function precedes(left: string, right: string): boolean {
   return left !== right && compareBytes(utf8(left), utf8(right)) < 0;
 }
 
-/** Escapes the control characters of a key, which a message would otherwise send to a terminal. */
+/** Prepares a key for a message. It replaces control characters, which a terminal would otherwise obey. */
 export function printable(key: string): string {
-  return key.replace(/\p{Cc}/gu, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  return key.replace(/\p{Cc}/gu, '?');
 }
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };

@@ -2,7 +2,9 @@
 import { expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { commitKey } from '../../../src/base/checkpoints/commit-keys.ts';
-import { changeBucket } from '../../../src/store/catalog/buckets.ts';
+import { choose } from '../../../src/features/checkpoints/latest.ts';
+import { RunReader } from '../../../src/features/checkpoints/run-reader.ts';
+import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
 import { withCommit } from '../../../src/store/kv/kv.ts';
 import { createObjectStore } from '../../../src/store/object/object-store.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
@@ -149,6 +151,7 @@ test.each([
   ['repeating a file', forge('step-1/a', 'step-1/a'), 'unclear'],
   ['reaching outside its checkpoint', forge('step-1/a', 'step-2/a'), 'unclear'],
   ['about a deeper folder', forge('step-1/a', 'step-1/y').replace('step-1/', 'step-1/x/'), 'unclear'],
+  ['naming a key that is too long', forge('step-1/a', `step-1/${'y'.repeat(1024)}`), 'unclear'],
   ['one endless line', `${header}\n${' '.repeat(100_000)}`, 'unclear'],
 ])('a commit that a client has written, and that is %s, is checked', async (_, text, expected) => {
   const { store } = await start();
@@ -157,13 +160,29 @@ test.each([
   expect(await answer(store)).toBe(expected);
 });
 
+test.each([
+  ['well-formed', ']}'],
+  ['malformed at its end', ''],
+])('a commit that is %s is parsed only once', async (_, end) => {
+  const { store, context } = await start();
+  const files = Array.from({ length: 100 }, (_, at) => `["1/${100 + at}",1,""]`).join(',\n');
+  const text = `{"checkpoint":"1/","step":1,"fileCount":100,"bytes":100,"files":[\n${files}\n${end}\n`;
+  await putText(store, commitKey('run/', 0), text);
+  const linesRead = async () => {
+    const run = new RunReader(context, (await findBucket(context.kv, 'runs')).record, 'run/', {});
+    await choose(run, run.commits());
+    return run.effort;
+  };
+  expect([await linesRead(), await linesRead()]).toEqual([101, 1]);
+});
+
 test('the name of a changed file is safe to print', async () => {
   const { store } = await start();
   await putFiles(store, ['run/step-1/\x1b[2J']);
   await commitStep(store, 1);
   await store.delete('runs', 'run/step-1/\x1b[2J');
   expect(await store.latestCheckpoint('runs', 'run/')).toMatchObject({
-    problem: expect.stringContaining('\\u001b[2J'),
+    problem: expect.stringContaining('/?[2J'),
   });
 });
 
