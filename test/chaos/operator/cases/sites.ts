@@ -319,7 +319,7 @@ export const replication: Topic = {
       'for a site that is cut off': async (desk) => {
         const { bucket, replica } = await withGuestReplica(desk);
         const reconnect = await cutOff(replica);
-        const files = await putFiles(desk, bucket, newFiles(['a/1', 'step-1/shard', 'step-1/done']));
+        const files = await putFiles(desk, bucket, { ...someFiles(), ...newFiles(['step-1/shard', 'step-1/done']) });
         await desk.run(`checkpoint commit s3://${bucket}/step-1/ --step 1`);
         for (const key of ['a/1', 'step-1/'])
           await desk.refused(`wait s3://${bucket}/${key} --sites 2 --timeout 1s`, /durable in 1/);

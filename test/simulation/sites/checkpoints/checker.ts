@@ -20,6 +20,11 @@ import {
 } from './model.ts';
 
 const requiredSites = 2;
+/**
+ * A transaction cannot expect all files of the successors, so a job may overwrite one between the rule's last reading
+ * and its deletion. The result is the same as if the job had begun a moment later.
+ */
+const raceMs = 100;
 
 export class Checker {
   /** What the request that is under way would commit. */
@@ -34,6 +39,8 @@ export class Checker {
   readonly #statesOfHomes = new Set<string>();
   /** When each site first had a checkpoint intact, by the checkpoint's id. */
   readonly #arrivalsMs = new Map<string, Map<string, number>>();
+  /** Until when a site had a checkpoint intact, by the site's name and the checkpoint's id. */
+  readonly #intactUntilMs = new Map<string, number>();
   readonly #rule: Rule;
   readonly #clock: Clock;
 
@@ -73,7 +80,7 @@ export class Checker {
     if (bucket?.sites === undefined || isHome(bucket)) {
       this.#statesOfHomes.add(state);
       for (const key of before.keys()) {
-        const problem = after.has(key) || this.isPaused ? undefined : this.#judgeDeletion(key, before, after);
+        const problem = after.has(key) || this.isPaused ? undefined : this.#judgeDeletion(site, key, before, after);
         if (problem !== undefined) fail(`deleted ${key}, ${problem}`);
       }
     }
@@ -90,13 +97,15 @@ export class Checker {
   #noteArrivals(site: string, files: Files): void {
     for (const run of new Set(files.keys().map(runOf)))
       for (const { id, isIntact } of this.checkpoints(files, run)) {
+        const untilMs = Math.min(this.#intactUntilMs.get(site + id) ?? -Infinity, this.#clock.wallMs());
+        this.#intactUntilMs.set(site + id, isIntact ? Infinity : untilMs);
         const arrivals = this.#arrivalsMs.get(id) ?? new Map<string, number>();
         if (isIntact && !arrivals.has(site)) this.#arrivalsMs.set(id, arrivals.set(site, this.#clock.wallMs()));
       }
   }
 
   /** Returns why the rule was not allowed to delete the key. */
-  #judgeDeletion(key: string, before: Files, after: Files): string | undefined {
+  #judgeDeletion(site: string, key: string, before: Files, after: Files): string | undefined {
     const all = this.checkpoints(before, runOf(key));
     const isOld = (file: string) => this.#isPastGrace(before.get(file)?.modifiedAtMs ?? 0);
     const old = all.find(({ commitKey, keys }) => commitKey === key || keys.includes(key));
@@ -110,7 +119,10 @@ export class Checker {
     if (this.deleted.has(old.id) && !old.isIntact) return undefined;
     this.deleted.add(old.id);
     if (isProtected(old, before, this.#rule)) return 'although its checkpoint is protected';
-    const durable = successorsOf(old, all).filter(({ id }) => {
+    const wasIntact = ({ id }: Checkpoint) =>
+      !this.deleted.has(id) && this.#clock.wallMs() - (this.#intactUntilMs.get(site + id) ?? -Infinity) < raceMs;
+    const asRead = all.map((each) => ({ ...each, isIntact: each.isIntact || wasIntact(each) }));
+    const durable = successorsOf(old, asRead).filter(({ id }) => {
       const arrivals = [...(this.#arrivalsMs.get(id)?.values() ?? [])];
       return arrivals.filter((atMs) => this.#isPastGrace(atMs)).length >= requiredSites;
     });

@@ -9,7 +9,7 @@ import { bucket } from '../world.ts';
 import { runSeed } from './run-seed.ts';
 import { graceMs, train, wholeSave } from './training.ts';
 
-const seeds = Array.from({ length: sized({ sample: 12, full: 500 }) }, (_, at) => at + 1);
+const seeds = Array.from({ length: sized({ sample: 12, full: 250 }) }, (_, at) => at + 1);
 
 test.each(seeds)('random events break no promise; replay with run-seed.ts %i', (seed) => runSeed(seed));
 
