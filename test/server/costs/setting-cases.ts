@@ -5,6 +5,7 @@ import { KiB } from '../../../src/base/units.ts';
 import {
   askMany,
   deepFolder,
+  deepKey,
   deepRule,
   largestXml,
   putDeepRule,
@@ -167,8 +168,14 @@ function ruleCase(operation: string, details: Details, variant?: string): Case {
 
 const committedSteps = 100;
 
+/** The deep keys are empty objects, and a checkpoint must have some bytes. */
+function fillStep({ tenant, bucket }: World, step: number): Promise<string> {
+  return tenant.ask({ method: 'PUT', path: `/${bucket}/${deepKey(step)}`, body: 'x' });
+}
+
 const withCommits = memoize(async (world: World) => {
   for (let step = 0; step < committedSteps; step++) {
+    await fillStep(world, step);
     const query = { prefix: `${deepFolder}step-${step}/`, step: String(step) };
     await askS3(world, 'CommitCopysetCheckpoint', { query });
   }
@@ -180,7 +187,10 @@ function runCase(query: Details['query'], count: number, variant: string): Case 
 }
 
 export const ruleCases: readonly Case[] = [
-  ruleCase('CommitCopysetCheckpoint', { query: { prefix: deepFolder, step: '1' }, contains: ['"intact"', 1] }),
+  s3Case('CommitCopysetCheckpoint', async (world) => {
+    await fillStep(world, 0);
+    return { query: { prefix: deepFolder, step: '1' }, contains: ['"intact"', 1] };
+  }),
   ruleCase('PutCopysetCheckpointRule', { body: JSON.stringify({ ...deepRule(1), keep: 2 }).padEnd(8 * KiB) }),
   ruleCase('GetCopysetCheckpointRules', { contains: ['"pattern"', ruleCount] }),
   ruleCase('ListCopysetCheckpoints', {}),
