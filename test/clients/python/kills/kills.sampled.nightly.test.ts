@@ -28,6 +28,7 @@ type Program = {
   readonly jobUntil: (lastStep: number) => Job;
   /** After the first commit, jobs are killed just before these requests, which chance could miss. */
   readonly firstKills: readonly RegExp[];
+  readonly signals?: readonly NodeJS.Signals[];
 };
 
 /** The signal follows the `count`th request that matches. Without `delayMs`, that request never reaches the store. */
@@ -76,6 +77,8 @@ const programs: readonly Program[] = [
     ...lightning(lightningCode, 'devices=2, strategy="ddp", ', 2),
     writesPerSave: 2,
     firstKills: [],
+    // Lightning 2.6 broadcasts in its handler of SIGTERM, which hangs while another rank waits for the end of a save.
+    signals: ['SIGKILL'],
   },
   {
     // In such a job, several batches share a step. Every second save also ends an epoch.
@@ -90,12 +93,12 @@ const programs: readonly Program[] = [
 ];
 
 /** Most kills fall into one of the job's first three saves or commits, and the others into its start. */
-function randomKill(random: Random, { writesPerSave }: Program): Kill {
+function randomKill(random: Random, { writesPerSave, signals = ['SIGKILL', 'SIGTERM'] }: Program): Kill {
   const inSave = { at: writes, count: 1 + random.integer(3 * writesPerSave) };
   const atCommit = { at: commits, count: 1 + random.integer(3) };
   const atStart = { at: /^/, count: 1 + random.integer(6) };
   const moment = pick(random, [inSave, inSave, inSave, inSave, inSave, atCommit, atCommit, atStart]);
-  const signal = pick(random, ['SIGKILL', 'SIGTERM'] as const);
+  const signal = pick(random, signals);
   // Lightning handles SIGTERM by finishing its save, so its request must pass.
   return {
     ...moment,
