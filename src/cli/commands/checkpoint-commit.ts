@@ -70,18 +70,29 @@ async function commitEach(session: Session, run: S3Path, template: string, check
   const found = await findNamed(client, run, template);
   const { checkpoints, reachedStep } = await readRun(client, run);
   const committed = new Map(checkpoints.map((checkpoint) => [checkpoint.url, checkpoint]));
+  const rolledBackAtMs = checkpoints[0]?.rolledBackAtMs;
   let lower = 0;
   for (const { path, step } of found) {
     const earlier = committed.get(printS3Location({ bucket, key: path }));
     if (earlier?.state === 'intact') continue;
     if (step < reachedStep) lower++;
     else if (earlier?.missingFiles) output.note(`skipped: ${earlier.url} lacks a file of its earlier commit`);
+    else if (await isSavedBefore(client, { bucket, key: `${path}${checks.lastFile ?? ''}` }, rolledBackAtMs))
+      output.note(`skipped: ${printS3Location({ bucket, key: path })} was saved before the run was rolled back`);
     else await tryCommit(session, { path, step, ...checks });
   }
   if (lower > 0)
     output.note(`skipped: ${counted(lower, 'checkpoint')} below step ${reachedStep}, which the run has reached`);
   if (found.length === 0) output.note(`warning: nothing in ${printS3Location(run)} is named like ${template}`);
   return await reportLatest(session, run);
+}
+
+/** A listing has dates in milliseconds, which a reply to HEAD has not. */
+async function isSavedBefore(client: S3Client, { bucket, key }: S3Path, atMs: number | undefined): Promise<boolean> {
+  if (atMs === undefined) return false;
+  for await (const { objects } of client.list(bucket, { prefix: key, delimiter: '/' }))
+    return objects.some((object) => object.key === key && object.modifiedAtMs <= atMs);
+  return false;
 }
 
 /** Returns the checkpoints whose names fit, by ascending step. The listing may lag, so the home has the last word. */

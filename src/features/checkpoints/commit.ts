@@ -48,7 +48,6 @@ export async function commit(run: RunReader, request: CommitRequest, options: Co
   requireHome(bucket);
   if (bucket.sites?.writers !== undefined)
     throw refusal(`Bucket ${bucket.name} is multi-primary, so its commits would have no single order. Use another one`);
-  if (isBeingRestored(bucket, folder)) throw refusal(unfinishedRestore(bucket));
   const problem = problemOfName(request.path.slice(folder.length));
   if (problem !== undefined) throw refusal(`A checkpoint ${problem}`);
   // A request that writes nothing must not succeed with a lost lock either.
@@ -67,18 +66,24 @@ export async function commit(run: RunReader, request: CommitRequest, options: Co
 async function add(run: RunReader, request: NewCommit, options: CommitOptions): Promise<Committed> {
   // The number is chosen first, so that the write fails if any commit has followed what the checks have seen.
   const number = ((await firstOf(run.commits()))?.number ?? -1) + 1;
+  // A restore brings the newest commit back first. Until then, a new commit would take the place of an old one.
+  if (number === 0 && isBeingRestored(run.bucket, run.folder)) throw refusal(unfinishedRestore(run.bucket));
   const isObject = request.path.endsWith('/') || (await firstOf(run.files(request.path))) !== undefined;
   const path = isObject ? request.path : `${request.path}/`;
   const files = () => filesToCommit(run, path);
   const survey = await surveyFiles(run, files);
   await checkFiles(run, { ...request, path }, survey);
   const { fileCount, bytes } = survey;
-  const header = { checkpoint: path.slice(run.folder.length), step: request.step, fileCount, bytes };
+  const last = await newestHeader(run);
+  const rolledBackAtMs = request.isRollback === true ? run.context.stamps.nowMs() : last?.rolledBackAtMs;
+  const header = { checkpoint: path.slice(run.folder.length), step: request.step, fileCount, bytes, rolledBackAtMs };
 
   const { newest, chosen } = await choose(run, run.commits());
-  if (chosen === newest && chosen?.path === path && chosen.step === header.step && chosen.fileCount === fileCount)
-    return { checkpoint: chosen, isWritten: false, warnings: [] };
-  const previous = chosen ?? (await newestHeader(run));
+  const isSame =
+    chosen === newest && chosen?.path === path && chosen.step === header.step && chosen.fileCount === fileCount;
+  // A rollback to the newest commit is written too, because it gives up the uncommitted saves.
+  if (isSame && request.isRollback !== true) return { checkpoint: chosen, isWritten: false, warnings: [] };
+  const previous = chosen ?? last;
   const expect = request.isRollback === true ? await expectNoDeletion(run, path) : [];
   if (request.isRollback !== true && previous !== undefined && header.step < previous.step)
     throw refusal(

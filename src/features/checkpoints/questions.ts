@@ -23,7 +23,7 @@ import { commit } from './commit.ts';
 import { readDurability } from './describe.ts';
 import { findRuns } from './find-runs.ts';
 import { retentionOf } from './judge.ts';
-import { findLatest, isBeingRestored, unfinishedRestore } from './latest.ts';
+import { findLatest } from './latest.ts';
 import { readRun } from './read-run.ts';
 import { RunReader } from './run-reader.ts';
 
@@ -144,8 +144,6 @@ async function list(
 async function progress(run: RunReader, path: string): Promise<CheckpointProgress> {
   const { context, bucket, folder } = run;
   const found = await run.findCommit(path);
-  if (found !== undefined && isBeingRestored(bucket, folder))
-    throw new CopysetError('request.invalid', unfinishedRestore(bucket));
   const inspected = found && (await run.inspect(found));
   const checkpoint = typeof inspected === 'object' ? inspected : undefined;
   const { describe, absentSite } = await readDurability(context.kv, bucket, run.call);

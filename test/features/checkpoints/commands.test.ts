@@ -108,6 +108,17 @@ test('--each takes in the finished saves, and never rolls back', async () => {
   expect((await run(eachLine)).err).toContain('resumes from step 900');
 });
 
+test('--each does not bring back a save that a rollback has given up', async () => {
+  await save(1);
+  await write(filesOf(3));
+  await run('checkpoint commit s3://bucket/a/step-1/ --step 1 --rollback');
+  expect((await run(eachLine)).err).toMatch(/before the run was rolled back.*resumes from step 1/s);
+  await save(2);
+  expect((await run(eachLine)).err).toContain('resumes from step 2');
+  await write(filesOf(3));
+  expect((await run(eachLine)).err).toContain('resumes from step 3');
+});
+
 test('--each reads the names of objects, and fails if no job could resume', async () => {
   await write(['a/epoch=0-step=20.ckpt', 'a/epoch=1-step=100.ckpt', 'a/epoch=1-step=200xckpt']);
   expect((await run('checkpoint commit s3://bucket/a --each step={step}.ckpt')).code).toBe(3);

@@ -15,6 +15,7 @@ import { changeBucket, listBuckets } from '../../../src/store/catalog/buckets.ts
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
 import { enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { withCommit } from '../../../src/store/kv/kv.ts';
+import { createObjectStore } from '../../../src/store/object/object-store.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { remedyByHand } from '../../support/advice.ts';
 import { hideRecord } from '../../support/hidden-record.ts';
@@ -116,6 +117,19 @@ describe.each([{}, { versioning: 'enabled' }] as const)('in a bucket with %o', (
   });
 });
 
+test('a rollback that loses the race against the deletion leaves no commit', async () => {
+  const { store, context, save } = await start();
+  await save(1, 2, 3);
+  let deleting: Promise<unknown> | undefined;
+  const kv = withCommit(context.kv, async (commit) => {
+    deleting ??= checkpointPassesOf(context).round();
+    await deleting;
+    return context.kv.commit(commit);
+  });
+  await expect(commitStep(createObjectStore({ ...context, kv }), 1, { isRollback: true })).rejects.toThrow();
+  expect(await store.latestCheckpoint('runs', 'run/')).toMatchObject({ checkpoint: { step: 3 }, warnings: [] });
+});
+
 test('an upload that begins during the deletion stays', async () => {
   const { store, save, passWith } = await start();
   await save(1, 2, 3);
@@ -125,6 +139,10 @@ test('an upload that begins during the deletion stays', async () => {
 
 test.each<[string, (store: ObjectStore) => Promise<unknown>]>([
   ['a shard of a successor changes', (store) => putFiles(store, ['run/step-4/a'], 10, 1)],
+  [
+    'a successor is committed again as a lower step',
+    (store) => store.commitCheckpoint('runs', { path: 'run/step-3/', step: 0, isRollback: true }),
+  ],
   ['the run is rolled back to the next checkpoint', (store) => commitStep(store, 2, { isRollback: true })],
 ])('if %s as one deletion ends, the next does not begin', async (_, act) => {
   const { store, context, save, keys } = await start();
