@@ -36,7 +36,7 @@ export function CheckpointRules({ bucket }: BucketProps) {
   return (
     <Setting
       title="Checkpoints"
-      description="Keeps the newest committed checkpoints of each run, and deletes older ones. Files that nobody has committed stay."
+      description="Keeps the newest checkpoints of each run, and deletes older ones. Uncommitted files stay."
       query={query}
       edit={false}
     >

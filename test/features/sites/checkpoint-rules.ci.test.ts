@@ -23,7 +23,7 @@ async function save(site: TestSite, step: number) {
   expect(await run(site, `checkpoint commit s3://runs/a/step-${step}/ --step ${step}`)).toMatchObject({ code: 0 });
 }
 
-test('replicas forward commits, they and edges answer, multi-primary is refused, and wait ends after a failover', async () => {
+test('commits work through replicas and edges but not with multi-primary, and wait ends after a failover', async () => {
   await using sites = await startJoinedSites(['a', 'b'], { threads: 2 });
   const { a, b } = sites;
   for (const Bucket of [bucket, 'both']) await a.client().createBucket({ Bucket });

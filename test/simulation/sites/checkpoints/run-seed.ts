@@ -267,5 +267,5 @@ if (import.meta.main) {
       console.log(`seed ${seed}:`, last === undefined ? error : String(error).slice(0, 300));
       process.exitCode = 1;
     });
-  console.log(Object.fromEntries([...counts].sort()));
+  console.log(Object.fromEntries([...counts].sort(([left], [right]) => left.localeCompare(right))));
 }
