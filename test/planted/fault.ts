@@ -28,7 +28,6 @@ export const faultLists = [
   'simulation',
   'journal',
   'bases',
-  'checkpoint-rules',
   'collection',
   'conversion',
   'nodes',

@@ -110,7 +110,7 @@ describe.skipIf(noBrowser)(`the documentation website${needsBrowser}`, () => {
   });
 
   test('a phone shows at which site each command of the runbook runs, and splits no flag', async () => {
-    await page.goto('/docs/operating/site-down.html');
+    await page.goto('/docs/operating/failover.html');
     const textsOf = (selector: string, condition: string) =>
       page.evaluate(`[...document.querySelectorAll('${selector}')].filter(${condition}).map((e) => e.textContent)`);
     expect.soft(await textsOf('.vp-doc pre', '(e) => e.scrollWidth > e.clientWidth')).toEqual([]);

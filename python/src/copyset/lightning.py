@@ -27,10 +27,14 @@ class CommitCallback(Checkpoint):
         self._interval = every_n_train_steps
         self._timeout = timeout
         self._saved_step = 0
+        # `trainer.test()` reads this. Like a `ModelCheckpoint` without a metric, the callback names its last save.
+        self.best_model_path = ""
 
     def setup(self, trainer: Trainer, *_: Any, **__: Any) -> None:
         if isinstance(trainer.strategy.checkpoint_io, AsyncCheckpointIO):
             raise ValueError("AsyncCheckpointIO does not say when a save has succeeded; remove that plugin")
+        if trainer.checkpoint_callback is self and len(trainer.checkpoint_callbacks) > 1:
+            raise ValueError("Lightning asks its first checkpoint callback for the best model; list this one last")
 
     def on_train_start(self, trainer: Trainer, *_: Any) -> None:
         self._save(trainer)
@@ -45,6 +49,8 @@ class CommitCallback(Checkpoint):
             self._save(trainer)
 
     def _save(self, trainer: Trainer) -> None:
+        if getattr(trainer, "fast_dev_run", False):
+            return
         step = trainer.global_step
         url = f"{self._run}step={step}.ckpt"
         save = Save(url, step, timeout=self._timeout)
@@ -64,6 +70,7 @@ class CommitCallback(Checkpoint):
             trainer.save_checkpoint(url, weights_only=False)  # This waits for all ranks.
             _in_rank_zero(trainer, save.commit)
         self._saved_step = step
+        self.best_model_path = url
 
 
 def _in_rank_zero(trainer: Trainer, action: Callable[[], object]) -> object:

@@ -31,8 +31,8 @@ class CommitCallback(TrainerCallback):
         url = group.one(lambda: latest(self._run, timeout=self._timeout))
         if url is None:
             return None
-        # Machines may share the output folder.
-        folder = os.path.join(args.output_dir, f"resumed-{socket.gethostname()}")
+        # Machines may share the output folder. `push_to_hub` leaves out names that begin with an underscore.
+        folder = os.path.join(args.output_dir, f"_resumed-{socket.gethostname()}")
 
         def download() -> None:
             if os.path.exists(folder):

@@ -26,7 +26,7 @@ function requestFor({ name, level, method, when = {}, additionalPermissions }: A
 
 function actionsOf(operation: AnyOperation): readonly string[] {
   const { headers } = requestFor(operation);
-  const more = operation.additionalPermissions?.(new HeaderFields(headers.flat()), new Map()) ?? [];
+  const more = operation.additionalPermissions?.(new HeaderFields(headers.flat()), new Map(), {}) ?? [];
   return [operation.action, ...more.map(({ action }) => action)];
 }
 

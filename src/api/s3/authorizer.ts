@@ -313,7 +313,7 @@ function requiredPermissions(
   target: Target,
 ): readonly Permission[] {
   const more = [
-    ...(operation.additionalPermissions?.(head.headers, query) ?? []),
+    ...(operation.additionalPermissions?.(head.headers, query, resourceOf(target)) ?? []),
     ...hubPermissions(operation.action, target),
   ];
   return operation.authorizesKeys ? more : [{ action: actionOf(operation, query) }, ...more];

@@ -88,7 +88,11 @@ export type Operation<T extends Target> = {
    */
   readonly hasValuesInBody?: true;
   /** Returns the permissions that the sender needs in addition to `action`. */
-  readonly additionalPermissions?: (headers: HeaderFields, query: ReadonlyMap<string, string>) => readonly Permission[];
+  readonly additionalPermissions?: (
+    headers: HeaderFields,
+    query: ReadonlyMap<string, string>,
+    resource: Resource,
+  ) => readonly Permission[];
   /**
    * Returns the values against which policy conditions are evaluated. They must be parsed with the same functions that
    * the handler uses. Input that the operation ignores must not produce a value, because a client could otherwise use

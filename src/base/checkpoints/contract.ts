@@ -118,7 +118,10 @@ export type CheckpointQuery = {
 export type CheckpointPage = {
   /** The runs that begin on this page. */
   readonly runs: readonly RunInfo[];
-  /** The checkpoints of a run begin with its newest commit, and may continue on the next page. */
+  /**
+   * The checkpoints of a run begin with its newest commit, and may continue on the next page. Older ones whose files
+   * have all been deleted are left out.
+   */
   readonly checkpoints: readonly ListedCheckpoint[];
   readonly next?: string | undefined;
 };

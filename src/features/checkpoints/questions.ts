@@ -130,6 +130,7 @@ async function list(
     for (const { checkpoint, keptBecause } of run?.verdicts ?? []) {
       const { number } = checkpoint.commit;
       if (isContinued && number > start.number) continue;
+      if (checkpoint.missingFiles === checkpoint.fileCount && checkpoint !== run?.checkpoints[0]) continue;
       if (page.checkpoints.length === perPage.rows) return { ...page, next: `${folder}${number}` };
       page.checkpoints.push({ ...durability.describe(checkpoint), isDue: keptBecause === undefined, keptBecause });
     }

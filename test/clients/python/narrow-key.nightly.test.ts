@@ -88,12 +88,12 @@ test.for(['access-keys.md', 'ml-teams.md'])('the key of %s neither sees nor touc
 });
 
 await describePython('the trainers', trainersClient, ({ python }) => {
-  test('s3fs, DCP and the Python package work in the run', async () => {
+  test.for(['narrow_key.py', 'callbacks.py'])('%s works in the run', { timeout: 300_000 }, async (program) => {
     await using site = await TestSite.start('a');
     const { folder, env } = await prepare(site);
     const variables = { ...env, PYTHONPATH: await buildWheel(folder), OMP_NUM_THREADS: '1' };
-    await output(python, [join(import.meta.dirname, 'narrow_key.py'), folder], variables);
-  }, 300_000);
+    await output(python, [join(import.meta.dirname, program), folder], variables);
+  });
 });
 
 await describePython('Ray', rayClient, ({ python }) => {

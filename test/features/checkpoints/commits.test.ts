@@ -203,6 +203,16 @@ test('ranks that ask at once share a few searches, and a later question gets a n
   expect(await ask()).toMatchObject({ outcome: 'found' });
 });
 
+test('a listing leaves out the older checkpoints that a job has deleted itself', async () => {
+  const { store } = await start();
+  await saveSteps(store, [1, 2, 3]);
+  for (const key of [...filesOf(1), ...filesOf(3)]) await store.delete('runs', key);
+  expect((await store.listCheckpoints('runs', { prefix: 'run/' })).checkpoints).toMatchObject([
+    { step: 3 },
+    { step: 2 },
+  ]);
+});
+
 test('a listing continues within a run, and after folders that are no runs', async () => {
   const { store } = await start();
   await putFiles(
@@ -212,6 +222,7 @@ test('a listing continues within a run, and after folders that are no runs', asy
   for (let step = 0; step < 1002; step++) {
     const text = `{"checkpoint":"${step}","step":${step},"fileCount":1,"bytes":1,"files":[\n["${step}",1,""]\n]}\n`;
     await putText(store, commitKey('run/', step), text);
+    await putText(store, `run/${step}`, 'x');
   }
   const pages = [await store.listCheckpoints('runs', { prefix: '' })];
   for (let after = pages[0]?.next; after !== undefined; after = pages.at(-1)?.next)

@@ -8,7 +8,7 @@ import type { CheckpointRule, CheckpointRuleChange, CommitRequest } from '../../
 import { parentFolder } from '../../../base/last-files/names.ts';
 import { checkKey } from '../../../store/object/names.ts';
 import { readDocument } from '../body.ts';
-import { accessDenied, s3Error } from '../errors.ts';
+import { s3Error } from '../errors.ts';
 import { encryptionHeaderNames, encryptionValues, newEncryption, parseFlag } from '../fields/encryption.ts';
 import { fenceHeader, readFence } from '../fields/fence.ts';
 import { type AnyOperation, type Call, jsonReply, type Operation, type Reply } from '../operation.ts';
@@ -84,18 +84,24 @@ const commit = {
   query: ['any-order', 'bytes', 'copied', 'files', 'last-file', 'prefix', 'rollback', 'step'],
   headers: [fenceHeader, ...encryptionHeaderNames],
   action: 's3:ListBucket',
+  additionalPermissions: (headers, query, { bucket }) => [
+    {
+      action: 's3:PutObject',
+      // The number of the commit is not known yet, so the first one stands for all.
+      resource: { bucket, key: commitKey(parentFolder(query.get('prefix') ?? ''), 0) },
+      values: {
+        ...encryptionValues(newEncryption(headers)),
+        's3:if-none-match': query.has('copied') ? undefined : '*',
+      },
+      needsPolicy: true,
+    },
+  ],
   conditionValues: ({ query }) => ({ 's3:prefix': parentFolder(query.get('prefix') ?? '') }),
   body: 'none',
-  async handle({ target: { bucket }, query, headers, store, may, requester, origin, signal }) {
+  async handle({ target: { bucket }, query, headers, store, requester, origin, signal }) {
     const encryption = newEncryption(headers);
     if (encryption?.kind === 'sse-c')
       throw s3Error('InvalidRequest', 'The store must read a commit, so SSE-C is not possible');
-    // The number of the commit is not known yet, so the first one stands for all.
-    const resource = { bucket, key: commitKey(parentFolder(query.get('prefix') ?? ''), 0) };
-    checkKey(resource.key);
-    const values = { ...encryptionValues(encryption), 's3:if-none-match': query.has('copied') ? undefined : '*' };
-    if (!may({ action: 's3:PutObject', resource, values, needsPolicy: true }))
-      throw accessDenied('s3:PutObject', resource);
     const options = { requester, origin, signal, encryption, fence: readFence(headers) };
     const result = await store.commitCheckpoint(bucket, parseCommit(query), options);
     return { ...jsonReply(result), changedKeys: [result.key] };
