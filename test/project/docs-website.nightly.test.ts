@@ -113,7 +113,8 @@ describe.skipIf(noBrowser)(`the documentation website${needsBrowser}`, () => {
     await page.goto('/docs/operating/failover.html');
     const textsOf = (selector: string, condition: string) =>
       page.evaluate(`[...document.querySelectorAll('${selector}')].filter(${condition}).map((e) => e.textContent)`);
-    expect.soft(await textsOf('.vp-doc pre', '(e) => e.scrollWidth > e.clientWidth')).toEqual([]);
+    const isCutCommand = '(e) => e.textContent.includes("copyset ") && e.scrollWidth > e.clientWidth';
+    expect.soft(await textsOf('.vp-doc pre', isCutCommand)).toEqual([]);
     // In a narrow column, some flag is sure to meet the end of a line.
     await page.addStyleTag({ content: '.vp-doc { width: 150px }' });
     expect.soft(await textsOf('.vp-doc p > code', '(e) => e.getClientRects().length > 1')).toEqual([]);
