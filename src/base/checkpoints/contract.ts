@@ -53,8 +53,6 @@ export type CheckpointInfo = {
   /** How many of them no longer exist. */
   readonly missingFiles: number;
   readonly committedAtMs: number;
-  /** When its run was last rolled back, up to and including this commit. */
-  readonly rolledBackAtMs?: number | undefined;
   /** Whether one of its files has the tag `copyset-keep`. */
   readonly isTagged: boolean;
   /** The sites that are known to have its files and its commit. The list is empty if the bucket is not replicated. */

@@ -1,7 +1,10 @@
 /** Commits one checkpoint, those of an existing run, or those of a copy. The bucket's home checks each request. */
-import type { CommitRequest, ListedCheckpoint } from '../../base/checkpoints/contract.ts';
+import { mapBounded } from '../../base/async/promises.ts';
+import type { CommitRequest } from '../../base/checkpoints/contract.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { parentFolder } from '../../base/last-files/names.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { defineCommand, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { type Output, printBytes, printLine } from '../../clients/terminal/print.ts';
@@ -36,10 +39,27 @@ export const checkpointCommit = defineCommand({
       const run = { bucket, key: prefixBelow(key) };
       return each === undefined ? await renewEach(session, run) : await commitEach(session, run, each, checks);
     }
+    if (rollback && !force) await requireAllCommitted(client, { bucket, key: parentFolder(key) }, key);
     await commit(session, { path: key, step, isRollback: rollback, ...checks });
     return exitCodes.ok;
   },
 });
+
+/** `--each` passes over the abandoned saves that have commits, but could not tell the others from new ones. */
+async function requireAllCommitted(client: S3Client, run: S3Path, target: string): Promise<void> {
+  const url = printS3Location({ ...run, key: target });
+  const { entries = [] } = (await readRun(client, run))?.run.uncommitted ?? {};
+  const other = entries.find(
+    (entry) => ![url, `${url}/`].includes(entry.url) && parentFolder(entry.url) === printS3Location(run),
+  );
+  if (other === undefined) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `${printLine(other.url)} is not committed. If it is a save that you give up, --each would commit it later, and ` +
+      `so undo this rollback. Remove such saves first; \`copyset checkpoint ls ${shellWord(printS3Location(run))}\` ` +
+      'prints the commands. If you do not use --each, add --force',
+  );
+}
 
 async function commit({ client, bucket, output }: Session, request: CommitRequest): Promise<void> {
   const { checkpoint, isWritten, warnings } = await client.commitCheckpoint(bucket, request);
@@ -68,31 +88,20 @@ async function tryCommit(session: Session, request: CommitRequest): Promise<bool
 async function commitEach(session: Session, run: S3Path, template: string, checks: Checks): Promise<ExitCode> {
   const { client, bucket, output } = session;
   const found = await findNamed(client, run, template);
-  const { checkpoints, reachedStep } = await readRun(client, run);
-  const committed = new Map(checkpoints.map((checkpoint) => [checkpoint.url, checkpoint]));
-  const rolledBackAtMs = checkpoints[0]?.rolledBackAtMs;
-  let lower = 0;
-  for (const { path, step } of found) {
-    const earlier = committed.get(printS3Location({ bucket, key: path }));
-    if (earlier?.state === 'intact') continue;
-    if (step < reachedStep) lower++;
-    else if (earlier?.missingFiles) output.note(`skipped: ${earlier.url} lacks a file of its earlier commit`);
-    else if (await isSavedBefore(client, { bucket, key: `${path}${checks.lastFile ?? ''}` }, rolledBackAtMs))
-      output.note(`skipped: ${printS3Location({ bucket, key: path })} was saved before the run was rolled back`);
-    else await tryCommit(session, { path, step, ...checks });
+  const latest = await client.latestCheckpoint(bucket, run.key, { atHome: true });
+  // The store accepts no lower step, so the cost of a repeated call does not grow with the run.
+  const reachedStep = latest.outcome === 'found' ? latest.checkpoint.step : 0;
+  const candidates = found.filter(({ step }) => step >= reachedStep);
+  const findEarlier = async ({ path }: { readonly path: string }) =>
+    (await client.checkpointProgress(bucket, path, { atHome: true })).checkpoint;
+  const committed = await mapBounded(candidates, 1, findEarlier);
+  for (const [at, { path, step }] of candidates.entries()) {
+    const earlier = committed[at];
+    if (earlier?.missingFiles) output.note(`skipped: ${earlier.url} lacks a file of its earlier commit`);
+    else if (earlier?.state !== 'intact') await tryCommit(session, { path, step, ...checks });
   }
-  if (lower > 0)
-    output.note(`skipped: ${counted(lower, 'checkpoint')} below step ${reachedStep}, which the run has reached`);
   if (found.length === 0) output.note(`warning: nothing in ${printS3Location(run)} is named like ${template}`);
   return await reportLatest(session, run);
-}
-
-/** A listing has dates in milliseconds, which a reply to HEAD has not. */
-async function isSavedBefore(client: S3Client, { bucket, key }: S3Path, atMs: number | undefined): Promise<boolean> {
-  if (atMs === undefined) return false;
-  for await (const { objects } of client.list(bucket, { prefix: key, delimiter: '/' }))
-    return objects.some((object) => object.key === key && object.modifiedAtMs <= atMs);
-  return false;
 }
 
 /** Returns the checkpoints whose names fit, by ascending step. The listing may lag, so the home has the last word. */
@@ -109,24 +118,17 @@ async function findNamed(client: S3Client, { bucket, key: run }: S3Path, templat
 }
 
 async function renewEach(session: Session, run: S3Path): Promise<ExitCode> {
-  const { checkpoints } = await readRun(session.client, run);
+  const { checkpoints = [] } = (await readRun(session.client, run)) ?? {};
   for (const { url } of checkpoints.filter(({ state }) => state === 'changed'))
     await tryCommit(session, { path: parseS3Location(url).key, isCopied: true });
   return await reportLatest(session, run);
 }
 
-/** `reachedStep` is the lowest step that the store would accept. */
+/** Returns undefined if the folder is no run yet. In a listing, it comes before the runs below it. */
 async function readRun(client: S3Client, path: S3Path) {
-  let checkpoints: readonly ListedCheckpoint[] = [];
-  // The folder itself comes before the runs below it.
-  for await (const listed of listRuns(client, { bucket: path.bucket, prefix: path.key }, { atHome: true })) {
-    const { url, latest } = listed.run;
-    if (url !== printS3Location(path)) break;
-    checkpoints = listed.checkpoints;
-    if (latest.outcome === 'found') return { checkpoints, reachedStep: latest.checkpoint.step };
-    break;
-  }
-  return { checkpoints, reachedStep: checkpoints[0]?.step ?? 0 };
+  for await (const listed of listRuns(client, { bucket: path.bucket, prefix: path.key }, { atHome: true }))
+    return listed.run.url === printS3Location(path) ? listed : undefined;
+  return undefined;
 }
 
 async function reportLatest({ client, output }: Session, run: S3Path): Promise<ExitCode> {

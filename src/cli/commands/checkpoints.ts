@@ -135,7 +135,7 @@ function describeLatest(url: string, latest: LatestCheckpoint): string[] {
 }
 
 function describeUncommitted({ files, bytes, entries, isPartial }: Uncommitted): string[] {
-  if (files === 0) return [];
+  if (files === 0) return isPartial ? ['Not all of the run could be searched for uncommitted files.'] : [];
   const sizeOf = (count: FileCount) => `${counted(count.files, 'file')}, ${printBytes(count.bytes)}`;
   const commands = entries.map(({ url }) => `copyset rm ${url.endsWith('/') ? '-r ' : ''}${shellWord(url)}`);
   const width = Math.min(maxCommandWidth, Math.max(...commands.map(({ length }) => length)));

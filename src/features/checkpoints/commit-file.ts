@@ -21,13 +21,12 @@ export type Header = {
   readonly step: number;
   readonly fileCount: number;
   readonly bytes: number;
-  /** When the run was last rolled back, if ever. Each commit passes this on. */
-  readonly rolledBackAtMs?: number | undefined;
 };
 
 export type CommittedFile = { readonly name: string; readonly bytes: number; readonly etag: string };
 
-export const maxFiles = 500_000;
+/** A commit reads its files several times, and must end before its client gives up. */
+export const maxFiles = 100_000;
 const maxNameBytes = 255;
 const maxKeyBytes = 1024;
 const maxEtagLength = 128;
@@ -44,8 +43,8 @@ export function problemOfName(name: string): string | undefined {
   return undefined;
 }
 
-export function printHeader({ checkpoint, step, fileCount, bytes, rolledBackAtMs }: Header): string {
-  return `${JSON.stringify({ checkpoint, step, fileCount, bytes, rolledBackAtMs }).slice(0, -1)},"files":[`;
+export function printHeader({ checkpoint, step, fileCount, bytes }: Header): string {
+  return `${JSON.stringify({ checkpoint, step, fileCount, bytes }).slice(0, -1)},"files":[`;
 }
 
 /** The text includes what separates the file from the previous line. */
@@ -84,11 +83,11 @@ export async function* readFiles(content: AsyncIterable<PooledBuffer>): AsyncGen
 
 function parseHeader(line: string): Header {
   const fields = (parseJson(`${line}${lastLine}`) ?? {}) as Record<string, unknown>;
-  const { checkpoint, step, fileCount, bytes, rolledBackAtMs } = fields;
+  const { checkpoint, step, fileCount, bytes } = fields;
   if (typeof checkpoint !== 'string' || problemOfName(checkpoint) !== undefined) throw malformed();
   if (!isCount(step) || !isCount(bytes) || !isCount(fileCount)) throw malformed();
   if (bytes === 0 || fileCount > maxFiles) throw malformed();
-  return { checkpoint, step, fileCount, bytes, rolledBackAtMs: isCount(rolledBackAtMs) ? rolledBackAtMs : undefined };
+  return { checkpoint, step, fileCount, bytes };
 }
 
 function parseFile(line: string, { checkpoint }: Header): CommittedFile {

@@ -74,16 +74,12 @@ async function add(run: RunReader, request: NewCommit, options: CommitOptions): 
   const survey = await surveyFiles(run, files);
   await checkFiles(run, { ...request, path }, survey);
   const { fileCount, bytes } = survey;
-  const last = await newestHeader(run);
-  const rolledBackAtMs = request.isRollback === true ? run.context.stamps.nowMs() : last?.rolledBackAtMs;
-  const header = { checkpoint: path.slice(run.folder.length), step: request.step, fileCount, bytes, rolledBackAtMs };
+  const header = { checkpoint: path.slice(run.folder.length), step: request.step, fileCount, bytes };
 
   const { newest, chosen } = await choose(run, run.commits());
-  const isSame =
-    chosen === newest && chosen?.path === path && chosen.step === header.step && chosen.fileCount === fileCount;
-  // A rollback to the newest commit is written too, because it gives up the uncommitted saves.
-  if (isSame && request.isRollback !== true) return { checkpoint: chosen, isWritten: false, warnings: [] };
-  const previous = chosen ?? last;
+  if (chosen === newest && chosen?.path === path && chosen.step === header.step && chosen.fileCount === fileCount)
+    return { checkpoint: chosen, isWritten: false, warnings: [] };
+  const previous = chosen ?? (await newestHeader(run));
   const expect = request.isRollback === true ? await expectNoDeletion(run, path) : [];
   if (request.isRollback !== true && previous !== undefined && header.step < previous.step)
     throw refusal(

@@ -34,7 +34,6 @@ export async function readDurability(kv: Kv, bucket: BucketRecord, { signal }: C
       bytes: checkpoint.bytes,
       missingFiles: checkpoint.missingFiles,
       committedAtMs: checkpoint.commit.modifiedAtMs,
-      rolledBackAtMs: checkpoint.rolledBackAtMs,
       isTagged: checkpoint.isTagged,
       durableIn: durableIn(checkpoint),
     }),

@@ -1,7 +1,6 @@
 /** Decides from which checkpoint a job resumes. It uses only the commits, and never a name or a date. */
 import type { LatestCheckpoint } from '../../base/checkpoints/contract.ts';
 import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
-import { isCopysetError } from '../../base/errors.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import { printBytes } from '../../clients/terminal/print.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
@@ -15,6 +14,7 @@ type Choice = { readonly newest?: Checkpoint | 'unreadable'; readonly chosen?: C
 
 /** A refusal looks this far for a checkpoint to which the run could be rolled back. */
 const maxCandidates = 10;
+const maxSearchedCommits = 500;
 
 /** `commits` are all those of the run, beginning with the newest. */
 export async function choose(run: RunReader, commits: Iterable<Commit> | AsyncIterable<Commit>): Promise<Choice> {
@@ -46,6 +46,8 @@ export async function findLatest(
   const commits = known?.commits ?? run.commits();
   const { newest, chosen } = await choose(run, commits);
   if (chosen === undefined) {
+    // A job should try again during an outage, but a listing must go on with the other runs.
+    if (run.outage !== undefined && known === undefined) throw run.outage;
     if (isReplica(run.bucket)) return { outcome: 'ask-home' };
     if (newest !== undefined) return { outcome: 'unclear', problem: await explainChange(run, newest) };
     return (await hasFiles(run)) ? { outcome: 'unclear', problem: explainNoCommit(run) } : { outcome: 'none' };
@@ -56,7 +58,7 @@ export async function findLatest(
       `Step ${newest.step} is passed over, because ${newest.change}. A job was probably killed while it saved that ` +
         'step again. If the run is being copied, wait until that has ended.',
     );
-  const { newBytes } = known?.outside ?? (await outsideOrNothing(run));
+  const { newBytes } = known?.outside ?? (await findNewFiles(run));
   if (newBytes > 2 * chosen.bytes)
     warnings.push(
       `${printBytes(newBytes)} were written to the run after its newest commit, so the job may be saving without ` +
@@ -65,14 +67,11 @@ export async function findLatest(
   return { outcome: 'found', checkpoint: describe(chosen), warnings };
 }
 
-/** An old commit that has lost its blocks must not keep a job from resuming. Only a warning depends on it. */
-async function outsideOrNothing(run: RunReader): Promise<Pick<Outside, 'newBytes'>> {
-  try {
-    return await findOutside(run, await Array.fromAsync(run.commits()));
-  } catch (error) {
-    if (isCopysetError(error, 'block.unavailable')) return { newBytes: 0 };
-    throw error;
-  }
+/** A job must not wait long for a warning, so only `status` and listings search a run with many commits. */
+async function findNewFiles(run: RunReader): Promise<Pick<Outside, 'newBytes'>> {
+  const commits: Commit[] = [];
+  for await (const commit of run.commits()) if (commits.push(commit) > maxSearchedCommits) return { newBytes: 0 };
+  return await findOutside(run, commits);
 }
 
 async function hasFiles(run: RunReader): Promise<boolean> {
@@ -93,7 +92,7 @@ async function explainChange(run: RunReader, newest: Checkpoint | 'unreadable'):
   const url = run.urlOf(run.folder);
   const cause =
     newest === 'unreadable'
-      ? `The newest commit of ${url} cannot be read.`
+      ? `The newest commit of ${url} cannot be read${run.outage ? `: ${run.outage.message}` : ''}.`
       : `Step ${newest.step} of ${url} has changed since its commit: ${newest.change}. If the run is being copied, ` +
         `finish that, and then run \`copyset checkpoint commit ${shellWord(url)} --copied\`.`;
   const intact = await findIntact(run);

@@ -58,7 +58,8 @@ export async function pruneRun(pruning: Pruning, state: RunState): Promise<Run |
     return await pruneRun({ ...pruning, confirm: undefined }, state);
   }
   state.remember(grace.sightings);
-  const needed = [...successors].map(({ path }) => path);
+  // The judgment may have taken a commit from the cache, although its blocks have been lost since.
+  const needed = [...successors].map(({ path }) => path).concat(checkpoints.map(({ commit }) => commit.key));
   if (ripe.length > 0) await pruning.requireReadable?.(bucket.record, needed, { signal });
 
   const deleted = new Set<Checkpoint>();

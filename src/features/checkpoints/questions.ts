@@ -39,8 +39,9 @@ const capacity = { capacity: 16, capacityOfTeam: 2, maxWaitersOfTeam: 4096 };
 type Options = CallOptions & Charged;
 
 export function checkpointCalls(context: ObjectContext): StoreCheckpointCalls {
-  // Listings read whole runs, so they have their own permits and cannot hold up a job.
+  // Listings and commits can take long, so they have their own permits and cannot hold up a job that starts.
   const listings = new TeamSemaphore('listings of checkpoints', capacity);
+  const commits = new TeamSemaphore('commits of checkpoints', capacity);
   const others = new TeamSemaphore('requests about checkpoints', capacity);
   const withPermit = <T>(permits: TeamSemaphore, { requester, signal }: Options, answer: () => Promise<T>) =>
     permits.use(1, answer, { team: requester?.team, signal });
@@ -70,7 +71,7 @@ export function checkpointCalls(context: ObjectContext): StoreCheckpointCalls {
     checkpointProgress: (name, path, options = {}) =>
       withPermit(others, options, async () => progress(await open(name, parentFolder(path), options), path)),
     commitCheckpoint: (name, request, options = {}) =>
-      withPermit(others, options, async () => {
+      withPermit(commits, options, async () => {
         const run = await open(name, parentFolder(request.path), options);
         const { checkpoint, ...result } = await commit(run, request, options);
         const { describe } = await readDurability(context.kv, run.bucket, options);

@@ -29,8 +29,9 @@ export async function readRun(run: RunReader, { describe, countSites }: Durabili
     const found = await run.inspect(commit);
     if (typeof found === 'object') checkpoints.push(found);
     // Such a commit could have rolled the run back to any of the checkpoints.
-    if (found === 'unreadable')
-      problem ??= `a commit cannot be read; remove it with \`copyset rm ${shellWord(run.urlOf(commit.key))}\``;
+    if (found !== 'unreadable') continue;
+    const removal = `remove it with \`copyset rm ${shellWord(run.urlOf(commit.key))}\``;
+    problem ??= `a commit cannot be read; ${run.outage ? `if its volumes or its key are lost for good, ${removal}` : removal}`;
   }
   const keep = problem === undefined ? retention.keep : undefined;
   const isSafe = (checkpoint: Checkpoint) => countSites(checkpoint) >= retention.sites;

@@ -68,7 +68,7 @@ const maxNamedOthers = 3;
 
 type Caches = { readonly headers: Map<string, Header | 'unreadable'>; readonly comparisons: Map<string, Comparison> };
 
-/** A commit may have 50 MB, so it is parsed again only when it or its files have changed. */
+/** A commit may have many megabytes, so it is parsed again only when it or its files have changed. */
 const cachesOf = memoize<ObjectContext, Caches>(() => ({
   headers: new BoundedMap(10 * maxCommits),
   comparisons: new BoundedMap(2 * maxCommits),
@@ -82,6 +82,8 @@ export class RunReader {
   readonly call: CallOptions;
   /** The number of records and lines that have been read so far. */
   effort = 0;
+  /** Set once a commit was unreadable for a reason that may pass, such as an offline volume or a missing key. */
+  outage: CopysetError | undefined;
   readonly #steps: Steps;
 
   constructor(context: ObjectContext, bucket: BucketRecord, folder: string, { signal }: CallOptions) {
@@ -114,7 +116,7 @@ export class RunReader {
     }
   }
 
-  /** Yields the commits, beginning with the newest. Rejects if the store cannot read one at the moment. */
+  /** Yields the commits, beginning with the newest. */
   async *commits(): AsyncGenerator<Commit> {
     const names = new Set<string>();
     let count = 0;
@@ -196,10 +198,11 @@ export class RunReader {
     return buffers;
   }
 
-  /** An empty object has no range, and one with a client's own key cannot be opened. Other failures may pass. */
+  /** An empty object has no range, and one with a client's own key cannot be opened. */
   #classify({ id }: CommitObject, error: unknown): 'unreadable' | 'gone' {
     if (isCopysetError(error, 'not_found')) return 'gone';
-    if (!isCopysetError(error, 'format.damaged', 'request.invalid')) throw error;
+    if (isCopysetError(error, 'block.unavailable', 'key.unavailable')) this.outage ??= error;
+    else if (!isCopysetError(error, 'format.damaged', 'request.invalid')) throw error;
     // Malformed text stays so, and its mistake may be in the last line.
     if (error.details.what === 'commit') cachesOf(this.context).headers.set(id, 'unreadable');
     return 'unreadable';
@@ -240,8 +243,8 @@ class Tally {
     this.#result.isTagged ||= tags?.[keepTag] !== undefined;
     this.#result.isLocked ||= isLocked;
     this.#result.hasRun ||= parseCommitKey(key) !== undefined;
-    if (++this.#count <= 2 * maxFiles) return;
-    const problem = `A checkpoint of ${this.#run.urlOf(this.#run.folder)} has over ${2 * maxFiles} files in its folder`;
+    if (++this.#count <= 10 * maxFiles) return;
+    const problem = `A checkpoint of ${this.#run.urlOf(this.#run.folder)} has over ${10 * maxFiles} files in its folder`;
     throw new CopysetError('request.too_large', `${problem}. Move those that do not belong to it`);
   }
 

@@ -13,7 +13,8 @@ type Entry = Uncommitted['entries'][number] & Pick<Outside, 'newBytes' | 'oldest
 
 /** Logs and data sets must not make a question about a run slow, so the search ends after this many records. */
 const maxRecords = 100_000;
-const recordsPerPage = 256;
+/** The page after a seek is small, because it probably lies in the next checkpoint. */
+const recordsPerPage = { afterSeek: 4, max: 256 };
 const maxEntries = 100;
 
 /** `commits` are all those of the run. A subfolder that contains another run is left out. */
@@ -81,8 +82,9 @@ async function* filesOutside(run: RunReader, skipped: ReadonlySet<string>): Asyn
   const { context, bucket, folder, call } = run;
   let { from, to } = versionsIn(bucket.id, folder);
   let previousKey = '';
+  let limit = recordsPerPage.afterSeek;
   for (let records = 0; records < maxRecords; ) {
-    const { entries, more } = await context.kv.range({ from, to, limit: recordsPerPage }, call);
+    const { entries, more } = await context.kv.range({ from, to, limit }, call);
     for (const { key, value } of entries) {
       await run.step();
       const version = listedVersionDecoder.decode(value);
@@ -95,7 +97,9 @@ async function* filesOutside(run: RunReader, skipped: ReadonlySet<string>): Asyn
     }
     if (!more) return;
     const entry = entryOf(folder, previousKey);
-    if (entry.endsWith('/') && skipped.has(entry)) from = versionsIn(bucket.id, entry).to;
+    const seeks = entry.endsWith('/') && skipped.has(entry);
+    if (seeks) from = versionsIn(bucket.id, entry).to;
+    limit = seeks ? recordsPerPage.afterSeek : Math.min(recordsPerPage.max, 4 * limit);
   }
   yield 'more';
 }

@@ -104,19 +104,20 @@ test('--each takes in the finished saves, and never rolls back', async () => {
   expect(await list()).toEqual(['900 intact no-keep', '1000 intact no-keep', '1100 intact no-keep']);
   await api.delete('/bucket/a/step-1100/shard');
   expect((await run(`${eachLine} --force`)).err).toContain('lacks a file of its earlier commit');
-  await run('checkpoint commit s3://bucket/a/step-900/ --step 900 --rollback');
+  await run('checkpoint commit s3://bucket/a/step-900/ --step 900 --rollback --force');
   expect((await run(eachLine)).err).toContain('resumes from step 900');
 });
 
-test('--each does not bring back a save that a rollback has given up', async () => {
-  await save(1);
-  await write(filesOf(3));
-  await run('checkpoint commit s3://bucket/a/step-1/ --step 1 --rollback');
-  expect((await run(eachLine)).err).toMatch(/before the run was rolled back.*resumes from step 1/s);
-  await save(2);
-  expect((await run(eachLine)).err).toContain('resumes from step 2');
-  await write(filesOf(3));
-  expect((await run(eachLine)).err).toContain('resumes from step 3');
+test('a rollback needs --force while --each could bring back a save that it gives up', async () => {
+  await save(1, 2);
+  await write([...filesOf(3), 'a/step-1/eval.json']);
+  const rollback = 'checkpoint commit s3://bucket/a/step-1/ --step 1 --rollback';
+  expect((await run(rollback)).err).toContain('s3://bucket/a/step-3/ is not committed');
+  await run(eachLine);
+  expect((await run(rollback)).code).toBe(0);
+  expect((await run(eachLine)).err).toContain('resumes from step 1');
+  await write(['a/log']);
+  expect((await run(`${rollback} --force`)).code).toBe(0);
 });
 
 test('--each reads the names of objects, and fails if no job could resume', async () => {

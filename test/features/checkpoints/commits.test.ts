@@ -1,16 +1,21 @@
 /** What a commit records and refuses, and the table by which `latest` answers. */
 import { expect, test } from 'vitest';
+import type { BlockName } from '../../../src/base/block-name.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { commitKey } from '../../../src/base/checkpoints/commit-keys.ts';
 import { choose } from '../../../src/features/checkpoints/latest.ts';
 import { RunReader } from '../../../src/features/checkpoints/run-reader.ts';
 import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
+import { versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { withCommit } from '../../../src/store/kv/kv.ts';
 import { createObjectStore } from '../../../src/store/object/object-store.ts';
+import { findObject } from '../../../src/store/object/objects.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { bodyOf } from '../../support/bodies.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
 import { commitStep, filesOf, putFiles, saveSteps } from './support.ts';
+
+const lostBlock = `${'0'.repeat(64)}1e` as BlockName;
 
 async function start() {
   const storage = await startMemoryStorage({ volumes: 3 });
@@ -183,6 +188,25 @@ test.each([
     return run.effort;
   };
   expect([await linesRead(), await linesRead()]).toEqual([101, 1]);
+});
+
+test('an old commit that cannot be read stops no job, and the newest one only until a rollback', async () => {
+  const { store, context } = await start();
+  await saveSteps(store, [1, 2, 3]);
+  const without = async (number: number) => {
+    const { version } = await findObject(context, { bucket: 'runs', key: commitKey('run/', number) }, {});
+    const lost = { ...version.record, blocks: version.record.blocks.map((block) => ({ ...block, name: lostBlock })) };
+    await context.kv.commit({ put: [{ key: version.key, value: versionCodec.encode(lost) }] });
+    return createObjectStore({ ...context });
+  };
+  const restarted = await without(0);
+  expect(await answer(restarted)).toBe('step 3');
+  expect(await restarted.checkpointProgress('runs', 'run/step-4/')).toMatchObject({ checkpoint: undefined });
+  const again = await without(2);
+  await expect(answer(again)).rejects.toMatchObject({ code: 'block.unavailable' });
+  expect((await again.listCheckpoints('runs', { prefix: '' })).runs[0]?.problem).toContain('lost for good');
+  await commitStep(again, 2, { isRollback: true });
+  expect(await answer(again)).toBe('step 2');
 });
 
 test('the name of a changed file is safe to print', async () => {

@@ -319,6 +319,15 @@ test('a checkpoint stays if the record with its tag is hidden', async () => {
   expect(await keys()).toEqual(whole(1, 2, 3));
 });
 
+test('a deletion needs the commits to be readable, and not only the files', async () => {
+  const { context, save } = await start();
+  await save(1, 2, 3);
+  const checked: string[] = [];
+  const requireReadable = async (_: unknown, paths: Iterable<string>) => void checked.push(...paths);
+  await new CheckpointPasses({ context, log: silentLog, requireReadable }).round();
+  expect(checked).toEqual(expect.arrayContaining(['run/step-3/', commitKey('run/', 2)]));
+});
+
 test('a slow confirmation does not delay the next pass', async () => {
   const { context, time, save, keys } = await start();
   const kv = withCommit(context.kv, (commit) => context.kv.commit(commit));

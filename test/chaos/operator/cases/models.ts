@@ -149,7 +149,7 @@ export const models: Topic = {
         const run = await newRun(desk);
         await desk.refused(commitLine(run.bucket, 8), /rollback/);
         await checkLatest(desk, run.bucket, 11);
-        await desk.change(`${commitLine(run.bucket, 8)} --rollback`);
+        await desk.change(`${commitLine(run.bucket, 8)} --rollback --force`);
         await checkLatest(desk, run.bucket, 8);
         await checkRun(desk, run);
       }),
