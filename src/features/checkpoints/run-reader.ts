@@ -150,13 +150,12 @@ export class RunReader {
     if (header === undefined) return 'unreadable';
     const path = `${this.folder}${header.checkpoint}`;
     const { comparisons } = cachesOf(this.context);
-    const tally = new Tally(this, commit);
-    for await (const file of this.files(path)) tally.addFile(file);
-    const known = comparisons.get(tally.end().fingerprint);
+    const earlier = comparisons.get(commit.id);
+    const known = earlier && earlier.fingerprint === (await this.#fingerprint(commit, path)) ? earlier : undefined;
     const comparison =
       known ?? (await this.#compare(commit, path).catch((error: unknown) => this.#classify(commit, error)));
     if (typeof comparison === 'string') return comparison;
-    comparisons.set(comparison.fingerprint, comparison);
+    comparisons.set(commit.id, comparison);
     return { ...header, ...comparison, path, commit };
   }
 
@@ -176,6 +175,12 @@ export class RunReader {
       }
     }
     for (; file; { value: file } = await files.next()) yield { file, isMatch: false };
+  }
+
+  async #fingerprint(commit: CommitObject, path: string): Promise<string> {
+    const tally = new Tally(this, commit);
+    for await (const file of this.files(path)) tally.addFile(file);
+    return tally.end().fingerprint;
   }
 
   async #compare(commit: CommitObject, path: string): Promise<Comparison> {
