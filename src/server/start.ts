@@ -18,7 +18,7 @@ import { countDevNodes, countDevSites } from '../clients/admin/dev-site.ts';
 import { isEdgeDirectory } from '../clients/admin/edge-directory.ts';
 import { type BackendSettings, backendOf } from '../clients/balancer/backend.ts';
 import { startCatalogCopies } from '../features/backup/catalog-copy/start.ts';
-import { startBackups } from '../features/backup/start.ts';
+import { comparedBackupKey, startBackups } from '../features/backup/start.ts';
 import { checkpointCalls } from '../features/checkpoints/questions.ts';
 import { startCheckpoints } from '../features/checkpoints/start.ts';
 import { createEdges, reportEdges } from '../features/edge/site/start.ts';
@@ -230,7 +230,7 @@ async function startInto(
     console: consoleService({ account, dataKey, traffic: monitoring.traffic, node: cluster?.name, adminUrl, options }),
     signOn: options.signOn,
     kubernetes: options.kubernetes,
-    settings: options.siteSettings && comparedSettings(options.siteSettings),
+    settings: options.siteSettings && { ...comparedSettings(options.siteSettings), ...comparedBackupKey(options) },
     memory: () => ({
       availableBytes: availableMemory(),
       budgetBytes: options.memoryBytes,

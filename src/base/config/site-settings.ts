@@ -126,7 +126,10 @@ export function comparedSettings(values: InheritedValues): ComparedSettings {
   return Object.fromEntries(names.map((name) => [keyOf(name), textOf(name, values[name]) || 'not set']));
 }
 
-/** The query of a URL is left out, because it can have a secret, or a path on one machine. */
+/**
+ * The query of a URL is left out, because it can have a secret, or a path on one machine. The endpoint of the backups
+ * stays, because it says where they are.
+ */
 function textOf(name: keyof ServerValues, value: unknown): string {
   if (value === undefined) return '';
   if (scopes[name] === 'file') return 'set';
@@ -137,5 +140,7 @@ function textOf(name: keyof ServerValues, value: unknown): string {
       .sort()
       .join();
   const text = type.print(value);
-  return text.includes('://') ? text.replace(/\?.*/, '') : text;
+  if (!text.includes('://')) return text;
+  const endpoint = name === 'backupUrl' ? URL.parse(URL.parse(text)?.searchParams.get('endpoint') ?? '') : null;
+  return text.replace(/\?.*/, '') + (endpoint === null ? '' : `?endpoint=${endpoint.origin}`);
 }

@@ -8,6 +8,8 @@
  *    the change log. If the round was long, it is repeated for what has changed meanwhile.
  * 2. It registers as a running write, which keeps garbage collection from deleting any block that is still in use. It
  *    applies the changes since round 1, and copies their blocks. The scratch file now has the state at one revision.
+ *    A slow repository must not fill the store's disks, so the registration ends early when space is short. The backup
+ *    goes on, and fails if a block is gone by then.
  *
  * Finally it writes the records as segments, checks that the repository still has all files, and writes the snapshot's
  * document. It leaves a cursor in the change log for the next increment.
@@ -17,9 +19,9 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded, mapBounded } from '../../base/async/promises.ts';
 import { giveAtEnd, moveOut } from '../../base/block-memory.ts';
 import type { BlockName } from '../../base/block-name.ts';
-import { successor } from '../../base/bytes.ts';
+import { equalBytes, successor } from '../../base/bytes.ts';
 import { afterTurn } from '../../base/clock.ts';
-import { isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { keyPrefixes, rangeOf } from '../../store/catalog/codec/keys.ts';
@@ -64,6 +66,7 @@ const defaultLimits = {
   /** From this size on, increments leave the checks of the whole catalog and the whole index to bases and pruning. */
   largeVersions: 100_000,
   followEveryMs: 10_000,
+  checkSpaceEveryMs: 1_000,
   /** A copy of the catalog whose base has n times as many segments lists its files only for every nth increment. */
   listedSegments: 100,
 };
@@ -216,14 +219,7 @@ class Run {
     try {
       await (parent === undefined ? this.#scan() : this.#continueFrom(parent));
       await this.#copyMostBlocks();
-      const endWrite = this.#source.writes.begin();
-      try {
-        this.#records.round += 1;
-        await this.#advance();
-        await this.#copyBlocks({ followsLog: false });
-      } finally {
-        endWrite();
-      }
+      await this.#copyLastBlocks();
     } finally {
       await this.#writer.settled();
     }
@@ -369,6 +365,38 @@ class Run {
       if (clock.monotonicMs() - beganMs <= repeats.aboveMs || this.#records.round === repeats.max) return;
       this.#records.round += 1;
       await this.#advance();
+    }
+  }
+
+  /** Round 2. */
+  async #copyLastBlocks(): Promise<void> {
+    const { writes, isSpaceShort } = this.#source;
+    const endWrite = writes.begin();
+    let hasReleased = false;
+    const copy = async () => {
+      this.#records.round += 1;
+      await this.#advance();
+      await this.#copyBlocks({ followsLog: false });
+    };
+    const releaseIfNeeded = async () => {
+      hasReleased ||= (await isSpaceShort?.(this.#call)) === true;
+      if (hasReleased) endWrite();
+    };
+    const watching = { ...this.#call, clock: this.#repository.clock, periodMs: this.#limits.checkSpaceEveryMs };
+    await alongside(copy, releaseIfNeeded, watching).finally(endWrite);
+    if (hasReleased) await this.#requireNoneCollected();
+  }
+
+  /** An unreadable version that the catalog still has is damaged. Any other one may have been collected. */
+  async #requireNoneCollected(): Promise<void> {
+    const unreadable = this.#records.existing(allVersions, { ...this.#call, round: this.#records.round + 1 });
+    for await (const { key, value } of unreadable) {
+      const now = await this.#source.kv.get(key, this.#call);
+      if (now !== undefined && equalBytes(now.value, value)) continue;
+      const problem = `${this.#repository.files.url} cannot keep up with the clients`;
+      throw new CopysetError('busy', `${problem}, and the store needed the space of data that was not copied yet`, {
+        details: { hint: 'use a faster repository, give the store more space, or back up at a quieter time' },
+      });
     }
   }
 

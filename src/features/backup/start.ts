@@ -2,10 +2,13 @@
 import { join } from 'node:path';
 import type { Feature, Host } from '../../api/admin/feature.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
+import { hex } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { dayMs } from '../../base/units.ts';
 import type { BackupService } from '../../clients/admin/backup-service.ts';
 import type { AccessKey } from '../../store/access/credentials.ts';
+import { isAnyVolumeNearlyFull } from '../../store/replica/nearly-full.ts';
+import { Keys } from './repository/seal.ts';
 import { Backups } from './service/backups.ts';
 import type { BackupParts, BackupSettings } from './service/parts.ts';
 import { Repositories } from './service/repositories.ts';
@@ -15,6 +18,13 @@ type Settings = BackupSettings & {
   /** A restore must not replace a root key that is configured. */
   readonly rootKey?: AccessKey | undefined;
 };
+
+/**
+ * Only one key opens the backups, so `status` compares the ids of the nodes' keys and not only whether they have one.
+ */
+export function comparedBackupKey({ backupSecret }: BackupSettings): Readonly<Record<string, string>> {
+  return backupSecret === undefined ? {} : { 'backup-key-file': `key ${hex(new Keys(backupSecret).id)}` };
+}
 
 export async function startBackups(host: Host<Settings>, call: CallOptions): Promise<Feature<BackupService>> {
   const { options, stack, account, dataKey, jobs, cluster, log } = host;
@@ -36,6 +46,7 @@ export async function startBackups(host: Host<Settings>, call: CallOptions): Pro
         report.jobs.map((job) => ({ ...job, node })),
       ),
     isCatalogOld: () => host.storage.history?.isOld === true,
+    isSpaceShort: (each) => isAnyVolumeNearlyFull(host.storage.repair, each),
     isCoordinator: () => host.duties.isCoordinator(),
   };
   if (cluster !== undefined) {

@@ -23,6 +23,8 @@ import { type Account, idOfSnapshotFile, type Snapshot } from './snapshot.ts';
 export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes' | 'stamps'> & {
   readonly storeId: string;
   readonly account?: Account | undefined;
+  /** Whether a volume is nearly full, so that garbage collection must not wait for a backup. Never rejects. */
+  readonly isSpaceShort?: ((options: CallOptions) => Promise<boolean>) | undefined;
 };
 
 export type WriteAccess = {

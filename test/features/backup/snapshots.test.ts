@@ -70,6 +70,35 @@ describe('a backup', () => {
     expect((await backups.restore(snapshot)).state).toEqual(states.at(-1));
   });
 
+  test.each([
+    ['succeeds if its blocks are still there', false],
+    ['fails if one of its blocks is gone', true],
+  ])('lets garbage collection go on when space is short, and %s', async (_, deletes) => {
+    const backups = await Backups.start();
+    await backups.put('first');
+    let packs = 0;
+    const files = withHook(backups.files, async (_, name) => {
+      if (!name.startsWith('packs/')) return;
+      const number = ++packs;
+      // These objects are left to the last round, whose first pack is slow.
+      if (number === 1) for (let at = 100; at < 200; at++) await backups.put(`key ${at}`, 3000);
+      if (number !== 2) return;
+      if (deletes) await backups.storage.store.delete('runs', 'key 199');
+      collecting = backups.collect();
+      await collecting;
+    });
+    let collecting: Promise<void> | undefined;
+    const slow = withHook(files, () => collecting);
+    const source = { ...backups.source, isSpaceShort: async () => true };
+    const creating = createSnapshot(backups.open({ files: slow }), source, {
+      scope: 'store',
+      limits: { checkSpaceEveryMs: 1 },
+    });
+    if (deletes) await expect(creating).rejects.toThrow('cannot keep up');
+    else expect((await creating).snapshot).toMatchObject({ versions: 101, unreadable: 0 });
+    expect(collecting).toBeDefined();
+  });
+
   test.each(['store', 'catalog'] as const)('of the %s fails instead of lacking a hidden record', async (scope) => {
     const backups = await Backups.start();
     await backups.put('key');

@@ -52,3 +52,23 @@ test('a node inherits the settings of its site, needs its files, and is reported
   });
   expect(message).toContain(': region (eu-1 on a; eu-2 on b), webhooks (ci=http://127.0.0.1:1 on a; not set on b).');
 });
+
+test('nodes that have made their own backup keys, or back up to different endpoints, are reported', async () => {
+  await using site = await ManagedSite.create({ disks: 1 });
+  const [a, b] = [site.machine('a'), site.machine('b')];
+  const flagsOf = async (name: string, port: number) => {
+    const keyFile = join(site.root, `${name}.key`);
+    await writeFile(keyFile, name.repeat(64));
+    const url = `s3://backups?endpoint=http://127.0.0.1:${port}&credentials=${keyFile}`;
+    return ['--backup-url', url, '--backup-key-file', keyFile, '--backup-schedule', 'off'];
+  };
+  const { invitation = '' } = await a.json('node', 'init', ...a.flags);
+  await a.start(await flagsOf('a', 1));
+  await b.json('node', 'join', invitation, ...b.flags);
+  await b.start(await flagsOf('b', 2));
+  const { message } = await remedyByHand('node.settings_differ', a.directory, async () => {
+    await b.stop();
+    await b.start(await flagsOf('a', 1));
+  });
+  expect(message).toMatch(/backup-url \(.*:1 on a; .*:2 on b\), backup-key-file \(key \w+ on a; key \w+ on b\)/);
+});

@@ -26,12 +26,12 @@ import { changeRun, describePartial, type RunChange, readRun } from './runs.ts';
 import { type Checked, checkSnapshot, chooseSnapshot, examplesOf, failIfUnrestorable, statusOf } from './snapshots.ts';
 
 async function sourceOf(parts: BackupParts, job: BackupJob): Promise<Source> {
-  const { context, storeId, dataKey = new Uint8Array() } = parts;
+  const { context, storeId, isSpaceShort, dataKey = new Uint8Array() } = parts;
   const { hashAlgorithm } = (await readStore(context.kv, job)).record;
   const tokenBase = (await readHighestToken(context.kv, job)) || undefined;
   const { key, accountId } = parts.account.current;
   const keys = { rootKeyId: key.accessKeyId, rootSecret: key.secretAccessKey, dataKey };
-  return { ...context, storeId, account: { accountId, ...keys, hashAlgorithm, tokenBase } };
+  return { ...context, storeId, isSpaceShort, account: { accountId, ...keys, hashAlgorithm, tokenBase } };
 }
 
 /** The backups may have the only copies of what an old catalog has forgotten. */

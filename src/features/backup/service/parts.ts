@@ -38,6 +38,8 @@ export type BackupParts = {
   readonly jobsElsewhere: (options: CallOptions) => Promise<readonly JobProgress[]>;
   /** Whether the catalog was restored from an old copy, and the operator has not accepted that. */
   readonly isCatalogOld: () => boolean;
+  /** Whether a volume of the site is nearly full. */
+  readonly isSpaceShort: (options: CallOptions) => Promise<boolean>;
   readonly isCoordinator: () => boolean;
   /** Its wall clock follows the system time. */
   readonly clock: Clock;
