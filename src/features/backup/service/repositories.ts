@@ -1,6 +1,6 @@
 /** Opens repositories, each with a local directory for its scratch files and its index. */
 import { existsSync, statSync } from 'node:fs';
-import { mkdir, mkdtemp, readdir, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { systemClock } from '../../../base/clock.ts';
@@ -21,6 +21,12 @@ async function openRepository({ url, secret }: Location, workDir: string): Promi
   return new Repository({ files, secret, random: systemRandom, clock: systemClock, workDir });
 }
 
+/** Returns the content of the file that the URL names, if any. The driver reports a file that cannot be read. */
+async function readCredentials(url: string): Promise<string> {
+  const file = URL.parse(url)?.searchParams.get('credentials');
+  return file ? await readFile(file, 'utf8').catch(() => '') : '';
+}
+
 /** Opens a repository while `work` runs. Its local files are in a temporary directory below `parent`. */
 export async function readRepository<T>(location: Location, work: Work<T>, parent = tmpdir()): Promise<T> {
   await using stack = new AsyncDisposableStack();
@@ -34,7 +40,7 @@ export class Repositories {
   readonly #directory: string;
   readonly #readers: string;
   #cleared: Promise<void> | undefined;
-  #writer: (Location & { readonly repository: Repository }) | undefined;
+  #writer: (Location & { readonly repository: Repository; readonly credentials: string }) | undefined;
 
   /** The directory is created when it is needed. Its content is only a cache. */
   constructor(directory: string) {
@@ -42,12 +48,17 @@ export class Repositories {
     this.#readers = join(directory, 'readers');
   }
 
-  /** Returns the repository for a job that changes it. It stays open, and only one job may use it at a time. */
+  /**
+   * Returns the repository for a job that changes it. It stays open until its credentials are rotated, and only one job
+   * may use it at a time.
+   */
   async forWriting(location: Location): Promise<Repository> {
     const { url, secret } = location;
-    if (this.#writer?.url === url && this.#writer.secret === secret) return this.#writer.repository;
+    const credentials = await readCredentials(url);
+    const open = this.#writer;
+    if (open?.url === url && open.secret === secret && open.credentials === credentials) return open.repository;
     await this.close();
-    this.#writer = { url, secret, repository: await openRepository(location, this.#directory) };
+    this.#writer = { url, secret, credentials, repository: await openRepository(location, this.#directory) };
     return this.#writer.repository;
   }
 
