@@ -174,6 +174,7 @@ test('after a rollback, the abandoned steps replace nothing, and go when the run
   await save(10, 30, 40);
   await commitStep(store, 10, { isRollback: true });
   await save(20);
+  expect(await steps()).toEqual([20, 10, 40, 30]);
   await passAfter();
   expect(await steps()).toEqual([20, 10, 40, 30]);
   expect(await keysIn(store, { areCommits: true })).toHaveLength(4);
