@@ -787,7 +787,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A restore is running or was interrupted."
-          description: "Repeat `copyset backup restore`."
+          description: "Repeat `copyset backup restore`, or delete the unfinished bucket."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#backuprestore_unfinished
 
       - alert: CopysetSiteUnreachable

@@ -70,6 +70,7 @@ const service: AdminService = {
   pruneBackups: () => each([]),
   removeBackups: () => each([]),
   restoreBackup: () => each([]),
+  cancelRestore: async () => ({ wasRunning: false }),
   listBackups: async () => ({ snapshots: [], damaged: [] }),
   listConflicts: () => each([]),
   measureSharing: async () => ({ objects: 0, bytes: 0, distinctBytes: 0, isEstimate: false, isAll: true }),

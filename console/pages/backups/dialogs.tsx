@@ -1,5 +1,5 @@
 /** The dialogs that verify, restore and prune snapshots. */
-import { Checkbox, List, NativeSelect, Text, TextInput } from '@mantine/core';
+import { List, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import { useEffect, useState } from 'react';
 import { counted } from '../../../src/base/counted.ts';
@@ -48,19 +48,16 @@ export function RestoreDialog({ snapshot, url, job, onClose }: SnapshotProps & {
   const [bucket, setBucket] = useInputState('');
   const [prefix, setPrefix] = useInputState('');
   const [into, setInto] = useInputState('');
-  const [overwrite, setOverwrite] = useState(false);
-  const input = { snapshot: snapshot.id, bucket, prefix, into: into || undefined, overwrite };
+  const input = { snapshot: snapshot.id, bucket, prefix, into: into || undefined };
   const command = [
     sh`copyset backup restore ${url} ${`s3://${bucket || 'BUCKET'}/${prefix}`} --at ${shortId(snapshot)}`,
     into && sh`--into ${into}`,
-    overwrite && '--overwrite',
   ];
   return (
     <ActionDialog
       title={`Restore from the snapshot of ${timeOf(snapshot.atMs)}`}
       label="Restore"
       command={command.filter(Boolean).join(' ')}
-      confirmName={overwrite && bucket !== '' ? into || bucket : undefined}
       isDisabled={bucket === ''}
       run={() => job.start((signal) => streamAdmin('restoreBackup', input, signal))}
       onClose={onClose}
@@ -79,16 +76,10 @@ export function RestoreDialog({ snapshot, url, job, onClose }: SnapshotProps & {
         onChange={setPrefix}
       />
       <TextInput
-        label="Restore into another bucket (optional)"
-        description="It is created if it does not exist."
+        label="Name of the new bucket"
+        description="Needed if the original exists. You can then put objects back with copyset sync."
         value={into}
         onChange={setInto}
-      />
-      <Checkbox
-        label="Overwrite the objects that have changed"
-        description="Otherwise they are listed and kept. Objects that are not in the snapshot always stay."
-        checked={overwrite}
-        onChange={({ target }) => setOverwrite(target.checked)}
       />
     </ActionDialog>
   );

@@ -6,6 +6,7 @@ import type { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
 import { shellWord } from '../../base/shell-word.ts';
+import { nameForRestore } from '../../clients/admin/backup-service.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { CatalogStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
@@ -117,6 +118,11 @@ function lostData(lost: LostData, all: ProblemSources['buckets'], backupUrl = 'U
   if (lost.objects === 0) return [];
   const buckets = bucketsOf(lost.examples);
   const [bucket = 'BUCKET'] = buckets;
+  const into = nameForRestore(
+    bucket,
+    all.map(({ name }) => name),
+  );
+  const restore = `copyset backup restore ${shellWord(backupUrl)} s3://${bucket} --into ${into}`;
   const isElsewhere = all.some((each) => buckets.includes(each.name) && isReplicated(each));
   return [
     issue(
@@ -128,9 +134,9 @@ function lostData(lost: LostData, all: ProblemSources['buckets'], backupUrl = 'U
           ? `First try ${show('copyset site verify --repair')}, which fetches them from other sites. `
           : '') +
         'Bring back a volume or node that has a ' +
-        `copy, or run ${offer(`copyset backup restore ${shellWord(backupUrl)} s3://${bucket}`)}, or upload these ` +
+        `copy, or run ${offer(restore)}, or upload these ` +
         `objects again with ${offer(`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +
-        'A restore also brings back objects that were deleted after the backup; a prefix limits that. ' +
+        'The restore heals the original, because both buckets share their data. Delete the new bucket afterwards. ' +
         `A cache may still have some: ${show(`copyset sync s3://${bucket} NEW_DIRECTORY`)} saves what can be read. ` +
         `For a key that cannot be a file name, redirect ${show(`copyset cat s3://${bucket}/KEY`)} to a file.`,
     ),

@@ -51,7 +51,7 @@ export const backupOptions = {
     anyText('TIME|SNAPSHOT'),
     'a snapshot id, or the last snapshot before a time such as `2026-12-24T18:00Z` or `3h` ago; by default the newest',
   ),
-  into: optional(anyText('BUCKET'), 'restore into this bucket instead of the original one; it is created if missing'),
+  into: optional(anyText('BUCKET'), 'the name of the new bucket; by default that of the saved one'),
   adopt: option(
     switchValue,
     false,

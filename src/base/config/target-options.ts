@@ -22,11 +22,7 @@ export const targetOptions = {
   ),
   toEndpoint: optional(anyText('URL'), 'address of the S3 service to export to'),
   toCredentials: optional(path, 'file with its access key, as for --from-credentials'),
-  overwrite: option(
-    switchValue,
-    false,
-    'replace existing objects in a restore, or what other programs changed in the target',
-  ),
+  overwrite: option(switchValue, false, 'replace what other programs changed in the target'),
   delete: option(
     switchValue,
     false,

@@ -10,14 +10,13 @@ import { printReport, reportOf } from '../bench/report.ts';
 import { RunFolder } from '../bench/run-folder.ts';
 import { inspect, readHasVersions, rehearse } from '../bench/safety.ts';
 import { runWorkloads } from '../bench/workloads.ts';
+import { catchInterrupts } from '../catch-interrupts.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { connectS3, type EndpointCall, endpointOptionNames, givenEndpoint, statusAt } from '../connect-s3.ts';
 import { parseS3Location } from '../s3-location.ts';
 import { bar } from '../transfer/transfer-progress.ts';
 
 const statusTimeoutMs = 10_000;
-/** Signals within this time count as one, because npm forwards a Ctrl-C that the command has already received. */
-const echoMs = 1_000;
 
 export const bench = defineCommand({
   name: 'bench',
@@ -43,7 +42,7 @@ export const bench = defineCommand({
     const folder = RunFolder.below(client, location, systemRandom);
     const before = await findStatus(client.endpoint, call, context);
     await inspect(folder, before, force);
-    using stop = catchInterrupts(context);
+    using stop = stopOnInterrupt(context);
     output.note(`Writing to ${folder.url}, which is deleted afterwards.`);
     let isClean = false;
     try {
@@ -115,28 +114,14 @@ async function findStatus(
 }
 
 /** The first signal stops the run, so that it can clean up. A later one ends the process as usual. */
-function catchInterrupts({ output }: CommandContext): Disposable & { readonly signal: AbortSignal } {
-  const names = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+function stopOnInterrupt({ output }: CommandContext): Disposable & { readonly signal: AbortSignal } {
   const stop = new AbortController();
-  let cancelTimer: (() => void) | undefined;
-  const release = () => {
-    for (const name of names) process.off(name, interrupt);
-  };
-  const interrupt = () => {
-    if (stop.signal.aborted) return;
+  const caught = catchInterrupts(['SIGINT', 'SIGTERM', 'SIGHUP'], () => {
     const details = { hint: 'run the command again for a report' };
     stop.abort(new CopysetError('request.aborted', 'the benchmark was interrupted', { details }));
-    cancelTimer = systemClock.timer(echoMs, release);
     output.note('Waiting for the running writes, and then cleaning up. Another Ctrl-C leaves the objects behind.');
-  };
-  for (const name of names) process.on(name, interrupt);
-  return {
-    signal: stop.signal,
-    [Symbol.dispose]: () => {
-      cancelTimer?.();
-      release();
-    },
-  };
+  });
+  return { ...caught, signal: stop.signal };
 }
 
 function progressOn({ output }: CommandContext): (name: string, part: number) => void {

@@ -90,15 +90,18 @@ export type RestoreRequest = BackupLocation &
     /** Without a bucket, the whole store is restored, with its access keys and its account. */
     readonly bucket?: string | undefined;
     readonly prefix?: string | undefined;
+    /** The name of the new bucket. By default, it is that of the saved one. */
     readonly into?: string | undefined;
-    /** Whether existing objects are replaced. */
-    readonly overwrite?: boolean | undefined;
-    /**
-     * With a bucket, whether `overwrite` also writes versions that the server cannot decrypt. Without one, whether the
-     * whole store is restored even if this one has other data.
-     */
-    readonly force?: boolean | undefined;
   };
+
+/** Suggests a free name for a bucket that is restored beside its original. */
+export function nameForRestore(bucket: string, taken: readonly string[]): string {
+  const base = `${bucket.slice(0, 48).replace(/\.$/, '')}-restored`;
+  const names = new Set(taken);
+  let name = base;
+  for (let number = 2; names.has(name); number++) name = `${base}-${number}`;
+  return name;
+}
 
 export type BackupService = {
   /**
@@ -125,6 +128,14 @@ export type BackupService = {
     input: BackupLocation & { readonly snapshots: readonly string[]; readonly force?: boolean },
     options?: CallOptions,
   ): AsyncIterable<BackupProgress>;
-  /** Restores everything that is not damaged. The same call resumes a restore that was interrupted. */
+  /**
+   * Fills a new bucket or an empty store with everything that is not damaged. The job goes on if the caller leaves. The
+   * same call resumes a restore that was interrupted.
+   */
   restoreBackup(input: RestoreRequest, options?: CallOptions): AsyncIterable<BackupProgress>;
+  /** Stops this node's restore into the bucket, or that of the whole store. Resolves when it writes no more. */
+  cancelRestore(
+    input: { readonly bucket?: string | undefined },
+    options?: CallOptions,
+  ): Promise<{ readonly wasRunning: boolean }>;
 };

@@ -335,9 +335,13 @@ export const issueCodes = {
     'Run `copyset backup prune`. If snapshots are damaged, first give them up with `copyset backup rm`.',
     { see: 'back-up.md' },
   ),
-  'backup.restore_unfinished': problem('A restore is running or was interrupted.', 'Repeat `copyset backup restore`.', {
-    after: '1h',
-  }),
+  'backup.restore_unfinished': problem(
+    'A restore is running or was interrupted.',
+    'Repeat `copyset backup restore`, or delete the unfinished bucket.',
+    {
+      after: '1h',
+    },
+  ),
 
   'site.unreachable': problem(
     'Another site does not answer.',

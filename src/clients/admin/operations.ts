@@ -340,16 +340,20 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   },
   restoreBackup: {
     ...job,
-    summary: 'Restore objects, or the whole store with its access keys',
+    summary: 'Restore objects into a new bucket, or the whole store with its access keys',
     input: {
       ...backupLocation,
       ...snapshotChoice,
       bucket: v.optional(bucket),
       prefix: maybeText,
       into: v.optional(bucket),
-      overwrite: flag,
-      force: flag,
     },
+    needsAdministrator: true,
+  },
+  cancelRestore: {
+    ...change,
+    summary: 'Stop the restore into a bucket, or that of the whole store',
+    input: { bucket: v.optional(bucket) },
     needsAdministrator: true,
   },
 

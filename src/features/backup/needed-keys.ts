@@ -71,13 +71,6 @@ export class KeyCheck {
     return this.missing.has(key) ? key : undefined;
   }
 
-  /** Also asks the key service about this very version, because a lost key may have been created again by its name. */
-  async findMissingExactly(version: Pick<VersionRecord, 'encryption'>): Promise<string | undefined> {
-    const key = keyOf(version.encryption);
-    if (key !== undefined && !isMasterKey(key) && !this.missing.has(key)) await this.#try(key, version.encryption);
-    return await this.findMissing(version);
-  }
-
   async #try(key: string, encryption: EncryptionRecord | undefined): Promise<void> {
     try {
       // The ring remembers a key that was removed from its file, but the next start of the server would not.

@@ -8,8 +8,9 @@ import { codeOfClass } from '../../base/erasure-code.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
 import { shellWord } from '../../base/shell-word.ts';
+import { nameForRestore } from '../../clients/admin/backup-service.ts';
 import { fieldsFor } from '../../store/catalog/bucket-travel.ts';
-import { addBucket, changeBucket, findBucket } from '../../store/catalog/buckets.ts';
+import { addBucket, changeBucket, findBucket, listBuckets } from '../../store/catalog/buckets.ts';
 import { withRulesDisabled } from '../../store/catalog/lifecycle/rules.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
 import {
@@ -20,8 +21,8 @@ import {
   classOf,
   lastingIdOf,
 } from '../../store/catalog/records/bucket.ts';
-import { requireWriter } from '../../store/catalog/replicated.ts';
 import { readRecord, type Stored } from '../../store/catalog/stored.ts';
+import type { Kv } from '../../store/kv/kv.ts';
 import { codedPlacement } from '../../store/object/buckets.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { checkBucketName, refuseReservedName } from '../../store/object/names.ts';
@@ -35,15 +36,10 @@ export type BucketTask = {
   readonly prefix: string;
 };
 
-/**
- * - `created`: this call has created the bucket.
- * - `resumed`: an earlier attempt has created it.
- * - `partial`: an earlier restore has created it from the same snapshot, but has left out some versions.
- * - `existing`: any other bucket.
- */
+/** An earlier attempt has created a bucket that is `resumed`. Only a whole store can have `finished` ones. */
 export type OpenedBucket = {
   readonly bucket: Stored<BucketRecord>;
-  readonly state: 'created' | 'resumed' | 'partial' | 'existing';
+  readonly state: 'created' | 'resumed' | 'finished';
 };
 
 /** Returns the arguments of `copyset backup restore` that continue the restore into the bucket `name`. */
@@ -52,77 +48,92 @@ export function argumentsOf(name: string, { snapshot, bucket, prefix }: BucketRe
   return `${shellWord(url)} ${source} --at ${snapshot.slice(0, 8)}${name === bucket ? '' : ` --into ${name}`}`;
 }
 
+/** Returns the commands that give up an unfinished bucket. */
+export function removalOf(name: string): [string, string] {
+  return [`copyset rm -r --versions s3://${name}`, `copyset bucket rm ${name}`];
+}
+
 /**
- * Rejects with `precondition_failed` if another restore has created the bucket and has not ended. With
- * `needsOriginal`, it also rejects if another bucket has taken the name.
+ * Resolves with false if the name is free, and with true if this very restore has created the bucket and has not ended.
+ * Rejects with `precondition_failed` if any other bucket has the name.
  */
+export async function isResumed(kv: Kv, name: string, wanted: BucketRestore, options: CallOptions): Promise<boolean> {
+  const found = await readBucket(kv, name, options);
+  if (found === undefined) return false;
+  const begun = found.restore;
+  if (begun === undefined) {
+    const taken = (await listBuckets(kv, options)).map((bucket) => bucket.name);
+    const hint = adviseNewBucket(wanted, nameForRestore(wanted.bucket, taken), taken.includes(wanted.bucket));
+    const problem = `Bucket ${name} exists, and a restore only fills a new bucket`;
+    throw new CopysetError('precondition_failed', problem, { details: { hint } });
+  }
+  if (begun.snapshot === wanted.snapshot && begun.bucket === wanted.bucket && begun.prefix === wanted.prefix)
+    return true;
+  const hint =
+    `continue that one with \`copyset backup restore ${argumentsOf(name, begun)}\`, or delete the bucket with ` +
+    `\`${removalOf(name).join('` and `')}\``;
+  throw new CopysetError('precondition_failed', `Bucket ${name} is in the middle of another restore`, {
+    details: { hint },
+  });
+}
+
+function adviseNewBucket({ bucket, prefix }: BucketRestore, into: string, hasOriginal: boolean): string {
+  const repeat = `repeat the command with \`--into ${into}\``;
+  if (!hasOriginal) return repeat;
+  // `sync` works on whole folders, so its --delete would reach beyond any other prefix.
+  const folder = prefix.slice(0, prefix.lastIndexOf('/') + 1);
+  const ends = [into, bucket].map((name) => shellWord(`s3://${name}/${folder}`)).join(' ');
+  const deletes = folder === prefix ? ', and --delete also removes those that the snapshot does not have' : '';
+  return `${repeat}. Then \`copyset sync ${ends}\` puts the objects back; --dry-run shows which${deletes}`;
+}
+
+async function readBucket(kv: Kv, name: string, options: CallOptions): Promise<BucketRecord | undefined> {
+  return (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
+}
+
+/** Returns the bucket of which `saved` is a backup, or an earlier restore of it, if the store has that. */
+async function findOriginal(kv: Kv, saved: BucketRecord, options: CallOptions): Promise<BucketRecord | undefined> {
+  const found = await readBucket(kv, saved.name, options);
+  return found !== undefined && lastingIdOf(found) === lastingIdOf(saved) ? found : undefined;
+}
+
+/** Rejects with `precondition_failed` if a bucket that is not part of this restore has the name. */
 export async function openBucket(
   context: ObjectContext,
-  task: BucketTask & { readonly needsOriginal: boolean },
+  task: BucketTask & { readonly isWholeStore: boolean },
   options: CallOptions,
 ): Promise<OpenedBucket> {
   const { kv } = context;
   const { saved, name, snapshot, prefix } = task;
   checkBucketName(name);
   const restore = { snapshot, bucket: saved.name, prefix };
-  const found = (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
   const open = async (state: OpenedBucket['state']) => ({ bucket: await findBucket(kv, name, options), state });
-  if (found === undefined) {
-    if (name !== saved.name) refuseReservedName(name);
-    const bucket = { ...newBucket(context, task), ...(await savedCode(context, saved, options)) };
-    await addBucket(kv, { ...bucket, restore: { ...restore, isNew: true } }, options);
-    return open('created');
-  }
-  const begun = found.restore;
-  if (begun?.isNew === true && (begun.snapshot !== snapshot || !covers(task, begun))) {
-    const hint = `first run \`copyset backup restore ${argumentsOf(name, begun)}\`, or delete it with its versions`;
-    throw new CopysetError('precondition_failed', `Bucket ${name} is in the middle of a restore`, {
-      details: { hint },
-    });
-  }
-  const isRepeated = begun?.snapshot === snapshot && begun.bucket === saved.name && begun.prefix === prefix;
-  if (task.needsOriginal && !isRepeated && lastingIdOf(found) !== lastingIdOf(saved)) {
-    const problem = `Bucket ${name} only has the same name as the one in the backup, and may belong to somebody else`;
-    throw new CopysetError(
-      'precondition_failed',
-      `${problem}. Give --into with a new name, or with ${name} to use it anyway`,
-    );
-  }
-  requireWriter(found);
-  if (begun === undefined || covers(task, begun))
-    await changeBucket(kv, name, (bucket) => ({ ...bucket, restore: { ...restore, isNew: begun?.isNew } }), options);
-  if (begun?.isNew === true) return open('resumed');
-  // In a bucket that has had replicas since, the id of a version may have a tombstone.
-  const isPartial = found.partlyRestoredFrom === originOf(task) && (found.sites?.changeCount ?? 0) === 0;
-  return open(isPartial ? 'partial' : 'existing');
+  const original = await findOriginal(kv, saved, options);
+  if (task.isWholeStore && original !== undefined && original.restore === undefined) return open('finished');
+  if (await isResumed(kv, name, restore, options)) return open('resumed');
+  if (name !== saved.name) refuseReservedName(name);
+  // Buckets of one placement class share their blocks. So the restore needs no space for those that the original has,
+  // and heals those that it has lost.
+  const placement =
+    original === undefined
+      ? await savedCode(context, saved, options)
+      : { classId: original.classId, copies: original.copies, writeQuorum: original.writeQuorum };
+  await addBucket(kv, { ...newBucket(context, task), ...placement, restore }, options);
+  return open('created');
 }
 
-/** Ends the restore of a bucket. `isDamaged` is true if the backup lacked some of the versions. */
+/** Sets the quota, and lets clients write. */
 export async function closeBucket(
   { kv, stamps }: ObjectContext,
-  task: BucketTask & Pick<OpenedBucket, 'state'> & { readonly isDamaged: boolean },
+  { saved, restored }: { readonly saved: BucketRecord; readonly restored: BucketRecord },
   options: CallOptions,
 ): Promise<void> {
-  const { saved, name, prefix, state, isDamaged } = task;
-  const isNew = state === 'created' || state === 'resumed';
+  const { id, name } = restored;
+  const call = { ...options, bucketIds: new Map([[name, id]]) };
   const clock = { wallMs: () => stamps.nowMs() };
   const quotaBytes = saved.pendingQuotaBytes ?? saved.quotaBytes;
-  if (isNew && quotaBytes !== undefined) await setQuota(kv, name, quotaBytes, { clock, ...options });
-  const partlyRestoredFrom = isDamaged || prefix !== '' ? originOf(task) : undefined;
-  const close = (bucket: BucketRecord) => ({
-    ...bucket,
-    ...(bucket.restore !== undefined && covers(task, bucket.restore) && { restore: undefined }),
-    ...(state !== 'existing' && { partlyRestoredFrom }),
-  });
-  await changeBucket(kv, name, close, options);
-}
-
-function covers({ saved, prefix }: BucketTask, begun: BucketRestore): boolean {
-  return saved.name === begun.bucket && begun.prefix.startsWith(prefix);
-}
-
-function originOf({ snapshot, saved }: BucketTask): string {
-  return `${snapshot} ${saved.name}`;
+  if (quotaBytes !== undefined) await setQuota(kv, name, quotaBytes, { clock, ...call });
+  await changeBucket(kv, name, (bucket) => ({ ...bucket, restore: undefined }), call);
 }
 
 /** A coded bucket keeps its code if this store can hold it, because copies might not fit on the same disks. */

@@ -1,28 +1,21 @@
-import type { CallOptions } from '../../base/async/abort.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError } from '../../base/errors.ts';
-import {
-  type BucketRecord,
-  bucketCodec,
-  bucketRange,
-  classOf,
-  lastingIdOf,
-} from '../../store/catalog/records/bucket.ts';
-import { versionCodec, versionsIn, versionsOf } from '../../store/catalog/records/version.ts';
+import { type BucketRecord, bucketCodec, bucketRange, classOf } from '../../store/catalog/records/bucket.ts';
+import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
 import { isReplicated, mayLackVersions } from '../../store/catalog/replicated.ts';
 import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { Records } from './records.ts';
-import type { Repository } from './repository.ts';
-import { closeBucket, openBucket } from './restore-bucket.ts';
-import { Restore, type Saved, type WriteOptions } from './restore-versions.ts';
+import type { Repository, WorkOptions } from './repository.ts';
+import { closeBucket, isResumed, openBucket } from './restore-bucket.ts';
+import { Restore, type Saved } from './restore-versions.ts';
 import type { Damage, Snapshot } from './snapshot.ts';
 
-export type RestoreOptions = WriteOptions & {
+export type RestoreOptions = WorkOptions & {
   /** The default is all buckets. */
   readonly bucket?: string | undefined;
   readonly prefix?: string | undefined;
-  /** Another name for `bucket`. The objects then lose their ACLs, and a new bucket gets no policy. */
+  /** Another name for `bucket`. The objects then lose their ACLs, and the bucket gets no policy. */
   readonly into?: string | undefined;
 };
 
@@ -34,17 +27,11 @@ export type RestoreReport = {
   /** The number of versions that were written, and their size. */
   readonly restored: number;
   readonly bytes: number;
-  /** The number of versions that the store already had. */
+  /** The number of versions that an earlier attempt has written. */
   readonly unchanged: number;
-  /** The objects that differ from the snapshot and were not overwritten. */
-  readonly kept: readonly Damage[];
-  readonly keptVersions: number;
-  /** The objects that were not overwritten, because this server cannot decrypt their saved versions. */
-  readonly spared: readonly Damage[];
-  readonly sparedVersions: number;
   /** The number of versions that the store now has but cannot decrypt. */
   readonly undecryptable: number;
-  /** Names the keys that these versions and the spared ones need. */
+  /** Names the keys that these versions need. */
   readonly missingKeys: string | undefined;
   /** Sentences about the settings that the buckets had in the snapshot, and do not have now. */
   readonly lostSettings: readonly string[];
@@ -55,7 +42,8 @@ export type RestoreReport = {
 };
 
 /**
- * Rejects with `not_found` if the snapshot has no such bucket. Damage does not end the restore; the report lists it.
+ * Rejects with `not_found` if the snapshot has no such bucket, and with `precondition_failed` if the store has one of
+ * that name. Damage does not end the restore; the report lists it.
  */
 export async function restoreObjects(
   repository: Repository,
@@ -70,6 +58,10 @@ export async function restoreObjects(
     throw new CopysetError('request.invalid', 'This is a copy of a catalog, not a backup');
   if (into !== undefined && options.bucket === undefined)
     throw new CopysetError('request.invalid', 'Only a single bucket can be restored under another name');
+  // Reading the records can take minutes, so a name that is taken is refused first.
+  const { bucket: chosen } = options;
+  if (chosen !== undefined)
+    await isResumed(context.kv, into ?? chosen, { snapshot: snapshot.id, bucket: chosen, prefix }, call);
   await repository.packs.refresh(call);
   using records = new Records(repository);
   await records.load(snapshot, call);
@@ -86,46 +78,38 @@ export async function restoreObjects(
     throw new CopysetError('not_found', `This backup has no object whose key begins with "${prefix}"`, {
       details: { hint: 'check the prefix, or choose another backup with --at' },
     });
-  // The restore of a whole store has already refused existing buckets, unless it is forced.
-  const needsOriginal = into === undefined && options.bucket !== undefined;
   const pairs: BucketPair[] = [];
   for (const saved of buckets) {
-    const task = { saved, name: into ?? saved.name, snapshot: snapshot.id, prefix };
-    const { bucket, state } = await openBucket(context, { ...task, needsOriginal }, call);
-    pairs.push({ saved, restored: bucket.record });
-    const damagedBefore = restore.damage.count;
+    const task = { saved, name: into ?? saved.name, snapshot: snapshot.id, prefix, isWholeStore: chosen === undefined };
+    const opened = await openBucket(context, task, call);
+    const pair = { saved, restored: opened.bucket.record };
+    pairs.push(pair);
     const versions = () => savedVersions(records, saved, options);
-    const findSaved = async (key: string) =>
-      key.startsWith(prefix) ? findSavedVersion(records, saved, key, call) : undefined;
-    if (state === 'existing') await restore.writeCurrent(bucket, versions(), { hasIds: false, findSaved });
-    else if (state === 'partial') {
-      // Clients may have written since. A version with an id cannot collide with theirs, but a null version can.
-      await restore.addAll(bucket, () => withIds(versions()), { mayExist: true });
-      await restore.writeCurrent(bucket, versions(), { hasIds: true, findSaved });
-    } else await restore.addAll(bucket, versions, { mayExist: state === 'resumed' });
+    if (opened.state === 'finished') {
+      await restore.checkAll(opened, versions());
+      continue;
+    }
+    await restore.addAll(opened, versions);
     await context.kv.requireSameIncarnation(call);
-    await closeBucket(context, { ...task, state, isDamaged: restore.damage.count > damagedBefore }, call);
+    await closeBucket(context, pair, call);
   }
   await records.requireAll(call);
-  const unfinished = buckets.filter((saved) => saved.restore?.isNew === true).map(({ name }) => name);
-  const { counts, kept, spared, damage, keys } = restore;
+  const unfinished = buckets.filter((saved) => saved.restore !== undefined).map(({ name }) => name);
+  const { counts, damage, keys } = restore;
   return {
     ...counts,
     unfinished,
     buckets: buckets.map(({ name }) => into ?? name),
-    kept: kept.named,
-    keptVersions: kept.count,
     damage: damage.named,
     damagedVersions: damage.count,
-    spared: spared.named,
-    sparedVersions: spared.count,
     heldBack: restore.heldBack.named,
     lostSettings: describeLostSettings(pairs),
     missingKeys: keys.missing.size === 0 ? undefined : keys.describeMissing(),
   };
 }
 
-async function chooseBuckets(records: Records, { bucket, signal }: RestoreOptions): Promise<BucketRecord[]> {
+/** Returns all buckets of the snapshot, or the named one. */
+export async function chooseBuckets(records: Records, { bucket, signal }: RestoreOptions): Promise<BucketRecord[]> {
   const all = await Array.fromAsync(records.existing(bucketRange, { signal }), ({ value }) =>
     bucketCodec.decode(value),
   );
@@ -137,7 +121,7 @@ async function chooseBuckets(records: Records, { bucket, signal }: RestoreOption
   });
 }
 
-async function* savedVersions(
+export async function* savedVersions(
   records: Records,
   { id, name }: BucketRecord,
   { prefix = '', into = name, signal }: RestoreOptions,
@@ -150,15 +134,6 @@ async function* savedVersions(
   }
 }
 
-async function findSavedVersion(records: Records, { id }: BucketRecord, key: string, options: CallOptions) {
-  for await (const { value } of records.existing(versionsOf(id, key), options)) return versionCodec.decode(value);
-  return undefined;
-}
-
-async function* withIds(versions: AsyncIterable<Saved>): AsyncGenerator<Saved> {
-  for await (const saved of versions) if (!saved.version.isNull) yield saved;
-}
-
 type BucketPair = { readonly saved: BucketRecord; readonly restored: BucketRecord };
 
 type Loss = { readonly applies: (pair: BucketPair) => boolean; readonly describe: (buckets: string) => string };
@@ -168,12 +143,6 @@ const prunes = ({ checkpointRules = [] }: BucketRecord) => checkpointRules.some(
 const isCoded = (bucket: BucketRecord) => isCodedClass(classOf(bucket));
 
 const losses: readonly Loss[] = [
-  {
-    applies: ({ saved, restored }) => saved.name === restored.name && lastingIdOf(saved) !== lastingIdOf(restored),
-    describe: (buckets) =>
-      `The store already had ${buckets}, so only the current objects were restored there. Old versions and settings, ` +
-      'such as versioning, encryption and the policy, come back only in a bucket that the restore creates.',
-  },
   {
     applies: ({ saved }) => mayLackVersions(saved),
     describe: (buckets) =>
@@ -194,12 +163,6 @@ const losses: readonly Loss[] = [
       'with `copyset checkpoint rule`.',
   },
   {
-    applies: ({ restored }) => prunes(restored),
-    describe: (buckets) =>
-      `The checkpoint rules of ${buckets} also delete old checkpoints that were restored. Mark those that you need ` +
-      'with `copyset checkpoint keep`.',
-  },
-  {
     applies: ({ saved, restored }) => isReplicated(saved) && !isReplicated(restored),
     describe: (buckets) => `No other site has a replica of ${buckets}; see \`copyset bucket replicate\`.`,
   },
@@ -212,10 +175,6 @@ const losses: readonly Loss[] = [
   {
     applies: ({ saved, restored }) => !isCoded(saved) && restored.copies < saved.copies,
     describe: (buckets) => `The store keeps fewer copies of ${buckets} than the original had.`,
-  },
-  {
-    applies: ({ saved, restored }) => saved.objectLock !== undefined && restored.objectLock === undefined,
-    describe: (buckets) => `Object lock is off in ${buckets}, so the restored objects have no retention or legal hold.`,
   },
 ];
 

@@ -22,7 +22,7 @@ import { putObject } from '../../store/object/objects.ts';
 import type { CommitOptions, WriteCondition } from '../../store/object/store.ts';
 import { type Header, maxFiles, printFile, printHeader, problemOfName, trailer } from './commit-file.ts';
 import { isSmaller } from './judge.ts';
-import { choose, isBeingRestored, unfinishedRestore } from './latest.ts';
+import { choose } from './latest.ts';
 import { type Checkpoint, type Commit, printable, type RunReader } from './run-reader.ts';
 
 export type Committed = { readonly checkpoint: Checkpoint; readonly isWritten: boolean; readonly warnings: string[] };
@@ -66,8 +66,6 @@ export async function commit(run: RunReader, request: CommitRequest, options: Co
 async function add(run: RunReader, request: NewCommit, options: CommitOptions): Promise<Committed> {
   // The number is chosen first, so that the write fails if any commit has followed what the checks have seen.
   const number = ((await firstOf(run.commits()))?.number ?? -1) + 1;
-  // A restore brings the newest commit back first. Until then, a new commit would take the place of an old one.
-  if (number === 0 && isBeingRestored(run.bucket, run.folder)) throw refusal(unfinishedRestore(run.bucket));
   const isObject = request.path.endsWith('/') || (await firstOf(run.files(request.path))) !== undefined;
   const path = isObject ? request.path : `${request.path}/`;
   const files = () => filesToCommit(run, path);

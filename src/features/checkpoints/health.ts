@@ -6,25 +6,16 @@ import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { collectRecords } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
-import { emptySummary, withFindings } from './findings.ts';
 import { isPrunedHere } from './passes.ts';
 import { allCheckpointPasses, checkpointPassCodec } from './records.ts';
-
-/** No pass runs during a restore, so the stored summary cannot report one that was interrupted. */
-const restoring = {
-  kind: 'failed',
-  run: '',
-  detail: 'a restore into the bucket has not ended. If it was interrupted, run it again',
-} as const;
 
 /** A bucket is missing from the result until its first pass in this site has ended. */
 export async function checkpointHealth(kv: Kv, buckets: readonly BucketRecord[], options: CallOptions) {
   const ruled = buckets.filter(isPrunedHere);
   const saved = ruled.length === 0 ? [] : await collectRecords(kv, checkpointPassCodec, allCheckpointPasses, options);
   const passes = new Map(saved.map((pass) => [pass.bucketId, pass]));
-  const statuses = ruled.flatMap(({ id, name: bucket, restore }): CheckpointStatus[] => {
-    const last = passes.get(id);
-    const pass = restore === undefined || restore.isNew ? last : withFindings(last ?? emptySummary(id), [restoring]);
+  const statuses = ruled.flatMap(({ id, name: bucket }): CheckpointStatus[] => {
+    const pass = passes.get(id);
     if (pass === undefined) return [];
     const { runs, checkpoints, dueCheckpoints, troubledRuns } = pass;
     const findings = pass.findings.map(({ kind, run, detail }) => ({ kind, run: `s3://${bucket}/${run}`, detail }));

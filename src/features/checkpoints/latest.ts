@@ -42,7 +42,7 @@ export async function findLatest(
   describe: Describe,
   known?: { readonly commits: readonly Commit[]; readonly outside: Outside },
 ): Promise<LatestCheckpoint> {
-  if (isBeingRestored(run.bucket, run.folder)) return { outcome: 'unclear', problem: unfinishedRestore(run.bucket) };
+  if (run.bucket.restore !== undefined) return { outcome: 'unclear', problem: unfinishedRestore(run.bucket) };
   const commits = known?.commits ?? run.commits();
   const { newest, chosen } = await choose(run, commits);
   if (chosen === undefined) {
@@ -113,10 +113,6 @@ async function findIntact(run: RunReader): Promise<Checkpoint | undefined> {
   return undefined;
 }
 
-export function isBeingRestored({ restore }: BucketRecord, folder: string): boolean {
-  return restore !== undefined && (folder.startsWith(restore.prefix) || restore.prefix.startsWith(folder));
-}
-
-export function unfinishedRestore({ name }: BucketRecord): string {
+function unfinishedRestore({ name }: BucketRecord): string {
   return `A restore into bucket ${name} has not ended, so the run may lack commits and files. Finish it first`;
 }

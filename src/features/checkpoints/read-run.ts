@@ -31,7 +31,8 @@ export async function readRun(run: RunReader, { describe, countSites }: Durabili
     // Such a commit could have rolled the run back to any of the checkpoints.
     if (found !== 'unreadable') continue;
     const removal = `remove it with \`copyset rm ${shellWord(run.urlOf(commit.key))}\``;
-    problem ??= `a commit cannot be read; ${run.outage ? `if its volumes or its key are lost for good, ${removal}` : removal}`;
+    const advice = run.outage ? `if its volumes or its key are lost for good, ${removal}` : removal;
+    problem ??= `a commit cannot be read; ${advice}`;
   }
   const keep = problem === undefined ? retention.keep : undefined;
   const isSafe = (checkpoint: Checkpoint) => countSites(checkpoint) >= retention.sites;

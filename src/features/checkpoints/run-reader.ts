@@ -249,7 +249,8 @@ class Tally {
     this.#result.isLocked ||= isLocked;
     this.#result.hasRun ||= parseCommitKey(key) !== undefined;
     if (++this.#count <= 10 * maxFiles) return;
-    const problem = `A checkpoint of ${this.#run.urlOf(this.#run.folder)} has over ${10 * maxFiles} files in its folder`;
+    const url = this.#run.urlOf(this.#run.folder);
+    const problem = `A checkpoint of ${url} has over ${10 * maxFiles} files in its folder`;
     throw new CopysetError('request.too_large', `${problem}. Move those that do not belong to it`);
   }
 

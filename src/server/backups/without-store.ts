@@ -4,6 +4,12 @@ import { systemClock } from '../../base/clock.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
 import { dayMs } from '../../base/units.ts';
 import type { BackupProgress, SnapshotChoice, SnapshotList } from '../../clients/admin/backup-service.ts';
+import {
+  listSavedBuckets,
+  listSavedObjects,
+  type ObjectListing,
+  type SavedBucket,
+} from '../../features/backup/contents.ts';
 import { startJob } from '../../features/backup/service/backup-job.ts';
 import { type Location, readRepository } from '../../features/backup/service/repositories.ts';
 import {
@@ -21,6 +27,18 @@ export function listBackups(location: Location): Promise<SnapshotList> {
     if (list.snapshots.length === 0) await chooseSnapshot(repository, {}, {});
     return list;
   });
+}
+
+export function listBucketsInBackup(request: Location & SnapshotChoice): Promise<SavedBucket[]> {
+  return readRepository(request, async (repository) =>
+    listSavedBuckets(repository, (await chooseSnapshot(repository, request, {})).snapshot, {}),
+  );
+}
+
+export function listObjectsInBackup(request: Location & SnapshotChoice, listing: ObjectListing): Promise<void> {
+  return readRepository(request, async (repository) =>
+    listSavedObjects(repository, (await chooseSnapshot(repository, request, {})).snapshot, listing),
+  );
 }
 
 /** If only a part of the data is read, it is another part each day. */

@@ -26,7 +26,7 @@ const travel = {
   name: { replica: false, edge: true, setAside: false, restore: false, renamedRestore: false },
   createdAtMs: { replica: false, edge: true, setAside: false, restore: true, renamedRestore: true },
 
-  // How each site stores the bucket. A restore uses the store's defaults, because its disks may be different.
+  // How each site stores the bucket. A restore chooses anew, because the store's disks may be different.
   copies: { replica: false, edge: true, setAside: true, restore: false, renamedRestore: false },
   writeQuorum: { replica: false, edge: true, setAside: true, restore: false, renamedRestore: false },
   blockBytes: { replica: false, edge: true, setAside: true, restore: true, renamedRestore: true },
@@ -65,7 +65,6 @@ const travel = {
   pausedUntilMs: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   setAsideFrom: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   restore: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
-  partlyRestoredFrom: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   unseenWrites: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
 
   // The fields that only a newer release knows.

@@ -166,7 +166,7 @@ async function planNewVersion(
   const { cause = 'request', stamps, event, endedUploadBytes } = request;
   const bucket = request.bucket.record;
   requireSiteFor(bucket, request.condition);
-  if (bucket.restore?.isNew === true)
+  if (bucket.restore !== undefined)
     throw new CopysetError('read_only', `bucket ${bucket.name} is being restored from a backup`, {
       details: becauseOf('bucket.restoring'),
     });

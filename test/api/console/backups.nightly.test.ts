@@ -54,15 +54,15 @@ describe.skipIf(noBrowser)(`the page Backups${needsBrowser}`, () => {
       await page.getByLabel('Prefix').fill(markup);
     };
     await chooseObjects();
-    await page.getByLabel('another bucket').fill('copy');
+    await page.getByLabel('new bucket').fill('copy');
     await runShownCommand(visit, site.directory);
     expect((await client.listObjectsV2({ Bucket: 'copy' })).Contents).toMatchObject([{ Key: `${markup}/a` }]);
     await chooseObjects();
-    await page.getByLabel('Overwrite').check();
+    await page.getByLabel('new bucket').fill('earlier');
     await visit.review('backups-restore');
-    await visit.confirm('Restore', 'runs');
-    await jobs.getByText('Restore done').waitFor();
-    expect(await textOf(client, 'runs', `${markup}/a`)).toBe('before');
+    await visit.confirm('Restore');
+    await jobs.getByText('Restore of earlier done').waitFor();
+    expect(await textOf(client, 'earlier', `${markup}/a`)).toBe('before');
 
     await click('Prune');
     await page.getByText('1 snapshot would be removed').waitFor();

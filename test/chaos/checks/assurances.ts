@@ -8,7 +8,7 @@ import type { Node } from '../deployment/node.ts';
 import { localBucketOf, publishedBucket } from '../deployment/plan.ts';
 import { isRunning } from '../faults/fault.ts';
 import { deleteLeftovers } from '../operator/advice.ts';
-import { runLine } from '../operator/run-line.ts';
+import { hasRestored, runLine } from '../operator/run-line.ts';
 import { now, timeOf } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { checkClaims, isSettled, noticeMs } from './claims.ts';
@@ -200,7 +200,7 @@ export async function checkBackup(world: World, node: Node): Promise<void> {
   const timeoutMs = world.plan.longMinutes === undefined ? 120_000 : 15 * 60_000;
   const isRestored = await insist(
     20_000,
-    async () => (await runLine(world, node, line, timeoutMs)).code === 0 || undefined,
+    async () => hasRestored(await runLine(world, node, line, timeoutMs)) || undefined,
   );
   if (!isRestored) return timeline.report('status', `${node.name} reports a good backup, which cannot be restored.`);
   const session = sessionAt(world, node, 'restored');

@@ -11,7 +11,7 @@ import { findExcuse } from './judge.ts';
 import { accessKeys, type Effect, type Excuse } from './limits.ts';
 
 const sites = ['east', 'west', 'north'];
-const command = { startedMs: 300, code: 0, site: 'west', out: '', snapshotMs: 0 };
+const command = { startedMs: 300, code: 0, site: 'west' };
 const laterMs = () => now() + 60_000;
 
 function createScene() {
@@ -156,10 +156,8 @@ test('a removed site is excused from its watermarks on, and as a writer only unt
   expect(scene.endedBy('west', statusWith(laterMs()))).toEqual(['dropped copy']);
 });
 
-test.each([
-  ['copyset undo s3://runs/a/ --since 1h', 'undone deletes'],
-  ['copyset backup restore /backups s3://runs/a/', 'undone deletes'],
-] as const)('`%s` brings back only earlier deletes below its prefix, and only once it runs', (line, effect) => {
+test('an undo brings back only earlier deletes below its prefix, and only once it runs', () => {
+  const [line, effect] = ['copyset undo s3://runs/a/ --since 1h', 'undone deletes'] as const;
   const scene = createScene();
   expect(excuseReturns(scene, `${line} --dry-run`, command)).toEqual([]);
   expect(excuseReturns(scene, line, { ...command, code: 2 })).toEqual([]);
@@ -169,22 +167,18 @@ test.each([
   expect(scene.covers(effect, 'east', 100, {}, 'east', 299)).toBe(false);
 });
 
-test.each(['copyset undo s3://runs/a/ --since 20s', 'copyset backup restore /backups s3://runs/a/'])(
-  '`%s` brings back no delete that had arrived before its time',
-  (line) => {
-    const scene = createScene();
-    noteRoles(scene, 'west', statusWith(100));
-    const startedMs = Math.round(laterMs());
-    scene.add(excuseReturns(scene, line, { ...command, startedMs, out: `{"snapshot":{"atMs":${startedMs}}}` }));
-    expect([99, 100].map((atMs) => scene.covers('undone deletes', 'east', atMs, {}, 'east', Infinity))).toEqual([
-      false,
-      true,
-    ]);
-    expect(excuseReturns(scene, line, { ...command, code: 'interrupted' })).toMatchObject([
-      { until: { site: 'west' } },
-    ]);
-  },
-);
+test('an undo brings back no delete that had arrived before its time', () => {
+  const line = 'copyset undo s3://runs/a/ --since 20s';
+  const scene = createScene();
+  noteRoles(scene, 'west', statusWith(100));
+  const startedMs = Math.round(laterMs());
+  scene.add(excuseReturns(scene, line, { ...command, startedMs }));
+  expect([99, 100].map((atMs) => scene.covers('undone deletes', 'east', atMs, {}, 'east', Infinity))).toEqual([
+    false,
+    true,
+  ]);
+  expect(excuseReturns(scene, line, { ...command, code: 'interrupted' })).toMatchObject([{ until: { site: 'west' } }]);
+});
 
 test.each([
   [21e5, 1e6, 400],
@@ -202,15 +196,6 @@ test.each([
     expect(excuseReturns(scene, line, command)).toMatchObject([{ fromMs }]);
   },
 );
-
-test('an unfinished restore reaches back to its snapshot, and so does the one that continues it', () => {
-  const scene = createScene();
-  Object.assign(scene.deployment.plan, { buckets: [{ name: 'runs', sites: ['west'] }] });
-  const interrupt = (snapshotMs: number) =>
-    excuseReturns(scene, 'copyset backup restore /backups s3://runs', { ...command, code: 'interrupted', snapshotMs });
-  scene.add(interrupt(100));
-  expect([...scene.history.excuses, ...interrupt(200)]).toMatchObject([{ fromMs: 100 }, { fromMs: 100 }]);
-});
 
 test('a removed site loses only the revocations that the others lack, or have forgotten', () => {
   const scene = createScene();

@@ -267,36 +267,22 @@ function untilFinished(site: string, isReady: (status: StoreStatus) => boolean =
 }
 
 /**
- * Some commands bring deleted objects back, but not before they have started, only below their prefix, and only if the
- * delete came after `--since` or after the snapshot. `snapshotMs` is the date of the snapshot that the line selects.
+ * An undo brings deleted objects back, but not before it has started, only below its prefix, and only if the delete
+ * came after `--since`.
  */
-export function excuseReturns(
-  scene: Scene,
-  line: string,
-  command: Command & { readonly site: string; readonly out: string; readonly snapshotMs?: number | undefined },
-): Excuse[] {
+export function excuseReturns(scene: Scene, line: string, command: Command & { readonly site: string }): Excuse[] {
   const { deployment } = scene;
-  const { startedMs, code, site, out } = command;
+  const { startedMs, code, site } = command;
   const isRefused = code === 2;
-  if (isRefused || /--dry-run|--into/.test(line)) return [];
+  if (isRefused || line.includes('--dry-run')) return [];
   const [, named, prefix = ''] = /s3:\/\/([\w-]+)\/?(\S*)/.exec(line) ?? [];
   const end = code === 'interrupted' ? { until: untilFinished(site) } : { toMs: now() };
   const scope = { prefix, seenAt: { fromMs: startedMs }, ...end };
   if (named === undefined) return [];
   const after = (shownMs: number) => ({ bucket: named, fromMs: appliedBy(scene, named, site, shownMs), ...scope });
   const since = /^copyset undo .*--since (\S+)/.exec(line)?.[1];
-  if (since !== undefined)
-    return [{ limit: 'undo', ...after(parseSince(since, earliestShownMs(deployment.hosts, startedMs))) }];
-  if (!line.startsWith('copyset backup restore')) return [];
-  const limit = 'restored prefix';
-  const printed = /"snapshot":\{[^}]*"atMs":(\d+)/.exec(out)?.[1];
-  if (printed !== undefined) return [{ limit, ...after(Number(printed)) }];
-  // A restore that has not finished does not name its snapshot. Without --at, it may continue an earlier one.
-  const begun = scene.history.excuses
-    .filter((each) => each.limit === limit && each.bucket === named && each.prefix === prefix && !line.includes('--at'))
-    .map(({ fromMs = 0 }) => fromMs);
-  const own = command.snapshotMs === undefined ? Infinity : after(command.snapshotMs).fromMs;
-  return [{ limit, bucket: named, ...scope, fromMs: Math.min(own, ...begun) }];
+  if (since === undefined) return [];
+  return [{ limit: 'undo', ...after(parseSince(since, earliestShownMs(deployment.hosts, startedMs))) }];
 }
 
 function parseSince(text: string, startedMs: number): number {

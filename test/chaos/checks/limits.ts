@@ -82,11 +82,6 @@ export const limits = {
     sentence: 'Every delete under the prefix since then is undone',
     effects: ['undone deletes'],
   },
-  'restored prefix': {
-    page: 'docs/operating/back-up.md',
-    sentence: 'In an existing bucket, the objects that were current come back as new writes',
-    effects: ['undone deletes'],
-  },
 } as const satisfies Record<string, Limit>;
 
 /** Applies a limit to some requests for a bucket. A field that is missing does not restrict them. */

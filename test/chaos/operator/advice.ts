@@ -38,6 +38,7 @@ export function permittedRemedies({ deployment, plan }: World, { code, commands,
   return (adopts ? [{ line: 'copyset backup create --adopt --force' }] : commands).filter(({ line }) => {
     if (!line.startsWith('copyset ') || /edge rm paris|target rm nas|[ /](?!PATH|NEW_PATH|DATE)[A-Z_]{3,}\b/.test(line))
       return false;
+    if (code === 'backup.restore_unfinished' && !line.startsWith('copyset backup restore')) return false;
     // The checks know only the objects that clients have written. A case of `unreplicated` covers the copy.
     if (line.includes('set-aside-')) return false;
     // More disks would hide a leak of space, and a forced command would excuse losses.

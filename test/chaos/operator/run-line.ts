@@ -1,9 +1,6 @@
 /** Runs a command line on a node, and records which documented limits apply from then on. */
 
-import { readFile } from 'node:fs/promises';
-import { throwIfBug } from '../../../src/base/errors.ts';
 import type { FailoverStep } from '../../../src/clients/admin/failover-service.ts';
-import { readRepository } from '../../../src/features/backup/service/repositories.ts';
 import type { CommandResult } from '../backends/backend.ts';
 import { excuseMove, excuseRemoval, excuseReturns } from '../checks/excuses.ts';
 import type { Node } from '../deployment/node.ts';
@@ -26,7 +23,6 @@ export async function runLine(world: World, node: Node, text: string, timeoutMs 
     history.independent.add(`${stopped} ${node.site}`);
 
   const checkGuarantees = await watchGuarantees(world, node, line);
-  const datesBefore = await readSnapshotDates(world, line);
   const startedMs = now();
   const result = await node.paste(line, timeoutMs);
   const { code, out, err } = result;
@@ -38,9 +34,7 @@ export async function runLine(world: World, node: Node, text: string, timeoutMs 
 
   // A guest has none of the tenants' buckets, so nothing that happens to it excuses a loss.
   const isDeployed = (site: string) => deployment.sites.some(({ name }) => name === site);
-  const dates = code === 0 ? datesBefore : [...datesBefore, ...(await readSnapshotDates(world, line))];
-  const snapshotMs = dates.length === 0 ? undefined : Math.min(...dates);
-  const command = { startedMs, code, out, site: node.site, snapshotMs };
+  const command = { startedMs, code, out, site: node.site };
   const moves = isForcedMove ? (stepsOf(result) ?? plan ?? []) : [];
   history.excuses.push(...moves.flatMap((step) => excuseMove(world, step, command, before)));
   const multiPrimary = /^copyset bucket replicate (\S+) --multi-primary/.exec(line)?.[1];
@@ -53,19 +47,9 @@ export async function runLine(world: World, node: Node, text: string, timeoutMs 
   return result;
 }
 
-/**
- * Returns the date of the snapshot from which the line restores a tenants' bucket, if there is one. It reads the
- * repository itself, because a server that does not finish a restore may not answer either.
- */
-async function readSnapshotDates({ deployment }: World, line: string): Promise<number[]> {
-  const [, url, bucket] = /^copyset backup restore (\S+) s3:\/\/([\w-]+)/.exec(line) ?? [];
-  if (url === undefined || line.includes('--into') || !deployment.plan.buckets.some(({ name }) => name === bucket))
-    return [];
-  const secret = (await readFile(deployment.shared('backup.key'), 'utf8')).trimEnd();
-  const listed = await readRepository({ url, secret }, (repository) => repository.snapshots()).catch(throwIfBug);
-  const at = /--at (\S+)/.exec(line)?.[1] ?? '';
-  const snapshot = listed?.snapshots.findLast(({ id }) => id.startsWith(at));
-  return snapshot === undefined ? [] : [snapshot.atMs];
+/** A restore that is repeated after its server has finished it is refused. The caller checks the bucket either way. */
+export function hasRestored({ code, out }: CommandResult): boolean {
+  return code === 0 || out.includes('a restore only fills a new bucket');
 }
 
 function stepsOf({ out }: CommandResult): readonly FailoverStep[] | undefined {

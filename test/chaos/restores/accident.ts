@@ -13,18 +13,15 @@ import {
   versionIdOf,
 } from '../clients/own-bucket.ts';
 import type { Site } from '../deployment/deployment.ts';
-import { runLine } from '../operator/run-line.ts';
+import { hasRestored, runLine } from '../operator/run-line.ts';
 import { maxRunDays } from '../time/calendar.ts';
 import type { World } from '../world.ts';
 import { backUp, listSnapshots } from './snapshots.ts';
 
 /** `data0` is the first key after the prefix `data/`. */
 const sizes = { 'data/empty': 0, 'data/tiny': 50, 'data/changed': 9_000, 'data/large': 1_200_000, data0: 9_000 };
-const attributes = {
-  'content-type': 'text/csv',
-  'x-amz-meta-owner': 'carol',
-  'x-amz-server-side-encryption': 'AES256',
-};
+const copiedAttributes = { 'content-type': 'text/csv', 'x-amz-meta-owner': 'carol' };
+const attributes = { ...copiedAttributes, 'x-amz-server-side-encryption': 'AES256' };
 const described = 'data/described';
 const deletedBefore = 'data/deleted';
 
@@ -73,10 +70,21 @@ export class Accident {
     return (await listSnapshots(this.bucket.node)).some(({ id }) => id === this.#snapshot);
   }
 
-  /** Returns the arguments of the command that restores the prefix. */
+  /** Returns the arguments of the command that restores the prefix. Only the whole bucket gets its old name. */
   restoring(prefix: string): string {
     const { world, node, name } = this.bucket;
-    return `backup restore ${world.deployment.backupUrlOf(node.site)} s3://${name}/${prefix} --at ${this.#snapshot}`;
+    const into = prefix === '' ? '' : ` --into ${name}-restored`;
+    const url = world.deployment.backupUrlOf(node.site);
+    return `backup restore ${url} s3://${name}/${prefix} --at ${this.#snapshot}${into}`;
+  }
+
+  async #finishRestore(prefix: string): Promise<void> {
+    const { world, node } = this.bucket;
+    const complain = async () => {
+      const result = await runLine(world, node, `copyset ${this.restoring(prefix)}`, 90_000);
+      return hasRestored(result) ? undefined : `it has failed: ${(result.out + result.err).slice(-400)}`;
+    };
+    await eventually(world, 'restore of a bucket', complain, 'data');
   }
 
   async ruinObjects(): Promise<void> {
@@ -104,30 +112,27 @@ export class Accident {
     node.host.boot();
   }
 
-  /** Only `--overwrite` replaces a later write, and nothing deletes one or reaches beyond the prefix. */
+  /** Only `sync` replaces a later write, and nothing deletes one or reaches beyond the prefix. */
   async restorePrefix(): Promise<void> {
-    const { world, node } = this.bucket;
+    const { world, node, name } = this.bucket;
     const later = Buffer.from('later');
-    await runLine(world, node, `copyset ${this.restoring('data/')}`, 90_000);
+    await this.#finishRestore('data/');
     await this.#expect('data/changed', later);
+    await command(world, node, `sync s3://${name}-restored/data/ s3://${name}/data/`);
     for (const key of ['data/empty', 'data/tiny', 'data/large', described])
       await this.#expect(key, this.#saved.get(key));
-    await command(world, node, `${this.restoring('data/')} --overwrite`);
     await this.#expect('data/changed', this.#saved.get('data/changed'));
     await this.#expect('data/new', later);
     for (const key of ['data0', deletedBefore]) await this.#expect(key, undefined);
-    await this.#checkAttributes();
+    await this.#checkAttributes(new OwnBucket(world, `${name}-restored`, node), attributes);
+    // A copy gets the default encryption of its bucket.
+    await this.#checkAttributes(this.bucket, copiedAttributes);
   }
 
   /** All versions return with their ids and dates. The rules return too, but are disabled. */
   async restoreBucket(): Promise<void> {
-    const { world, node, name } = this.bucket;
-    await eventually(
-      world,
-      'restore of a bucket',
-      () => command(world, node, this.restoring('')).then(() => undefined),
-      'data',
-    );
+    const { world, name } = this.bucket;
+    await this.#finishRestore('');
     const versions = await this.bucket.versions();
     if (!isDeepStrictEqual(versions, this.#versions))
       world.timeline.report(
@@ -135,7 +140,7 @@ export class Accident {
         `${name} had ${JSON.stringify(this.#versions)}, but ${JSON.stringify(versions)} was restored.`,
       );
     for (const [path, content] of this.#saved) await this.#expect(path, path === deletedBefore ? undefined : content);
-    await this.#checkAttributes();
+    await this.#checkAttributes(this.bucket, attributes);
     if (!(await this.bucket.must('GET', '?lifecycle=')).body.includes('<Status>Disabled<'))
       world.timeline.report('retention', `The rules of the restored bucket ${name} are not disabled.`);
     if (!(await this.bucket.must('GET', '?versioning=')).body.includes('<Status>Enabled<'))
@@ -151,11 +156,11 @@ export class Accident {
     world.timeline.report('data', `After a restore, ${name}/${path} ${state}.`);
   }
 
-  async #checkAttributes(): Promise<void> {
-    const { headers } = await this.bucket.must('GET', described);
-    for (const [name, value] of Object.entries({ ...attributes, 'x-amz-tagging-count': '1' })) {
+  async #checkAttributes(bucket: OwnBucket, expected: Readonly<Record<string, string>>): Promise<void> {
+    const { headers } = await bucket.must('GET', described);
+    for (const [name, value] of Object.entries({ ...expected, 'x-amz-tagging-count': '1' })) {
       if (headers[name] === value) continue;
-      this.bucket.world.timeline.report('data', `After a restore, ${this.bucket.name}/${described} lacks its ${name}.`);
+      bucket.world.timeline.report('data', `After a restore, ${bucket.name}/${described} lacks its ${name}.`);
     }
   }
 }

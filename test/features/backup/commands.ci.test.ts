@@ -8,6 +8,7 @@ import { S3Client } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { issueCodesIn } from '../../support/exported-issues.ts';
 import { runCommand, runHere, runWithText } from '../../support/run-command.ts';
+import { wordsOf } from '../../support/shell-words.ts';
 import { backup, backupFolder, digestOf, failure, filesIn, objectsIn } from './support.ts';
 
 async function fill(client: S3Client, keys: readonly string[]): Promise<void> {
@@ -15,7 +16,7 @@ async function fill(client: S3Client, keys: readonly string[]): Promise<void> {
 }
 
 test('a deleted prefix and an overwritten one return as they were at an earlier backup', async () => {
-  const { path, manual, url } = await backupFolder();
+  const { path, manual, url, from } = await backupFolder();
   const dir = ['--dir', path('store')];
   await using dev = await startDev(path('store'), ...manual, '--backup-keep-all', '0s');
   using client = new S3Client(dev.ready);
@@ -28,13 +29,26 @@ test('a deleted prefix and an overwritten one return as they were at an earlier 
   const after = await objectsIn(client, 'models');
   await backup('create', ...dir);
 
-  await backup('restore', url, 's3://models/a/', '--at', new Date(snapshot?.atMs ?? 0).toISOString(), ...dir);
-  const restoreB = ['restore', url, 's3://models/b/', '--at', snapshot?.id.slice(0, 8) ?? '', ...dir];
-  expect(await runCommand(['backup', ...restoreB])).toMatchObject(failure('--overwrite'));
-  expect(await objectsIn(client, 'models')).toEqual({ ...before, ...after });
-  await backup(...restoreB, '--into', 'earlier');
-  expect(await objectsIn(client, 'earlier')).toEqual({ 'b/1': before['b/1'], 'b/2': before['b/2'] });
-  await backup(...restoreB, '--overwrite');
+  const at = ['--at', snapshot?.id.slice(0, 8) ?? ''];
+  const list = async (...args: readonly string[]) => (await runCommand(['backup', 'ls', ...from, ...args])).lines;
+  expect(await list(...at)).toEqual([{ bucket: 'models', objects: 5, bytes: 250_000 }]);
+  const listed = ['a/1', 'a/2'].map((key) => ({ key, bytes: 50_000, modifiedAtMs: expect.any(Number) }));
+  expect([await list('s3://models/a/', ...at), await list('s3://models/a/')]).toEqual([listed, []]);
+
+  for (const [prefix, time] of [
+    ['a/', ['--at', new Date(snapshot?.atMs ?? 0).toISOString()]],
+    ['b/', at],
+  ] as const) {
+    const restore = ['restore', url, `s3://models/${prefix}`, ...time, ...dir];
+    const untouched = await objectsIn(client, 'models');
+    const refused = await runCommand(['backup', ...restore]);
+    expect(refused).toMatchObject(failure('only fills a new bucket'));
+    const [, into = '', , sync = ''] = String(refused.last.error).split('`');
+    await backup(...restore, ...wordsOf(into));
+    expect(await objectsIn(client, 'models')).toEqual(untouched);
+    expect((await runCommand([...wordsOf(sync).slice(1), ...dir])).code).toBe(0);
+  }
+  expect(await objectsIn(client, 'models-restored-2')).toEqual({ 'b/1': before['b/1'], 'b/2': before['b/2'] });
   expect(await objectsIn(client, 'models')).toEqual({ ...before, 'c/1': after['c/1'] });
   const tooEarly = ['backup', 'restore', url, 's3://models', '--at', '1d', ...dir];
   expect(await runCommand(tooEarly)).toMatchObject(failure('the oldest backup'));
@@ -58,7 +72,7 @@ test('a trial restore beside the running original changes neither it nor its bac
   const [objects, files] = [await objectsIn(client, 'models'), await filesIn(url)];
 
   const restore = (...args: readonly string[]) => runCommand(['backup', 'restore', ...from, ...args]);
-  expect(await restore('--dir', path('store'), '--force')).toMatchObject(failure('that the backup was taken of'));
+  expect(await restore('--dir', path('store'))).toMatchObject(failure('that the backup was taken of'));
   const taken = await restore('--dir', path('trial'), '--volumes', path('store', 'volumes', 'v1'));
   expect(taken).toMatchObject({ code: 2, err: expect.stringContaining('that the backup was taken of') });
   expect(await runHere('backup', 'restore', ...from, '--dir', path('trial'), '--volumes', '1')).toMatchObject({

@@ -3,7 +3,6 @@ import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
 import { pick } from '../../../src/base/random.ts';
-import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import type { Snapshot } from '../../../src/features/backup/snapshot.ts';
 import { noteDamage, verifySnapshot } from '../../../src/features/backup/verify.ts';
 import { sized } from '../../support/size.ts';
@@ -96,7 +95,7 @@ test('nothing is pruned while a backup cannot be read', async () => {
   await expect(backups.prune()).rejects.toThrow('Nothing was pruned');
   expect(await backups.fileSizes()).toEqual(files);
   const old = present((await backups.repository.snapshots()).snapshots[0], 'the first backup');
-  expect(await restoreObjects(backups.open(), old, backups.storage.context, {})).toMatchObject({ damage: [] });
+  expect((await backups.restore(old)).report).toMatchObject({ damage: [] });
 });
 
 test(`power cuts during ${roundCount} backups and prunes leave every listed backup restorable`, async () => {

@@ -3,11 +3,10 @@ import { expect, test } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { Transit } from '../../../src/base/encryption/transit.ts';
 import { KeyCheck } from '../../../src/features/backup/needed-keys.ts';
-import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { verifySnapshot } from '../../../src/features/backup/verify.ts';
 import { putObject } from '../../../src/store/object/objects.ts';
 import { startVault, testFolder, vaultPrograms } from '../../store/encryption/support.ts';
-import { bodyOf, readAll } from '../../support/bodies.ts';
+import { bodyOf } from '../../support/bodies.ts';
 import { Backups } from './in-memory.ts';
 
 const programs = await vaultPrograms();
@@ -33,9 +32,5 @@ test('a new key does not pass for a lost one of the same name', async ({ skip })
   await put('new');
   const snapshot = await backups.backUp();
   const found = await verifySnapshot(repository, snapshot, { share: 1, keys: new KeyCheck(connect(), {}) });
-  expect.soft(found.undecryptable).toBeGreaterThan(0);
-
-  for (const key of ['new', 'old']) await backups.put(key, 'readable');
-  await restoreObjects(repository, snapshot, context(), { bucket: 'runs', overwrites: true });
-  expect(Buffer.from(await readAll(await storage.store.get('runs', 'old'))).toString()).toBe('readable');
+  expect(found.undecryptable).toBeGreaterThan(0);
 });

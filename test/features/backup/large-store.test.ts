@@ -266,5 +266,5 @@ test('a restore stays unfinished after a failover, even if none of its calls has
   const status = async () => ({ ...(await kv.status()), incarnation: calls.commit < 2 ? 'old' : 'new' });
   const restoring = restoreObjects(backups.open(), await backups.backUp(), { ...context, kv: { ...kv, status } }, {});
   await expect(restoring).rejects.toThrow('failed over');
-  expect((await findBucket(kv, 'runs')).record.restore).toMatchObject({ isNew: true });
+  expect((await findBucket(kv, 'runs')).record.restore).toMatchObject({ bucket: 'runs' });
 });

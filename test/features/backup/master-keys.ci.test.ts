@@ -24,7 +24,6 @@ async function rotatedStore() {
   const rewrap = await runWithText(['encryption', 'rewrap', ...dir]);
   return {
     ...store,
-    put,
     before,
     old,
     rewrap,
@@ -63,25 +62,20 @@ test('status, the metric and verify report a retired key that a backup needs', a
   expect((await run('verify')).code).toBe(0);
 });
 
-test('--overwrite replaces a readable object with an unreadable one only with --force', async () => {
-  const { url, run, put, read, old, retire } = await rotatedStore();
+test('the restore of a bucket fails if the server cannot decrypt its objects', async () => {
+  const { url, run, old, retire } = await rotatedStore();
   await retire();
-  const restore = (...flags: readonly string[]) => run('restore', url, 's3://models', ...flags);
-  expect((await restore('--overwrite')).code).toBe(0);
-  await put('newer');
-  expect(await restore('--overwrite')).toMatchObject(failure('in place of s3://models/secret'));
-  expect(await read()).toBe('newer');
-  expect(await restore('--into', 'copy')).toMatchObject(failure(`cannot be read without master key ${old}`));
-  expect((await restore('--overwrite', '--force')).code).toBe(0);
-  await expect(read()).rejects.toMatchObject({ name: 'ServiceUnavailable' });
+  const restored = await run('restore', url, 's3://models', '--into', 'copy');
+  expect(restored).toMatchObject(failure(`cannot be read without master key ${old}`));
 });
 
 test('a restore brings back an object whose newer key is lost', async () => {
-  const { site, url, path, run, read, keyFile } = await rotatedStore();
+  const { site, dir, url, path, run, read, keyFile } = await rotatedStore();
   await copyFile(path('before'), keyFile);
   await untilReported('encryption.key_missing', site.directory);
   await expect(read()).rejects.toMatchObject({ name: 'ServiceUnavailable' });
-  expect((await run('restore', url, 's3://models')).code).toBe(0);
+  expect((await run('restore', url, 's3://models', '--into', 'copy')).code).toBe(0);
+  expect((await runCommand(['sync', '--force', 's3://copy', 's3://models', ...dir])).code).toBe(0);
   expect(await read()).toBe('saved');
 });
 

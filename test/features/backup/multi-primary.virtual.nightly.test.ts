@@ -6,7 +6,7 @@ import { backup, backupFolder } from './support.ts';
 
 const patiently = { timeout: 30_000, interval: 50 };
 
-test('a conflict returns as it was, and any writer can restore without --overwrite', async () => {
+test('a conflict returns as it was', async () => {
   const { from } = await backupFolder();
   await using sites = await startJoinedSites(['a', 'b'], { volumes: 1 });
   const { a, b } = sites;
@@ -28,13 +28,6 @@ test('a conflict returns as it was, and any writer can restore without --overwri
   const { warnings } = await backup('restore', ...from, 's3://runs', '--into', 'copy', ...dir);
   expect(warnings).toEqual([expect.stringContaining('No other site has a replica of bucket copy')]);
   expect(await client.listVersions('copy')).toEqual(await client.listVersions('runs'));
-  for (const bucket of ['copy', 'runs']) {
-    await client.delete(bucket, 'key');
-    expect(await client.listVersions(bucket)).toEqual([]);
-  }
-
-  await backup('restore', ...from, 's3://runs', ...dir);
-  const atHome = s3(a);
-  await expect.poll(async () => (await atHome.get('runs', 'key'))?.body.toString(), patiently).toBe('winner');
-  await expect.poll(() => atHome.listVersions('runs'), patiently).toHaveLength(1);
+  await client.delete('copy', 'key');
+  expect(await client.listVersions('copy')).toEqual([]);
 });

@@ -1,8 +1,7 @@
-/** A restore brings locks back, and never removes a locked version. */
+/** A restore brings locks back. */
 
 import { expect, test } from 'vitest';
-import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
-import { Backups, stateOf } from './in-memory.ts';
+import { Backups } from './in-memory.ts';
 
 const locked = { code: 'object.locked' };
 
@@ -12,7 +11,7 @@ async function lockedBackup() {
   const objectLock = { defaultRetention: { mode: 'COMPLIANCE', days: 1 } } as const;
   await store.changeBucket('runs', { versioning: 'enabled', objectLock });
   await backups.put('key', 'saved');
-  return { backups, store, objectLock, saved: await store.head('runs', 'key'), snapshot: await backups.backUp() };
+  return { backups, objectLock, saved: await store.head('runs', 'key'), snapshot: await backups.backUp() };
 }
 
 test('a restored bucket has its object lock, and its versions have their locks', async () => {
@@ -20,18 +19,4 @@ test('a restored bucket has its object lock, and its versions have their locks',
   const { store } = (await backups.restore(snapshot)).storage;
   expect((await store.headBucket('runs')).objectLock).toEqual(objectLock);
   await expect(store.delete('runs', 'key', { versionId: saved.versionId })).rejects.toMatchObject(locked);
-});
-
-test('a restore that overwrites adds a version, and locks it only in a bucket with object lock', async () => {
-  const { backups, store, saved, snapshot } = await lockedBackup();
-  await backups.put('key', 'newer');
-  await store.createBucket('scratch');
-  const before = await stateOf(store);
-  const restore = (into: string) =>
-    restoreObjects(backups.open(), snapshot, backups.storage.context, { bucket: 'runs', into, overwrites: true });
-  expect((await restore('runs')).lostSettings).toEqual([]);
-  expect((await restore('scratch')).lostSettings).toEqual([expect.stringContaining('lock is off in bucket scratch')]);
-  expect(await stateOf(store)).toEqual(expect.arrayContaining(before));
-  expect(await store.head('runs', 'key')).toMatchObject({ etag: saved.etag, lock: saved.lock });
-  await store.delete('scratch', 'key');
 });

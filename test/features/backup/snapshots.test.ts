@@ -6,7 +6,7 @@ import { removeSnapshots } from '../../../src/features/backup/remove-snapshots.t
 import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { chooseKept } from '../../../src/features/backup/retention.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
-import { bodyOf, readAll } from '../../support/bodies.ts';
+import { bodyOf } from '../../support/bodies.ts';
 import { hideRecord } from '../../support/hidden-record.ts';
 import { lifecycleOf, passesOf } from '../../support/lifecycle.ts';
 import { Backups, startStore, stateOf, withHook } from './in-memory.ts';
@@ -135,24 +135,6 @@ describe('a backup', () => {
 });
 
 describe('a restore', () => {
-  test('into an existing bucket overwrites only when told to', async () => {
-    const backups = await Backups.start();
-    const { store, context } = backups.storage;
-    for (const key of ['a/deleted', 'a/changed', 'a/same', 'b/deleted']) await backups.put(key, key);
-    const snapshot = await backups.backUp();
-    for (const key of ['a/deleted', 'b/deleted']) await store.delete('runs', key);
-    await backups.put('a/changed', 'new');
-    await backups.collect();
-    const restore = (overwrites: boolean) =>
-      restoreObjects(backups.repository, snapshot, context, { bucket: 'runs', prefix: 'a/', overwrites });
-    const read = async (key: string) => Buffer.from(await readAll(await store.get('runs', key))).toString();
-    expect(await restore(false)).toMatchObject({ restored: 1, unchanged: 1, kept: [{ key: 'a/changed' }] });
-    expect([await read('a/deleted'), await read('a/changed')]).toEqual(['a/deleted', 'new']);
-    expect(await restore(true)).toMatchObject({ restored: 1, unchanged: 2, kept: [] });
-    expect(await read('a/changed')).toBe('a/changed');
-    await expect(read('b/deleted')).rejects.toMatchObject({ code: 'not_found' });
-  });
-
   test('that was interrupted keeps clients out, and continues where it stopped', async () => {
     const backups = await Backups.start();
     for (let at = 0; at < 400; at++) await backups.put(`key ${at}`, 100);

@@ -119,10 +119,11 @@ describe.skipIf(missing !== undefined)(`a whole store${missing ? `, skipped: ${m
     await backup('create', ...dir);
     const objects = await objectsIn(client, 'models');
     for (const key of Object.keys(objects)) await client.delete('models', key);
+    await runCommand(['bucket', 'rm', 'models', ...dir]);
 
     const restore = ['restore', url, 's3://models', ...dir];
     const interrupted = runCommand(['backup', ...restore]);
-    await expect.poll(() => client.list('models'), { interval: 1, timeout: 100_000 }).not.toEqual([]);
+    await expect.poll(() => client.list('models').catch(() => []), { interval: 1, timeout: 100_000 }).not.toEqual([]);
     await first.end('SIGKILL');
     expect((await interrupted).code).not.toBe(0);
     await using second = await start();

@@ -32,8 +32,8 @@ test('only a store that has the newest snapshot is advised to adopt the backups'
   }
   await lost.create();
   expect(await adviceOf(next)).toEqual([`restore '${backupUrl}'`, 'create']);
-  const { last } = await next.run('restore', backupUrl, '--force');
-  expect(JSON.stringify(last.result)).toContain('The store already had bucket models');
+  await next.site.client().deleteBucket({ Bucket: 'models' });
+  await next.run('restore', backupUrl);
   expect(await adviceOf(next)).toEqual(['create --adopt --force']);
   await lost.create();
   expect(await adviceOf(next)).toEqual(['create', 'ls']);
@@ -49,6 +49,6 @@ test('a restore does not fall back to an older snapshot if the last one is in an
   await run('create', '--adopt');
   await rename(url, path('second'));
   await rename(path('first'), url);
-  expect(await run('restore', url, 's3://models', '--overwrite')).toMatchObject(failure(`--at ${old}`));
-  expect((await run('restore', url, 's3://models', '--at', old)).code).toBe(0);
+  expect(await run('restore', url, 's3://models', '--into', 'copy')).toMatchObject(failure(`--at ${old}`));
+  expect((await run('restore', url, 's3://models', '--into', 'copy', '--at', old)).code).toBe(0);
 });

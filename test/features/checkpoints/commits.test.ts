@@ -73,19 +73,9 @@ test('only a run without files starts from scratch, and none during a restore', 
   const restore = { snapshot: 'monday', bucket: 'runs', prefix: 'run/' };
   await changeBucket(context.kv, 'runs', (bucket) => ({ ...bucket, restore }), {});
   expect(await answer(store)).toBe('unclear');
-  await expect(commitStep(store, 1)).rejects.toThrow('restore');
   await changeBucket(context.kv, 'runs', (bucket) => ({ ...bucket, restore: undefined }), {});
   await putFiles(store, filesOf(1));
   expect(await answer(store)).toBe('unclear');
-});
-
-test('a job goes on committing during a restore into its bucket', async () => {
-  const { store, context } = await start();
-  await saveSteps(store, [1]);
-  const restore = { snapshot: 'monday', bucket: 'runs', prefix: '' };
-  await changeBucket(context.kv, 'runs', (bucket) => ({ ...bucket, restore }), {});
-  await saveSteps(store, [2]);
-  expect(await store.checkpointProgress('runs', 'run/step-2/')).toMatchObject({ checkpoint: { state: 'intact' } });
 });
 
 test('a commit is a JSON document, and repeating it changes nothing', async () => {

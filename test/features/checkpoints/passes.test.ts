@@ -11,7 +11,7 @@ import { checkpointHealth } from '../../../src/features/checkpoints/health.ts';
 import { CheckpointPasses } from '../../../src/features/checkpoints/passes.ts';
 import { readabilityCheck } from '../../../src/features/checkpoints/readable.ts';
 import { allCheckpointPasses } from '../../../src/features/checkpoints/records.ts';
-import { changeBucket, listBuckets } from '../../../src/store/catalog/buckets.ts';
+import { listBuckets } from '../../../src/store/catalog/buckets.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
 import { enqueueRepairs } from '../../../src/store/catalog/repair-queue.ts';
 import { withCommit } from '../../../src/store/kv/kv.ts';
@@ -265,17 +265,6 @@ test('a commit that cannot be read stops the deletions in its run, until it is r
   const remedy = () => store.delete('runs', commitKey('run/', 1)).then(() => passAfter());
   expect((await remedyByHand('data.checkpoints_kept', status, remedy)).message).toContain(commitKey('run/', 1));
   expect(await keys()).toEqual(whole(2, 3));
-});
-
-test('status says that an interrupted restore holds up the rules', async () => {
-  const { context, save, keys, passAfter, status } = await start();
-  const restore = { snapshot: 'monday', bucket: 'runs', prefix: 'other/' };
-  await changeBucket(context.kv, 'runs', (bucket) => ({ ...bucket, restore }), {});
-  await save(1, 2, 3);
-  await passAfter();
-  expect(await keys()).toEqual(whole(1, 2, 3));
-  const finish = () => changeBucket(context.kv, 'runs', (bucket) => ({ ...bucket, restore: undefined }), {});
-  expect((await remedyByHand('data.checkpoints_kept', status, finish)).message).toContain('restore');
 });
 
 test('a run whose deletes fail is reported, and does not stop the others', async () => {

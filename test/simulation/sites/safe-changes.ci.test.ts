@@ -51,10 +51,8 @@ test('a bucket gets no replica while a restore adds versions with their old ids'
   tell({}, async (sites) => {
     const { kv } = present(sites.home.running, 'the home').storage;
     const restore = { snapshot: 'abc', bucket, prefix: '' };
-    for (const state of [{ restore: { ...restore, isNew: true } }, { restore, partlyRestoredFrom: `abc ${bucket}` }]) {
-      await changeBucket(kv, bucket, (record) => ({ ...record, ...state }));
-      await expect(sites.replicate('b')).rejects.toThrow('Finish the restore first');
-    }
+    await changeBucket(kv, bucket, (record) => ({ ...record, restore }));
+    await expect(sites.replicate('b')).rejects.toThrow('Finish the restore first');
     await changeBucket(kv, bucket, (record) => ({ ...record, restore: undefined }));
     await withReplica(sites, 'key');
   }));

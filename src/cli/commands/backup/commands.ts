@@ -9,6 +9,7 @@ import type { SnapshotStatus } from '../../../clients/admin/backup-service.ts';
 import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printBytes, printCount, printTable } from '../../../clients/terminal/print.ts';
 import { choiceOf, complete, keyOptions, locationOf } from './arguments.ts';
+import { showContents } from './contents.ts';
 import { followBackupJob } from './follow.ts';
 import { backupRestore } from './restore.ts';
 
@@ -65,11 +66,19 @@ const create = defineCommand({
 
 const list = defineCommand({
   name: 'backup ls',
-  text: 'list the snapshots, oldest first',
-  arguments: [urlArgument],
-  options: ['backupKeyFile', 'dir', 'json'],
+  text: 'list the snapshots, oldest first; with --at, the buckets in one of them; with a prefix, its objects',
+  arguments: [urlArgument, { name: 'objects', text: 's3://BUCKET or s3://BUCKET/PREFIX', optional: true }],
+  options: ['backupKeyFile', 'at', 'dir', 'json'],
   fromServerFile: ['backupKeyFile'],
-  run: async ({ args: [url], options }, { connect, output }) => {
+  run: async (call, { connect, output }) => {
+    const {
+      args: [url, objects],
+      options,
+    } = call;
+    if (objects !== undefined || options.at !== undefined) {
+      await showContents(call, output);
+      return exitCodes.ok;
+    }
     const { snapshots, damaged } =
       url === undefined
         ? await connect(options.dir).listBackups(await locationOf(url, options))

@@ -10,6 +10,7 @@ import { shellWord } from '../../../base/shell-word.ts';
 import type { RestoreRequest } from '../../../clients/admin/backup-service.ts';
 import type { AdminService } from '../../../clients/admin/contract.ts';
 import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../../clients/terminal/command.ts';
+import { catchInterrupts } from '../../catch-interrupts.ts';
 import { parseBucket, parseS3Location } from '../../s3-location.ts';
 import { choiceOf, complete, keyOptions, locationOf } from './arguments.ts';
 import { followBackupJob } from './follow.ts';
@@ -29,13 +30,13 @@ const storeOptions = [
   ...keyOptions,
 ] as const;
 
-const ownOptions = ['backupKeyFile', 'at', 'into', 'overwrite', 'force', 'dir', 'json'] as const;
+const ownOptions = ['backupKeyFile', 'at', 'into', 'dir', 'json'] as const;
 
 type RestoreCall = Call<(typeof storeOptions | typeof ownOptions)[number]>;
 
 export const backupRestore = defineCommand({
   name: 'backup restore',
-  text: 'restore a bucket or prefix into the running store, or the whole store into a new --dir; repeat it to resume',
+  text: 'restore a bucket or prefix into a new bucket, or the whole store into an empty one; repeat it to resume',
   arguments: [
     { name: 'url', text: 'directory, or URL of S3 or HDFS, with the backups' },
     { name: 'objects', text: 's3://BUCKET or s3://BUCKET/PREFIX; without it, the whole store', optional: true },
@@ -47,22 +48,40 @@ export const backupRestore = defineCommand({
       args: [url, objects],
       options,
     } = call;
-    const { overwrite, force } = options;
     const location = await locationOf(url, options, context);
-    const request = { ...location, ...choiceOf(options.at, systemClock.wallMs()), overwrite, force };
+    const request = { ...location, ...choiceOf(options.at, systemClock.wallMs()) };
     const service = context.connect(options.dir);
     if (objects !== undefined) {
       const { bucket, key: prefix } = parseS3Location(objects);
       const into = options.into === undefined ? undefined : parseBucket(options.into);
-      return followBackupJob(service.restoreBackup({ ...request, bucket, prefix, into }), context);
+      return followBackupJob(untilInterrupted(service, { ...request, bucket, prefix, into }, context), context);
     }
     if (options.into !== undefined)
       throw new CopysetError('request.invalid', '--into needs the bucket to restore: add s3://BUCKET after the URL');
     const hasServer = context.adminUrls.length > 0 || (await isRunning(service));
-    if (hasServer) return followBackupJob(service.restoreBackup(request), context);
+    if (hasServer) return followBackupJob(untilInterrupted(service, request, context), context);
     return restoreIntoDirectory(request, call, context);
   },
 });
+
+/** Only Ctrl-C cancels the restore. It can take days, so it goes on if the terminal or the connection is lost. */
+async function* untilInterrupted(service: AdminService, request: RestoreRequest, { output }: CommandContext) {
+  let isInterrupted = false;
+  using _ = catchInterrupts(['SIGINT'], () => {
+    isInterrupted = true;
+    output.note('Cancelling the restore. Another Ctrl-C ends this command, and may leave the restore running.');
+  });
+  // The next report is awaited, because a cancellation could otherwise arrive before the restore has begun.
+  for await (const progress of service.restoreBackup(request)) {
+    yield progress;
+    if (progress.state !== 'running') return;
+    if (isInterrupted) break;
+  }
+  if (!isInterrupted) return;
+  const { wasRunning } = await service.cancelRestore({ bucket: request.into ?? request.bucket });
+  const outcome = wasRunning ? 'The restore was cancelled' : 'The restore is not running';
+  output.note(`${outcome}. If it has left something unfinished, \`copyset status\` says how to go on.`);
+}
 
 async function isRunning(service: AdminService): Promise<boolean> {
   try {

@@ -2,7 +2,8 @@
  * The backups of a running server: the operations of the admin API, and the schedule that calls them.
  *
  * A site runs one backup, pruning or drill at a time. That only avoids wasted work, because the writers of a repository
- * also fence each other. A restore can run beside a backup, but nothing is pruned meanwhile.
+ * also fence each other. Restores into different buckets run beside each other and beside a backup, but nothing is
+ * pruned meanwhile.
  */
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
@@ -10,7 +11,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRunner } from '../../../base/jobs/runner.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { BackupLocation, BackupProgress, BackupService } from '../../../clients/admin/backup-service.ts';
-import type { JobKind } from '../../../clients/admin/contract.ts';
+import type { JobKind, JobProgress } from '../../../clients/admin/contract.ts';
 import { type BackupJob, type StartedJob, startJob } from './backup-job.ts';
 import { backUp, drill, pruneBackups, removeBackups } from './operations.ts';
 import type { BackupParts } from './parts.ts';
@@ -29,10 +30,16 @@ const exclusions = {
   backup: ['backup', 'prune', 'drill'],
   drill: ['backup', 'prune', 'drill'],
   prune: ['backup', 'prune', 'drill', 'restore'],
-  restore: ['prune', 'restore'],
+  restore: ['prune'],
 } as const satisfies Partial<Record<JobKind, readonly JobKind[]>>;
 
+/** Each restore needs memory for its blocks, and a scratch file with the records of its snapshot. */
+const maxRestoresOfNode = 4;
+
 type Kind = keyof typeof exclusions;
+/** `bucket` is the one that a restore fills, unless that is a whole store. */
+type Subject = { readonly kind: Kind; readonly bucket?: string };
+type Running = StartedJob & { readonly request: string; readonly stop: AbortController };
 type Work<Request> = (parts: BackupParts, request: Request, job: BackupJob) => Promise<void>;
 
 /** A scheduled job does not wait for another one. The schedule tries again later. */
@@ -44,7 +51,7 @@ const waitForOtherJobMs = 500;
 export class Backups {
   readonly service: BackupService;
   readonly #parts: BackupParts;
-  readonly #running = new Map<Kind, StartedJob & { readonly request: string }>();
+  readonly #running = new Map<string, Running>();
   readonly #stopping = new AbortController();
   readonly #scheduler: BackgroundJob | undefined;
   #hasTriedBackup = false;
@@ -54,17 +61,23 @@ export class Backups {
     this.#parts = parts;
     this.service = {
       createBackup: ({ adopt = false, force = false, ...given }, options) =>
-        this.#follow('backup', backUp, { ...this.#locate(given), adopt, force }, options),
+        this.#follow({ kind: 'backup' }, backUp, { ...this.#locate(given), adopt, force }, options),
       listBackups: async (given, options = {}) =>
         parts.repositories.read(this.#locate(given), (repository) => listSnapshots(repository, options)),
       verifyBackup: ({ percent = 100, ...choice }, options) =>
-        this.#follow('drill', drill, { ...this.#locate({}), ...choice, percent }, options),
+        this.#follow({ kind: 'drill' }, drill, { ...this.#locate({}), ...choice, percent }, options),
       pruneBackups: ({ dryRun = false, ...given }, options) =>
-        this.#follow('prune', pruneBackups, { ...this.#locate(given), dryRun }, options),
+        this.#follow({ kind: 'prune' }, pruneBackups, { ...this.#locate(given), dryRun }, options),
       removeBackups: ({ snapshots, force = false, ...given }, options) =>
-        this.#follow('prune', removeBackups, { ...this.#locate(given), snapshots, force }, options),
+        this.#follow({ kind: 'prune' }, removeBackups, { ...this.#locate(given), snapshots, force }, options),
       restoreBackup: (request, options) =>
-        this.#follow('restore', restore, { ...request, ...this.#locate(request) }, options),
+        this.#follow(
+          restoreOf(request.into ?? request.bucket),
+          restore,
+          { ...request, ...this.#locate(request) },
+          options,
+        ),
+      cancelRestore: ({ bucket }, options = {}) => this.#cancel(restoreOf(bucket), options),
     };
     if (settings.backupUrl === undefined) return;
     const advancedAtMs = () => jobs.advancedAtMs('backup', 'drill', 'prune');
@@ -84,8 +97,24 @@ export class Backups {
   async stop(): Promise<void> {
     await this.#scheduler?.stop();
     this.#stopping.abort(new CopysetError('closed', 'the server is stopping'));
+    for (const { stop } of this.#running.values()) stop.abort(this.#stopping.signal.reason);
     await Promise.allSettled([...this.#running.values()].map(({ id }) => this.#parts.jobs.finished(id)));
     await this.#parts.repositories.close();
+  }
+
+  async #cancel(subject: Subject, options: CallOptions): Promise<{ readonly wasRunning: boolean }> {
+    const running = this.#running.get(keyOf(subject));
+    if (running !== undefined) {
+      running.stop.abort(new CopysetError('request.aborted', 'the restore was cancelled'));
+      let last: BackupProgress | undefined;
+      for await (const progress of running.follow(options)) last = progress;
+      return { wasRunning: last?.state !== 'done' };
+    }
+    const other = (await this.#parts.jobsElsewhere(options)).find((job) => keyOf(job) === keyOf(subject));
+    if (other === undefined) return { wasRunning: false };
+    throw new CopysetError('precondition_failed', `the restore goes on, because it runs on node ${other.node}`, {
+      details: { hint: 'repeat the command on that node, and press Ctrl-C there' },
+    });
   }
 
   #locate(given: BackupLocation): Location {
@@ -101,28 +130,30 @@ export class Backups {
    * everything that was written before this call. While another job is in the way, this reports that job's progress.
    */
   async *#follow<Request>(
-    kind: Kind,
+    subject: Subject,
     work: Work<Request>,
     given: Request,
     { isScheduled = false, ...options }: FollowOptions = {},
   ): AsyncGenerator<BackupProgress> {
     const { jobs, jobsElsewhere, clock } = this.#parts;
     const request = JSON.stringify(given);
-    const excluded: readonly JobKind[] = exclusions[kind];
+    const { kind } = subject;
+    const key = keyOf(subject);
     for (; ; await clock.sleep(waitForOtherJobMs, options)) {
       const elsewhere = await jobsElsewhere(options);
       throwIfAborted(this.#stopping.signal);
-      const same = this.#running.get(kind);
+      const same = this.#running.get(key);
       if (kind !== 'backup' && same?.request === request) return yield* same.follow(options);
-      const other = [...jobs.running(), ...elsewhere].find((each) => excluded.includes(each.kind));
+      const other = findObstacle(subject, jobs.running(), elsewhere);
       if (other === undefined) break;
       if (isScheduled) return;
       yield other;
     }
-    const started = startJob(jobs, { kind, unit: kind === 'prune' ? 'packs' : 'bytes' }, (job) =>
-      work(this.#parts, given, { ...job, signal: this.#stopping.signal }).finally(() => this.#running.delete(kind)),
+    const stop = new AbortController();
+    const started = startJob(jobs, { ...subject, unit: kind === 'prune' ? 'packs' : 'bytes' }, (job) =>
+      work(this.#parts, given, { ...job, signal: stop.signal }).finally(() => this.#running.delete(key)),
     );
-    this.#running.set(kind, { ...started, request });
+    this.#running.set(key, { ...started, request, stop });
     yield* started.follow(options);
   }
 
@@ -175,4 +206,20 @@ export class Backups {
     }
     return undefined;
   }
+}
+
+function restoreOf(bucket: string | undefined): Subject {
+  return { kind: 'restore', ...(bucket !== undefined && { bucket }) };
+}
+
+function keyOf({ kind, bucket = '' }: Pick<JobProgress, 'kind' | 'bucket'>): string {
+  return `${kind} ${bucket}`;
+}
+
+/** Returns a job on this node or another one that must end first. */
+function findObstacle(subject: Subject, here: readonly JobProgress[], elsewhere: readonly JobProgress[]) {
+  const excluded: readonly JobKind[] = exclusions[subject.kind];
+  const other = [...here, ...elsewhere].find((job) => excluded.includes(job.kind) || keyOf(job) === keyOf(subject));
+  if (other !== undefined || subject.kind !== 'restore') return other;
+  return here.filter(({ kind }) => kind === 'restore')[maxRestoresOfNode - 1];
 }

@@ -26,7 +26,7 @@ import { absent, readRecord, transact, unchanged } from '../../../store/catalog/
 import type { Kv } from '../../../store/kv/kv.ts';
 import { readRecords } from '../records.ts';
 import type { Repository } from '../repository.ts';
-import type { Snapshot } from '../snapshot.ts';
+import { type Snapshot, shortId } from '../snapshot.ts';
 import type { BackupJob } from './backup-job.ts';
 import type { BackupParts } from './parts.ts';
 
@@ -44,26 +44,21 @@ export async function hasData(kv: Kv, options: CallOptions): Promise<boolean> {
 
 /** Rejects with `precondition_failed` if this store should not become a copy of the snapshot. */
 export async function checkDestination(
-  { context: { kv }, storeId, saveRootKey }: BackupParts,
-  { snapshot, force }: { readonly snapshot: Snapshot; readonly force: boolean },
+  { context: { kv }, storeId }: BackupParts,
+  snapshot: Snapshot,
   options: CallOptions,
 ): Promise<void> {
   const refuse = (problem: string, advice: string) => new CopysetError('precondition_failed', `${problem}. ${advice}`);
-  const elsewhere = 'Restore into a new --dir, or name one bucket: `copyset backup restore URL s3://BUCKET`';
+  const elsewhere = 'Restore into a new --dir, or name one bucket: `copyset backup restore URL s3://BUCKET --into NEW`';
   if (storeId === snapshot.storeId) throw refuse('This is the store that the backup was taken of', elsewhere);
   if ((await kv.get(groupKey, options)) !== undefined) throw refuse('This store is in a group of sites', elsewhere);
   if (snapshot.scope !== 'store')
     throw refuse('This is a copy of a catalog, without data', 'Use `copyset catalog restore` for it');
   const begun = await readUnfinishedRestore(kv, options);
-  if (force || begun?.snapshot === snapshot.id || !(await hasData(kv, options))) return;
-  const problem =
-    begun === undefined
-      ? 'This store has buckets or access keys'
-      : `This store has a part of snapshot ${begun.snapshot.slice(0, 8)}`;
-  const loss =
-    `It then gets the original's account id${saveRootKey === undefined ? '' : ', root key'} and access keys. ` +
-    'Buckets of the same name are merged, even if they belong to different tenants';
-  throw refuse(problem, `Restore into a new --dir, or add --force to add the backup to it. ${loss}`);
+  if (begun?.snapshot === snapshot.id || !(await hasData(kv, options))) return;
+  if (begun === undefined) throw refuse('This store has buckets or access keys', elsewhere);
+  const id = shortId(begun.snapshot);
+  throw refuse(`This store has a part of snapshot ${id}`, `Continue with --at ${id}, or restore into a new --dir`);
 }
 
 /** Step 1. */

@@ -20,23 +20,19 @@ import { chooseSnapshot, examplesOf, statusOf } from './snapshots.ts';
 
 /** The job fails at its end if anything was left out. */
 export function restore(parts: BackupParts, request: RestoreRequest & Location, job: BackupJob): Promise<void> {
-  const { bucket, prefix, into, atMs, force = false } = request;
+  const { bucket, prefix, into, atMs } = request;
   return parts.repositories.read(request, async (repository) => {
     const id = request.snapshot ?? (atMs === undefined ? await findBegun(parts.context.kv, request, job) : undefined);
     const { snapshot, isNewest, damaged } = await chooseSnapshot(repository, { snapshot: id, atMs }, job);
     if (id === undefined && isNewest) await requireLastSnapshot(parts, repository, snapshot, job);
     const isWholeStore = bucket === undefined;
     if (isWholeStore) {
-      await checkDestination(parts, { snapshot, force }, job);
+      await checkDestination(parts, snapshot, job);
       await beginRestore(parts, { repository, snapshot }, job);
     }
-    const options = { bucket, prefix, into, overwrites: request.overwrite, ...progressOf(job) };
-    // For a whole store, `force` has already accepted another loss, so it must not accept this one unseen.
-    const report = await restoreObjects(repository, snapshot, parts.context, {
-      ...options,
-      force: force && !isWholeStore,
-    });
-    reportDamage(job, [...report.damage, ...report.kept, ...report.spared, ...report.heldBack]);
+    const options = { bucket, prefix, into, ...progressOf(job) };
+    const report = await restoreObjects(repository, snapshot, parts.context, options);
+    reportDamage(job, [...report.damage, ...report.heldBack]);
     const lostKeys = isWholeStore ? await finishRestore(parts, { repository, snapshot }, job) : 0;
     const present = report.unchanged === 0 ? '' : ` The store already had ${counted(report.unchanged, 'other')}.`;
     const summary = `Restored ${counted(report.restored, 'version')} from ${describeSnapshot(snapshot)}.${present}`;
@@ -49,7 +45,7 @@ export function restore(parts: BackupParts, request: RestoreRequest & Location, 
     // A new store usually gets its master key after the restore, so a missing key is only a warning there.
     failIfIncomplete(report, {
       lostKeys,
-      needsKeys: !isWholeStore && !force,
+      needsKeys: !isWholeStore,
       unreadableSnapshots: id === undefined ? damaged : [],
     });
   });
@@ -71,10 +67,9 @@ async function requireLastSnapshot(parts: BackupParts, repository: Repository, n
 }
 
 /** Returns the snapshot of an interrupted restore, so that a second call continues it even if there are newer ones. */
-async function findBegun(kv: Kv, { bucket, prefix = '', into = bucket }: RestoreRequest, options: CallOptions) {
+async function findBegun(kv: Kv, { bucket, into = bucket }: RestoreRequest, options: CallOptions) {
   if (into === undefined) return (await readUnfinishedRestore(kv, options))?.snapshot;
-  const begun = (await readRecord(kv, bucketCodec, bucketKey(into), options))?.record.restore;
-  return begun?.isNew === true || (begun?.bucket === bucket && begun?.prefix === prefix) ? begun.snapshot : undefined;
+  return (await readRecord(kv, bucketCodec, bucketKey(into), options))?.record.restore?.snapshot;
 }
 
 function warningsOf({ undecryptable, missingKeys, lostSettings }: RestoreReport, isWholeStore: boolean): string[] {
@@ -95,31 +90,15 @@ type Circumstances = {
 };
 
 function failIfIncomplete(
-  {
-    damage,
-    damagedVersions,
-    heldBack,
-    keptVersions,
-    spared,
-    sparedVersions,
-    undecryptable,
-    missingKeys,
-    unfinished,
-  }: RestoreReport,
+  { damage, damagedVersions, heldBack, undecryptable, missingKeys, unfinished }: RestoreReport,
   { lostKeys, needsKeys, unreadableSnapshots }: Circumstances,
 ): void {
   const problems = [
     damagedVersions > 0 &&
       `the backup is damaged and lacks ${counted(damagedVersions, 'object')}: ${examplesOf(damage, damagedVersions)}`,
-    keptVersions > 0 &&
-      `${counted(keptVersions, 'object differs', 'objects differ')} from the backup; add --overwrite to replace them`,
     needsKeys &&
       undecryptable > 0 &&
       `${counted(undecryptable, 'restored object')} cannot be read without ${missingKeys}`,
-    sparedVersions > 0 &&
-      `${counted(sparedVersions, 'object was', 'objects were')} not overwritten, because the backup cannot be read ` +
-        `without ${missingKeys}. Add that key, or restore the bucket with --force to put unreadable objects in ` +
-        `place of ${examplesOf(spared, sparedVersions)}`,
     heldBack.length > 0 && `the last files of incomplete folders were held back, such as ${heldBack[0]?.key}`,
     unfinished.length > 0 && `this backup was taken before a restore of bucket ${unfinished.join(', ')} had ended`,
     lostKeys > 0 && `${counted(lostKeys, 'access key')} must be created again`,

@@ -13,7 +13,7 @@ import {
 } from '../../../store/catalog/records/backup-run.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
-import { argumentsOf } from '../restore-bucket.ts';
+import { argumentsOf, removalOf } from '../restore-bucket.ts';
 import type { BackupParts } from './parts.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
 import { backupDueMs, drillDueMs, isOverdue, withoutFutureDates } from './schedule.ts';
@@ -135,12 +135,14 @@ function unfinishedRestore(url: string): Issue {
 async function unfinishedBuckets({ context }: Parts, url: string | undefined, options: CallOptions): Promise<Issue[]> {
   return (await context.buckets.where(isBeingRestored, options)).flatMap(({ name, restore }) => {
     if (restore === undefined) return [];
-    const state = restore.isNew === true ? 'is not finished, so it accepts no writes' : 'is not finished';
     const command = `copyset backup restore ${argumentsOf(name, restore, url)}`;
+    const [empty, remove] = removalOf(name);
     return issue(
       'backup.restore_unfinished',
       { buckets: [name] },
-      (offer) => `The restore of bucket ${name} ${state}. If it is not running, run ${offer(command)}.`,
+      (offer) =>
+        `The restore of bucket ${name} is not finished, so it accepts no writes. If it is not running, ` +
+        `${offer(command)} continues it. To give it up, run ${offer(empty)} and ${offer(remove)}.`,
     );
   });
 }

@@ -131,9 +131,8 @@ function sentencesOfRefusal(error: unknown): string[] {
 function checkHome(bucket: BucketRecord): void {
   const refuse = (problem: string) => new CopysetError('precondition_failed', `Bucket ${bucket.name} ${problem}`);
   if (bucket.isRootOnly === true) throw refuse('belongs to a rejoin, and cannot be replicated');
-  // Such a restore adds versions with their old ids. If one of them had a tombstone, the replicas would ignore it.
-  const keepsIds = bucket.restore !== undefined && (bucket.restore.isNew || bucket.partlyRestoredFrom !== undefined);
-  if (keepsIds && !isReplicated(bucket)) throw refuse('is being restored from a backup. Finish the restore first');
+  // A restore adds versions with their old ids. If one of them had a tombstone, the replicas would ignore it.
+  if (bucket.restore !== undefined) throw refuse('is being restored from a backup. Finish the restore first');
   if (isReplica(bucket)) throw refuse(`has its home in site ${bucket.sites.home}. Run the command there`);
   requireHome(bucket);
 }

@@ -26,8 +26,6 @@ const restoreFields = {
   /** The name of the bucket in the snapshot, and the prefix of the objects that are restored. */
   bucket: required(2, textField),
   prefix: required(3, textField),
-  /** The restore has created this bucket. Clients cannot add versions until it has ended. */
-  isNew: optional(4, flagField),
 };
 
 export type BucketRestore = RecordOf<typeof restoreFields>;
@@ -119,10 +117,8 @@ const fields = {
   setAsideFrom: optional(58, idField<BucketId>()),
   /** How often the settings that all sites share have changed while the bucket was replicated. */
   settingsCount: optional(21, uintField),
-  /** A restore into this bucket that is running or was interrupted. */
+  /** The restore that has created this bucket, until it has ended. Meanwhile, clients cannot add versions. */
   restore: optional(22, recordField(defineRecord('restore of a bucket', 1, restoreFields))),
-  /** The snapshot and the bucket from which this one was created, if it lacks some of their versions. */
-  partlyRestoredFrom: optional(23, textField),
   /** This field is set once an application has asked for a lock in the bucket. */
   lockTerm: optional(30, lockTermField),
   /** This field is set if the bucket has object lock, which cannot be turned off. */

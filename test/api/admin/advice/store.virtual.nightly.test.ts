@@ -116,6 +116,7 @@ test('lost objects return from a backup or from their source, and backups work a
   await loseAllData(site);
   await followAdvice('data.lost', directory, { choose: 'backup restore' });
   expect((await download(site.client(), Bucket, 'v1/weights')).equals(Body)).toBe(true);
+  await site.client().deleteObject({ Bucket: 'models-restored', Key: 'v1/weights' });
 
   await mkdir(path('source'));
   await writeFile(path('source', 'weights'), Body);
@@ -127,20 +128,6 @@ test('lost objects return from a backup or from their source, and backups work a
   await followAdvice('backup.incomplete', directory, {
     before: () => followAdvice('data.lost', directory, { choose: 'sync', fill }),
   });
-});
-
-test('an interrupted restore is finished, also if its prefix needs quotes', async () => {
-  const { path, url } = await backupFolder();
-  await using site = await startWithObject({ backupUrl: url, backupKeyFile: path('key'), backupSchedule: 'off' });
-  await site.client().putObject({ Bucket, Key: "it's new/weights", Body });
-  await backup('create', '--dir', site.directory);
-  await site.admin.createBucket({ bucket: 'copy' });
-  await site.admin.setQuota({ bucket: 'copy', bytes: 1 });
-  const restore = ['backup', 'restore', url, "s3://models/it's new/", '--into', 'copy', '--dir', site.directory];
-  expect((await runCommand(restore)).code).not.toBe(0);
-  const before = () => site.admin.setQuota({ bucket: 'copy', bytes: 1_000_000 });
-  await followAdvice('backup.restore_unfinished', site.directory, { before });
-  expect((await download(site.client(), 'copy', "it's new/weights")).equals(Body)).toBe(true);
 });
 
 test('the master key file is repaired, and a missing key is put back', async () => {

@@ -150,6 +150,12 @@ export const backups: Topic = {
         const id = await backUp(desk);
         check((await snapshotIds(desk)).includes(id), 'the list has the new snapshot');
       },
+      'the objects of a snapshot': async (desk) => {
+        const { bucket, files } = await newFixture(desk);
+        const line = `backup ls ${backupUrlOf(desk)} s3://${bucket}/a/ --at ${await backUp(desk)}`;
+        const listed = (await desk.rows<{ key: string }>(line)).map(({ key }) => key);
+        checkEqual(listed, Object.keys(below(files, 'a/')).sort(), 'the listed keys');
+      },
     },
     'backup restore': {
       'a prefix': dangerous(async (desk) => {
@@ -157,9 +163,13 @@ export const backups: Topic = {
         const line = `backup restore ${backupUrlOf(desk)} s3://${bucket}/a/ --at ${await backUp(desk)}`;
         const later = await putFiles(desk, bucket, newFiles(['a/1', 'a/later']));
         for (const key of ['a/2', 'ab/4']) await desk.request('DELETE', `${bucket}/${key}`);
-        await desk.attempt(line);
+        await desk.refused(line, /--into/);
+        const into = newBucketName(desk);
+        // An interrupted command may have finished the restore, and its repetition is then refused.
+        await desk.change(`${line} --into ${into}`).catch(() => desk.refused(`${line} --into ${into}`, /only fills/));
+        await checkFixture(desk, { bucket: into, files: below(files, 'a/') });
         checkEqual((await desk.request('GET', `${bucket}/a/1`)).body, later['a/1'], 'the newer object');
-        await desk.change(`${line} --overwrite`);
+        await desk.run(`sync s3://${into}/a/ s3://${bucket}/a/`);
         await checkFixture(desk, { bucket, files: { ...later, ...below(files, 'a/') } });
       }),
       'over the running store': async (desk) => {
