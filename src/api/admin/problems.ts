@@ -136,7 +136,8 @@ function lostData(lost: LostData, all: ProblemSources['buckets'], backupUrl = 'U
         'Bring back a volume or node that has a ' +
         `copy, or run ${offer(restore)}, or upload these ` +
         `objects again with ${offer(`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +
-        'The restore heals the original, because both buckets share their data. Delete the new bucket afterwards. ' +
+        'The restore heals the original, because both buckets share their data. ' +
+        'Delete the new bucket afterwards; with object lock, that is possible only when its locks end. ' +
         `A cache may still have some: ${show(`copyset sync s3://${bucket} NEW_DIRECTORY`)} saves what can be read. ` +
         `For a key that cannot be a file name, redirect ${show(`copyset cat s3://${bucket}/KEY`)} to a file.`,
     ),

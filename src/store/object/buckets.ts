@@ -228,6 +228,12 @@ export async function listObjects(
   options: CallOptions & Charged,
 ): Promise<ListPage> {
   const bucket = (await findBucket(context.kv, bucketName, options)).record;
+  // `sync --delete` would take the missing objects for deleted ones. Versions are listed, so the bucket can be emptied.
+  if (bucket.restore !== undefined)
+    throw new CopysetError(
+      'request.invalid',
+      `The restore of bucket ${bucketName} has not ended, so it lacks objects. \`copyset status\` says how to go on`,
+    );
   if (query.limit === 0) return { objects: [], commonPrefixes: [], next: undefined };
   const call = { signal: options.signal, team: options.requester?.team ?? '' };
   const { versions, commonPrefixes, next, hiddenRecords } = await context.gaps.list(context.kv, bucket, query, call);

@@ -1,14 +1,15 @@
 /** A restore goes on without its command, and ends with Ctrl-C. The server and the commands are real processes. */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { writeFile } from 'node:fs/promises';
+import { rename, writeFile } from 'node:fs/promises';
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 import { followAdvice } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
 import { CopysetProgram, startDev } from '../../support/dev-process.ts';
-import { backup, startWithBackups } from './support.ts';
+import { runCommand } from '../../support/run-command.ts';
+import { backup, failure, startWithBackups } from './support.ts';
 
 /** Passes requests on to the endpoint, each as soon as `delay` has resolved for it. */
 async function startProxy(endpoint: string, delay: () => Promise<void>): Promise<string> {
@@ -43,6 +44,8 @@ test('only Ctrl-C cancels a restore, others run beside it, and its bucket can be
   await client.put('runs', 'it%27s/weights', randomBytes(100_000));
   await backup('create', ...dir);
   const etagsIn = async (bucket: string) => (await client.list(bucket)).map(({ etag }) => etag);
+  const countVersions = async (bucket: string) =>
+    (await runCommand(['ls', '-r', '--versions', `s3://${bucket}`, ...dir])).lines.length;
   const saved = await etagsIn('runs');
   const restoring = (into: string) => ['restore', url, "s3://runs/it's/", '--into', into, ...dir];
   const running = async () => (await dev.status()).jobs.filter(({ kind }) => kind === 'restore');
@@ -59,7 +62,7 @@ test('only Ctrl-C cancels a restore, others run beside it, and its bucket can be
     };
     const program = new CopysetProgram(['backup', ...restoring(into)]);
     await held.promise;
-    await expect.poll(() => etagsIn(into)).toHaveLength(emptyCount);
+    await expect.poll(() => countVersions(into)).toBe(emptyCount);
     delay = async () => {};
     return program;
   };
@@ -77,7 +80,9 @@ test('only Ctrl-C cancels a restore, others run beside it, and its bucket can be
   await backup(...restoring('beside'));
   expect([await etagsIn('beside'), await running()]).toMatchObject([saved, [{ bucket: 'first' }]]);
   await cancel(new CopysetProgram(['backup', ...restoring('first')]));
-  expect(await etagsIn('first')).toHaveLength(emptyCount);
+  expect(await countVersions('first')).toBe(emptyCount);
+  const sync = await runCommand(['sync', '--delete', '--yes', "s3://first/it's/", "s3://runs/it's/", ...dir]);
+  expect([JSON.stringify(sync), await etagsIn('runs')]).toEqual([expect.stringContaining('has not ended'), saved]);
   const { printed } = await followAdvice('backup.restore_unfinished', directory);
   expect(printed).toContain('Restored 1 version');
   expect(await etagsIn('first')).toEqual(saved);
@@ -85,4 +90,19 @@ test('only Ctrl-C cancels a restore, others run beside it, and its bucket can be
   await cancel(await startHeld('second'));
   const giveUp = { choose: ['rm -r', 'bucket rm'], answer: 'yes' };
   await followAdvice('backup.restore_unfinished', directory, giveUp);
+});
+
+test('a bucket does not take its own name while the restore of the whole store has not ended', async () => {
+  const { client, create, from, path } = await startWithBackups();
+  for (const Key of ['urgent/a', 'other/b']) await client.putObject({ Bucket: 'models', Key, Body: 'data' });
+  await create();
+  await using dev = await startDev(path('new'));
+  const restore = (...args: string[]) => runCommand(['backup', 'restore', ...from, ...args, '--dir', path('new')]);
+  await rename(path('backups', 'catalog'), path('away'));
+  expect((await restore()).code).toBe(3);
+  await rename(path('away'), path('backups', 'catalog'));
+  expect(await restore('s3://models/urgent/')).toMatchObject(failure('whole store has not ended'));
+  expect(await restore('s3://models/urgent/', '--into', 'urgent')).toMatchObject({ code: 0 });
+  expect(await restore()).toMatchObject({ code: 0 });
+  expect((await dev.status()).issues).toEqual([]);
 });

@@ -123,7 +123,7 @@ describe.skipIf(missing !== undefined)(`a whole store${missing ? `, skipped: ${m
 
     const restore = ['restore', url, 's3://models', ...dir];
     const interrupted = runCommand(['backup', ...restore]);
-    await expect.poll(() => client.list('models').catch(() => []), { interval: 1, timeout: 100_000 }).not.toEqual([]);
+    await expect.poll(() => client.get('models', 'shard-0'), { interval: 1, timeout: 100_000 }).toBeDefined();
     await first.end('SIGKILL');
     expect((await interrupted).code).not.toBe(0);
     await using second = await start();

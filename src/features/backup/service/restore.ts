@@ -22,6 +22,7 @@ import { chooseSnapshot, examplesOf, statusOf } from './snapshots.ts';
 export function restore(parts: BackupParts, request: RestoreRequest & Location, job: BackupJob): Promise<void> {
   const { bucket, prefix, into, atMs } = request;
   return parts.repositories.read(request, async (repository) => {
+    if (bucket !== undefined && (into ?? bucket) === bucket) await requireNoRebuild(parts.context.kv, job);
     const id = request.snapshot ?? (atMs === undefined ? await findBegun(parts.context.kv, request, job) : undefined);
     const { snapshot, isNewest, damaged } = await chooseSnapshot(repository, { snapshot: id, atMs }, job);
     if (id === undefined && isNewest) await requireLastSnapshot(parts, repository, snapshot, job);
@@ -48,6 +49,14 @@ export function restore(parts: BackupParts, request: RestoreRequest & Location, 
       needsKeys: !isWholeStore,
       unreadableSnapshots: id === undefined ? damaged : [],
     });
+  });
+}
+
+/** The restore of a whole store would take a bucket of the same name for one that it has finished. */
+async function requireNoRebuild(kv: Kv, options: CallOptions): Promise<void> {
+  if ((await readUnfinishedRestore(kv, options)) === undefined) return;
+  throw new CopysetError('precondition_failed', 'The restore of this whole store has not ended, and needs that name', {
+    details: { hint: 'finish it first, or give --into with a new name' },
   });
 }
 
@@ -106,5 +115,7 @@ function failIfIncomplete(
   ].filter((problem) => problem !== false);
   if (problems.length === 0) return;
   const code = damagedVersions + unreadableSnapshots.length === 0 ? 'precondition_failed' : 'format.damaged';
-  throw new CopysetError(code, `${problems.join('; ')}. Everything else was restored`);
+  const isPartial = damagedVersions + heldBack.length + unfinished.length > 0;
+  const caution = isPartial ? '. Do not sync it with --delete, which would remove the objects that it lacks' : '';
+  throw new CopysetError(code, `${problems.join('; ')}. Everything else was restored${caution}`);
 }
