@@ -143,8 +143,8 @@ describe('usage', () => {
 
   test('a forged key id neither delays its owner nor creates a metric', async () => {
     const owner = await a.admin.createKey({ name: 'owner', policy, maxRequests: 1 });
-    // The series of the other site appear whenever its replication first takes time here.
-    const series = async () => (await metricsAt(a)).match(/^copyset_team_\w+\{(?!team="site:b")\S+/gm);
+    // The series of a site appear whenever its replication first takes time here.
+    const series = async () => (await metricsAt(a)).match(/^copyset_team_\w+\{(?!team="site:)\S+/gm);
     const before = await series();
     const { send, totals } = countingClient(a);
     for (const accessKeyId of ['AKIAINVENTED00000000', owner.accessKeyId, owner.accessKeyId]) {
