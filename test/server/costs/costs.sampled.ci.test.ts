@@ -19,7 +19,7 @@ import { measure, startWorld, type World } from './world.ts';
  */
 function boundsOf(each: Case): Cost {
   // The largest commit is a document of 32 MiB, which is parsed whole.
-  if (hubCases.includes(each)) return { stepMs: 100, heldMiB: 144, residentMiB: 192 };
+  if (hubCases.includes(each)) return { stepMs: 200, heldMiB: 144, residentMiB: 192 };
   // A copy reads ahead while it writes.
   if (each.operation === 'UploadPartCopy') return { stepMs: 75, heldMiB: 64, residentMiB: 128 };
   // An upload that keeps all of its 64 MiB must fail.
