@@ -32,6 +32,7 @@ import { classWithCode } from '../../store/replica/coded-classes.ts';
 export type BucketTask = {
   readonly saved: BucketRecord;
   readonly name: string;
+  readonly url: string;
   readonly snapshot: string;
   readonly prefix: string;
 };
@@ -43,7 +44,7 @@ export type OpenedBucket = {
 };
 
 /** Returns the arguments of `copyset backup restore` that continue the restore into the bucket `name`. */
-export function argumentsOf(name: string, { snapshot, bucket, prefix }: BucketRestore, url = 'URL'): string {
+export function argumentsOf(name: string, { url, snapshot, bucket, prefix }: BucketRestore): string {
   const source = shellWord(`s3://${bucket}/${prefix}`);
   return `${shellWord(url)} ${source} --at ${snapshot.slice(0, 8)}${name === bucket ? '' : ` --into ${name}`}`;
 }
@@ -104,13 +105,22 @@ export async function openBucket(
   options: CallOptions,
 ): Promise<OpenedBucket> {
   const { kv } = context;
-  const { saved, name, snapshot, prefix } = task;
+  const { saved, name, url, snapshot, prefix } = task;
   checkBucketName(name);
-  const restore = { snapshot, bucket: saved.name, prefix };
+  const restore = { url, snapshot, bucket: saved.name, prefix };
   const open = async (state: OpenedBucket['state']) => ({ bucket: await findBucket(kv, name, options), state });
   const original = await findOriginal(kv, saved, options);
   if (task.isWholeStore && original !== undefined && original.restore === undefined) return open('finished');
-  if (await isResumed(kv, name, restore, options)) return open('resumed');
+  if (await isResumed(kv, name, restore, options)) {
+    // The repository may have moved since the earlier attempt.
+    await changeBucket(
+      kv,
+      name,
+      (bucket) => ({ ...bucket, restore: bucket.restore && { ...bucket.restore, url } }),
+      options,
+    );
+    return open('resumed');
+  }
   if (name !== saved.name) refuseReservedName(name);
   // Buckets of one placement class share their blocks. So the restore needs no space for those that the original has,
   // and heals those that it has lost.

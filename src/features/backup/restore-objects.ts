@@ -60,8 +60,8 @@ export async function restoreObjects(
     throw new CopysetError('request.invalid', 'Only a single bucket can be restored under another name');
   // Reading the records can take minutes, so a name that is taken is refused first.
   const { bucket: chosen } = options;
-  if (chosen !== undefined)
-    await isResumed(context.kv, into ?? chosen, { snapshot: snapshot.id, bucket: chosen, prefix }, call);
+  const source = { url: repository.files.fullUrl ?? repository.files.url, snapshot: snapshot.id, prefix };
+  if (chosen !== undefined) await isResumed(context.kv, into ?? chosen, { ...source, bucket: chosen }, call);
   await repository.packs.refresh(call);
   using records = new Records(repository);
   await records.load(snapshot, call);
@@ -80,7 +80,7 @@ export async function restoreObjects(
     });
   const pairs: BucketPair[] = [];
   for (const saved of buckets) {
-    const task = { saved, name: into ?? saved.name, snapshot: snapshot.id, prefix, isWholeStore: chosen === undefined };
+    const task = { ...source, saved, name: into ?? saved.name, isWholeStore: chosen === undefined };
     const opened = await openBucket(context, task, call);
     const pair = { saved, restored: opened.bucket.record };
     pairs.push(pair);

@@ -1,7 +1,7 @@
 /** A restore goes on without its command, and ends with Ctrl-C. The server and the commands are real processes. */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { rename, writeFile } from 'node:fs/promises';
+import { mkdir, rename, writeFile } from 'node:fs/promises';
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
@@ -35,14 +35,17 @@ test('only Ctrl-C cancels a restore, others run beside it, and its bucket can be
   const url = `s3://models/backups?endpoint=${endpoint}&credentials=${path('credentials')}`;
   const [directory, dir] = [path('store'), ['--dir', path('store')]];
   const manual = ['--backup-schedule', 'off', '--drill-schedule', 'off'];
-  await using dev = await startDev(directory, '--backup-url', url, '--backup-key-file', path('key'), ...manual);
+  // The configured repository stays empty, so the advice of `status` works only if it names the other one.
+  await mkdir(path('unused'));
+  const configured = ['--backup-url', path('unused'), '--backup-key-file', path('key')];
+  await using dev = await startDev(directory, ...configured, ...manual);
   using client = new S3Client(dev.ready);
   await client.createBucket('runs');
   // These fill the first commit of a restore, which needs no data from the repository.
   const emptyCount = 30;
   for (let at = 0; at < emptyCount; at++) await client.put('runs', `it%27s/empty-${at}`, Buffer.alloc(0));
   await client.put('runs', 'it%27s/weights', randomBytes(100_000));
-  await backup('create', ...dir);
+  await backup('create', url, ...dir);
   const etagsIn = async (bucket: string) => (await client.list(bucket)).map(({ etag }) => etag);
   const countVersions = async (bucket: string) =>
     (await runCommand(['ls', '-r', '--versions', `s3://${bucket}`, ...dir])).lines.length;

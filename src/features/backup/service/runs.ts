@@ -62,8 +62,7 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
   ]);
   const { backupUrl, backupSchedule, drillSchedule } = parts.settings;
   const url = backupUrl ?? backup?.url;
-  const issues =
-    restore === undefined ? await unfinishedBuckets(parts, url, options) : [unfinishedRestore(restore.url)];
+  const issues = restore === undefined ? await unfinishedBuckets(parts, options) : [unfinishedRestore(restore.url)];
   if (url === undefined) return { backups: undefined, issues };
   const nowMs = parts.context.stamps.nowMs();
   const empty: BackupRun = { url, sinceMs: nowMs };
@@ -131,11 +130,10 @@ function unfinishedRestore(url: string): Issue {
   return issue('backup.restore_unfinished', {}, message);
 }
 
-/** `url` is the place of the store's own backups. A snapshot from another place is not found there. */
-async function unfinishedBuckets({ context }: Parts, url: string | undefined, options: CallOptions): Promise<Issue[]> {
+async function unfinishedBuckets({ context }: Parts, options: CallOptions): Promise<Issue[]> {
   return (await context.buckets.where(isBeingRestored, options)).flatMap(({ name, restore }) => {
     if (restore === undefined) return [];
-    const command = `copyset backup restore ${argumentsOf(name, restore, url)}`;
+    const command = `copyset backup restore ${argumentsOf(name, restore)}`;
     const [empty, remove] = removalOf(name);
     return issue(
       'backup.restore_unfinished',

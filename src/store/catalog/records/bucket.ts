@@ -26,6 +26,8 @@ const restoreFields = {
   /** The name of the bucket in the snapshot, and the prefix of the objects that are restored. */
   bucket: required(2, textField),
   prefix: required(3, textField),
+  /** The repository from which the last attempt has read, with the parameters that are needed to open it. */
+  url: required(4, textField),
 };
 
 export type BucketRestore = RecordOf<typeof restoreFields>;
