@@ -268,10 +268,10 @@ describe('cp', () => {
     return [part, (await stat(part)).size];
   }
 
-  test('an object that is copied in ranges keeps its headers, its tags and its parts', async () => {
+  test('an object that is copied in ranges keeps its headers, its tags, its encryption and its parts', async () => {
     const object = { headers: { contentType: 'text/x', metadata: { a: 'b' } }, tags: { stage: 'raw' } };
     const [path, to] = ['from', 'to'].map((key) => ({ bucket: 'models', key })) as [S3Path, S3Path];
-    const upload = { ...path, uploadId: await client.createUpload(path, object) };
+    const upload = { ...path, uploadId: await client.createUpload(path, { ...object, encryption: 'AES256' }) };
     const parts = [0, 1, 2].map(async (at) => {
       const body = large.subarray(6 * at * MiB, 6 * (at + 1) * MiB);
       return { number: at + 1, etag: await client.uploadPart(upload, at + 1, body) };
@@ -286,7 +286,8 @@ describe('cp', () => {
     };
     const info = await client.head(path);
     expect(await copyRanges({ path, info }, to, context)).toMatch(/-3$/);
-    expect({ headers: (await client.head(to)).headers, tags: await client.getTags(to) }).toMatchObject(object);
+    const copy = { ...(await client.head(to)), tags: await client.getTags(to) };
+    expect(copy).toMatchObject({ ...object, encryption: 'AES256' });
     expect(large.subarray(0, 18 * MiB).equals(await client.getBytes(to, { maxBytes: largeBytes }))).toBe(true);
     await put('from', large.subarray(1, 18 * MiB + 1));
     await expect(copyRanges({ path, info }, to, context)).rejects.toMatchObject({ code: 'precondition_failed' });

@@ -17,6 +17,7 @@ import type { Connection } from '../../clients/transfer/transfer.ts';
 import { connectS3, type EndpointCall } from '../connect-s3.ts';
 import { toCommandError } from '../report-error.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
+import { encryptionOf } from '../transfer/copy-remote.ts';
 import { contextOf, endsAll } from '../transfer/run-transfers.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
 import { currentObjects, openS3Source } from './s3-objects.ts';
@@ -117,9 +118,7 @@ async function copyObjects(client: Connection, { from, to }: Ends, progress: Tra
       if (heldBack !== undefined) throw heldBack;
       const origin = originOf(version, target);
       const condition = { ifNoneMatch: '*' } as const;
-      // The source is read decrypted, so the copy must ask for the same encryption.
-      const { encryption, kmsKeyId } = await client.head({ bucket: from.bucket, key: name });
-      const encryptedAs = { encryption, kmsKeyId };
+      const encryptedAs = encryptionOf(await client.head({ bucket: from.bucket, key: name }));
       const copied = await copyVersion({ source, name, version, target, origin, condition, encryptedAs }, transfer);
       progress.finish(file, { ...copied, bytes: version.bytes });
       return 'done';

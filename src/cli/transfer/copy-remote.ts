@@ -3,16 +3,21 @@
  * request, it is copied in ranges. The copy fails if the source is replaced meanwhile.
  */
 import { isCopysetError } from '../../base/errors.ts';
-import type { S3Path } from '../../clients/s3/client.ts';
+import type { S3Encryption, S3ObjectInfo, S3Path } from '../../clients/s3/client.ts';
 import { partsOf, type StoredObject } from '../../clients/transfer/checksums.ts';
 import { maxPutBytes, type Outcome, type TransferContext } from '../../clients/transfer/transfer.ts';
 import { cutParts, type SendPart, uploadParts } from '../../clients/transfer/uploaded-parts.ts';
+
+/** A copy must ask for the encryption of its source. Otherwise it gets the default of its bucket, which may be none. */
+export function encryptionOf({ encryption, kmsKeyId }: S3ObjectInfo): S3Encryption {
+  return { encryption, kmsKeyId };
+}
 
 export async function copyWithinEndpoint(source: StoredObject, to: S3Path, context: TransferContext): Promise<Outcome> {
   const { client, pieces, onBytes } = context;
   const { bytes, etag } = source.info;
   try {
-    const copied = await pieces.use(1, () => client.copy({ ...source.path, etag }, to));
+    const copied = await pieces.use(1, () => client.copy({ ...source.path, etag }, to, encryptionOf(source.info)));
     onBytes(bytes);
     return { bytes, resumedBytes: 0, etag: copied };
   } catch (error) {
@@ -31,7 +36,8 @@ export async function copyRanges({ path, info }: StoredObject, to: S3Path, conte
   const { client } = context;
   const ranges = (await partsOf(client, path, info)) ?? cutParts(info.bytes, rangeBytes);
   const tags = info.tagCount === 0 ? {} : await client.getTags(path);
-  const upload = { ...to, uploadId: await client.createUpload(to, { headers: info.headers, tags }) };
+  const object = { headers: info.headers, tags, ...encryptionOf(info) };
+  const upload = { ...to, uploadId: await client.createUpload(to, object) };
   try {
     const send: SendPart = async (number, range) => ({
       etag: await client.copyPart(upload, number, { ...path, etag: info.etag, range }),

@@ -45,6 +45,25 @@ describe('with a key for one prefix', () => {
     expect((await box.files())['to/a']).toBe('ONE');
   });
 
+  test('a copy keeps the encryption of its source, and is not made again', async () => {
+    const kinds = { plain: {}, s3: { encryption: 'AES256' }, kms: { encryption: 'aws:kms', kmsKeyId: 'named' } };
+    for (const [name, kind] of Object.entries(kinds)) await box.client.put(box.object(`from/${name}`), small, kind);
+    const sync = () => run('sync', box.url('from'), box.url('to'));
+    await sync();
+    const read = async (folder: string) => {
+      const infos = await Promise.all(
+        Object.keys(kinds).map((name) => box.client.head(box.object(`${folder}/${name}`))),
+      );
+      return infos.map(({ encryption, kmsKeyId }) => [encryption, kmsKeyId]);
+    };
+    expect(await read('to')).toEqual([
+      [undefined, undefined],
+      ['AES256', undefined],
+      ['aws:kms', expect.stringMatching(/named$/)],
+    ]);
+    expect(await sync()).toMatchObject({ copied: 0, unchanged: 3 });
+  });
+
   test('a file that was uploaded in parts is compared by its checksum', async () => {
     const sync = () => run('sync', box.path('from'), box.url('tree'), '--part-bytes', '5MiB');
     await box.writeFiles({ 'from/large': large });

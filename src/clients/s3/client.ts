@@ -65,10 +65,9 @@ export type S3Condition = {
   readonly unquotedEtags?: boolean;
 };
 /** Without `encryption`, the object gets the default of its bucket. */
-export type S3NewObject = Pick<S3ObjectInfo, 'encryption' | 'kmsKeyId'> & {
-  readonly headers?: S3ObjectHeaders;
-  readonly tags?: S3Tags;
-};
+export type S3Encryption = Pick<S3ObjectInfo, 'encryption' | 'kmsKeyId'>;
+export type S3NewObject = S3Encryption & { readonly headers?: S3ObjectHeaders; readonly tags?: S3Tags };
+export type S3CopyOptions = CallOptions & Omit<S3NewObject, 'tags'>;
 export type S3PutOptions = CallOptions & S3Condition & S3NewObject & WithChecksum;
 
 /** Without `versionId`, a call applies to the current version. */
@@ -215,7 +214,7 @@ export type S3Client = CheckpointCalls<S3SiteOptions> & {
     options?: CallOptions,
   ): AsyncIterable<S3ListPage<S3ListedVersion>>;
   /** Copies an object and returns the ETag of the copy. If `headers` are given, they replace those of the source. */
-  copy(from: S3CopySource, to: S3Path, options?: CallOptions & { readonly headers?: S3ObjectHeaders }): Promise<string>;
+  copy(from: S3CopySource, to: S3Path, options?: S3CopyOptions): Promise<string>;
 
   /** Returns the id of the upload. */
   createUpload(

@@ -18,7 +18,7 @@ import {
   startChecksum,
 } from '../../base/checksum.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { S3Checksum, S3Condition, S3NewObject, S3Path, S3UploadPath } from '../s3/client.ts';
+import type { S3Checksum, S3Condition, S3Encryption, S3NewObject, S3Path, S3UploadPath } from '../s3/client.ts';
 import { checksumOf, isMd5, isSameChecksum, type ObjectPart } from './checksums.ts';
 import { type Origin, type SourceVersion, type VersionSource, withOrigin } from './source.ts';
 import { type ByteRange, maxParts, maxPutBytes, type TransferContext } from './transfer.ts';
@@ -40,7 +40,7 @@ export type VersionCopy = {
   readonly origin: Origin;
   readonly condition: S3Condition;
   /** Without this, the copy is encrypted as the target bucket says. */
-  readonly encryptedAs?: Pick<S3NewObject, 'encryption' | 'kmsKeyId'>;
+  readonly encryptedAs?: S3Encryption;
   /** A cache never reads the source twice just to store its checksum. */
   readonly isCache?: boolean;
   readonly onSecondRead?: (bytes: number) => void;

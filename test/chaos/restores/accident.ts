@@ -20,8 +20,11 @@ import { backUp, listSnapshots } from './snapshots.ts';
 
 /** `data0` is the first key after the prefix `data/`. */
 const sizes = { 'data/empty': 0, 'data/tiny': 50, 'data/changed': 9_000, 'data/large': 1_200_000, data0: 9_000 };
-const copiedAttributes = { 'content-type': 'text/csv', 'x-amz-meta-owner': 'carol' };
-const attributes = { ...copiedAttributes, 'x-amz-server-side-encryption': 'AES256' };
+const attributes = {
+  'content-type': 'text/csv',
+  'x-amz-meta-owner': 'carol',
+  'x-amz-server-side-encryption': 'AES256',
+};
 const described = 'data/described';
 const deletedBefore = 'data/deleted';
 
@@ -124,9 +127,7 @@ export class Accident {
     await this.#expect('data/changed', this.#saved.get('data/changed'));
     await this.#expect('data/new', later);
     for (const key of ['data0', deletedBefore]) await this.#expect(key, undefined);
-    await this.#checkAttributes(new OwnBucket(world, `${name}-restored`, node), attributes);
-    // A copy gets the default encryption of its bucket.
-    await this.#checkAttributes(this.bucket, copiedAttributes);
+    await this.#checkAttributes();
   }
 
   /** All versions return with their ids and dates. The rules return too, but are disabled. */
@@ -140,7 +141,7 @@ export class Accident {
         `${name} had ${JSON.stringify(this.#versions)}, but ${JSON.stringify(versions)} was restored.`,
       );
     for (const [path, content] of this.#saved) await this.#expect(path, path === deletedBefore ? undefined : content);
-    await this.#checkAttributes(this.bucket, attributes);
+    await this.#checkAttributes();
     if (!(await this.bucket.must('GET', '?lifecycle=')).body.includes('<Status>Disabled<'))
       world.timeline.report('retention', `The rules of the restored bucket ${name} are not disabled.`);
     if (!(await this.bucket.must('GET', '?versioning=')).body.includes('<Status>Enabled<'))
@@ -156,9 +157,10 @@ export class Accident {
     world.timeline.report('data', `After a restore, ${name}/${path} ${state}.`);
   }
 
-  async #checkAttributes(bucket: OwnBucket, expected: Readonly<Record<string, string>>): Promise<void> {
+  async #checkAttributes(): Promise<void> {
+    const { bucket } = this;
     const { headers } = await bucket.must('GET', described);
-    for (const [name, value] of Object.entries({ ...expected, 'x-amz-tagging-count': '1' })) {
+    for (const [name, value] of Object.entries({ ...attributes, 'x-amz-tagging-count': '1' })) {
       if (headers[name] === value) continue;
       bucket.world.timeline.report('data', `After a restore, ${bucket.name}/${described} lacks its ${name}.`);
     }

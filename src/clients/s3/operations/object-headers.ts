@@ -21,7 +21,7 @@ const headerNames = {
 } as const;
 
 /** Encodes the headers of an object as UTF-8. Non-ASCII user metadata becomes an encoded word, as S3 requires. */
-export function headerPairs(headers: S3ObjectHeaders = {}): HeaderPair[] {
+function headerPairs(headers: S3ObjectHeaders = {}): HeaderPair[] {
   const pairs = Object.entries(headerNames).map(
     ([field, name]) => [name, headers[field as keyof typeof headerNames]] as const,
   );

@@ -9,6 +9,7 @@ import { startHash } from '../../../base/hash.ts';
 import type {
   S3Body,
   S3Client,
+  S3CopyOptions,
   S3CopySource,
   S3DeleteFailure,
   S3GetBytesOptions,
@@ -17,7 +18,6 @@ import type {
   S3ListedVersion,
   S3ListPage,
   S3ListQuery,
-  S3ObjectHeaders,
   S3ObjectInfo,
   S3ObjectVersion,
   S3Path,
@@ -33,7 +33,7 @@ import { responseError, type S3Response } from '../wire/response.ts';
 import { childrenOf, escapeXml, findText, fitsXml, requestDocument, textOf, type XmlNode } from '../wire/xml.ts';
 import { type TextReader, textReader } from './buckets.ts';
 import { checksumInHeaders, checksumPairs } from './checksums.ts';
-import { conditionPairs, headerPairs, newObjectPairs, objectInfo, unquoted } from './object-headers.ts';
+import { conditionPairs, newObjectPairs, objectInfo, unquoted } from './object-headers.ts';
 
 export function objectOperations(sender: RequestSender) {
   return {
@@ -149,16 +149,10 @@ export function copySourcePairs({ bucket, key, etag, versionId }: S3CopySource):
   return etag === undefined ? [source] : [source, ['x-amz-copy-source-if-match', `"${etag}"`]];
 }
 
-async function copy(
-  sender: RequestSender,
-  from: S3CopySource,
-  to: S3Path,
-  options: CallOptions & { readonly headers?: S3ObjectHeaders },
-): Promise<string> {
-  const { headers } = options;
-  const replacement: HeaderPair[] =
-    headers === undefined ? [] : [['x-amz-metadata-directive', 'REPLACE'], ...headerPairs(headers)];
-  const request: S3Request = { method: 'PUT', ...pathOf(to), headers: [...copySourcePairs(from), ...replacement] };
+async function copy(sender: RequestSender, from: S3CopySource, to: S3Path, options: S3CopyOptions): Promise<string> {
+  const headers = [...copySourcePairs(from), ...newObjectPairs(options)];
+  if (options.headers !== undefined) headers.push(['x-amz-metadata-directive', 'REPLACE']);
+  const request: S3Request = { method: 'PUT', ...pathOf(to), headers };
   return unquoted(textOf(await sender.document(request, options), 'ETag'));
 }
 
