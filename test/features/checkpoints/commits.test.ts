@@ -70,7 +70,7 @@ test('only a run without files starts from scratch, and none during a restore', 
   const { store, context } = await start();
   await putFiles(store, ['run/', 'run-2/a'], 0);
   expect(await answer(store)).toBe('none');
-  const restore = { snapshot: 'monday', bucket: 'runs', prefix: 'run/' };
+  const restore = { url: '/backups', snapshot: 'monday', bucket: 'runs', prefix: 'run/' };
   await changeBucket(context.kv, 'runs', (bucket) => ({ ...bucket, restore }), {});
   expect(await answer(store)).toBe('unclear');
   await changeBucket(context.kv, 'runs', (bucket) => ({ ...bucket, restore: undefined }), {});
