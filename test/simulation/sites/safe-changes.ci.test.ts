@@ -50,7 +50,7 @@ test('a replica refuses every change, and a replicated bucket cannot be deleted'
 test('a bucket gets no replica while a restore adds versions with their old ids', () =>
   tell({}, async (sites) => {
     const { kv } = present(sites.home.running, 'the home').storage;
-    const restore = { snapshot: 'abc', bucket, prefix: '' };
+    const restore = { url: '/backups', snapshot: 'abc', bucket, prefix: '' };
     await changeBucket(kv, bucket, (record) => ({ ...record, restore }));
     await expect(sites.replicate('b')).rejects.toThrow('Finish the restore first');
     await changeBucket(kv, bucket, (record) => ({ ...record, restore: undefined }));
