@@ -781,6 +781,24 @@ groups:
           description: "Run `copyset backup prune`. If snapshots are damaged, first give them up with `copyset backup rm`."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#backupprune_failed
 
+      - alert: CopysetBackupOtherSeries
+        expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="backup.other_series"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The schedule does not prune, because another store has recently made a backup in the same repository."
+          description: "Give the other store a `backup-url` of its own. If this store has replaced it, wait for a day."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#backupother_series
+
+      - alert: CopysetBackupOldSeries
+        expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="backup.old_series"}) > 0
+        for: 15m
+        labels: { severity: info }
+        annotations:
+          summary: "Another store's backups in the same repository are older than the whole retention."
+          description: "If nobody needs them, run `copyset backup rm --series` and `copyset backup prune`."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#backupold_series
+
       - alert: CopysetBackupRestoreUnfinished
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="backup.restore_unfinished"}) > 0
         for: 1h

@@ -6,10 +6,10 @@ import { nameAlgorithm } from './block-name.ts';
 import { CopysetError } from './errors.ts';
 
 /** The level of new stores, and the lowest that is accepted. It never changes once a version has been published. */
-export const firstFormatLevel = 13;
+export const firstFormatLevel = 14;
 
 /** The highest level that this program can read and write. store/catalog/format-level.ts raises a store to it. */
-export const supportedFormatLevel = 13;
+export const supportedFormatLevel = 14;
 
 const importAdvice =
   'start a new store with its own directory, volumes, catalog and backups, and copy the objects into that one with ' +

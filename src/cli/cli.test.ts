@@ -68,7 +68,6 @@ const service: AdminService = {
   createBackup: () => each([]),
   verifyBackup: () => each([]),
   pruneBackups: () => each([]),
-  removeBackups: () => each([]),
   restoreBackup: () => each([]),
   cancelRestore: async () => ({ wasRunning: false }),
   listBackups: async () => ({ snapshots: [], damaged: [] }),

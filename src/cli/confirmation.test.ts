@@ -19,7 +19,7 @@ const deleting: Readonly<Record<string, string>> = {
   export: 's3://one s3://two --delete',
   undo: 's3://one --forget',
   unreplicated: '--discard --force',
-  'backup rm': '12345678 --force',
+  'backup rm': '/backups 12345678 --force',
 };
 
 test('all commands that delete have a question', () => {
@@ -58,7 +58,7 @@ test.each([
   'sync s3://one s3://two',
   'undo s3://one --since 1h',
   'unreplicated --discard',
-  'backup rm 12345678',
+  'backup rm /backups 12345678',
 ])('`%s` does not ask', async (line) => {
   expect(await run(line, 'no')).toEqual(await run(line));
 });

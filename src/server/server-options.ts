@@ -44,7 +44,11 @@ function inheritedValuesOf(options: ServerValues): InheritedValues {
 /** A server never creates the key itself, because it would be lost together with the store. */
 async function backupsOf(url: string | undefined, keyFile: string | undefined) {
   if (keyFile !== undefined)
-    return { backupUrl: url && absoluteLocation(url), backupSecret: await readBackupKey(keyFile) };
+    return {
+      backupUrl: url && absoluteLocation(url),
+      backupKeyFile: resolve(keyFile),
+      backupSecret: await readBackupKey(keyFile),
+    };
   if (url === undefined) return {};
   const advice = 'Make one with `copyset backup create-key FILE`, and keep a copy away from this machine';
   throw new CopysetError('request.invalid', `backup-url also needs backup-key-file. ${advice}`);

@@ -1,7 +1,7 @@
 /** The part of the table of options (options.ts) for backups. */
 import { Cron } from 'croner';
 import { option, optional } from './option.ts';
-import { anyText, duration, integer, path, switchValue, type ValueType } from './value.ts';
+import { anyText, duration, integer, list, path, switchValue, type ValueType } from './value.ts';
 
 const day = 86_400_000;
 
@@ -33,6 +33,13 @@ const location: ValueType<string> = {
   print: String,
 };
 
+const bucketName: ValueType<string> = {
+  form: 'BUCKET',
+  advice: 'write the whole names of the buckets, without s3://',
+  read: (text) => (/^[a-z0-9.-]{3,63}$/.test(text) ? text : undefined),
+  print: String,
+};
+
 export const backupOptions = {
   catalogCopyPeriodMs: optional(
     duration(0, day),
@@ -41,6 +48,7 @@ export const backupOptions = {
   otherSiteIsGone: option(switchValue, false, 'confirm that the site which last used the volumes will not run again'),
   backupUrl: optional(location, 'where backups are stored: a directory, or a URL of S3 or HDFS'),
   backupKeyFile: optional(path, 'file with the key that encrypts the backups; `copyset backup create-key` makes one'),
+  backupExclude: option(list(bucketName), [], 'the buckets that backups leave out'),
   backupSchedule: option(schedule, '0 * * * *', 'when to back up, in cron syntax and UTC'),
   backupKeepAllMs: option(duration(0, 3650 * day), 2 * day, 'how long every backup is kept'),
   backupKeepDaily: option(integer(0, 3650), 14, 'number of days for which the last backup of the day is kept'),
@@ -52,9 +60,9 @@ export const backupOptions = {
     'a snapshot id, or the last snapshot before a time such as `2026-12-24T18:00Z` or `3h` ago; by default the newest',
   ),
   into: optional(anyText('BUCKET'), 'the name of the new bucket; by default that of the saved one'),
-  adopt: option(
-    switchValue,
-    false,
-    "begin again where all backups have disappeared; with `--force`, take over another store's backups",
+  series: optional(
+    anyText('SERIES'),
+    'a series of snapshots from `backup ls`, if several stores have made backups there',
   ),
+  newRepository: option(switchValue, false, 'go on although the earlier backups have disappeared from the URL'),
 } as const;

@@ -74,6 +74,7 @@ export const serverOptionNames = [
   'kmsTokenFile',
   'backupUrl',
   'backupKeyFile',
+  'backupExclude',
   'backupSchedule',
   'backupKeepAllMs',
   'backupKeepDaily',

@@ -85,6 +85,7 @@ export const scopes: Readonly<Record<keyof ServerValues, Scope>> = {
   kmsTokenFile: 'file',
   backupUrl: 'site',
   backupKeyFile: 'file',
+  backupExclude: 'site',
   backupSchedule: 'site',
   backupKeepAllMs: 'site',
   backupKeepDaily: 'site',

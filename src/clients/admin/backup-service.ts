@@ -7,13 +7,21 @@ export type BackupLocation = { readonly url?: string | undefined; readonly secre
 
 /**
  * Selects a snapshot by the beginning of its id, or the last one that was taken up to a time. The default is the
- * newest.
+ * newest. If the repository has several series, the store's own is meant for a drill and for the restore of a bucket.
+ * In all other cases, `snapshot` or `series` is needed.
  */
-export type SnapshotChoice = { readonly snapshot?: string | undefined; readonly atMs?: number | undefined };
+export type SnapshotChoice = {
+  readonly snapshot?: string | undefined;
+  readonly atMs?: number | undefined;
+  /** The beginning of the id of a series. */
+  readonly series?: string | undefined;
+};
 
 export type SnapshotStatus = {
   readonly id: string;
   readonly atMs: number;
+  /** A store expires only the snapshots of its own series. */
+  readonly series: string;
   readonly storeId: string;
   /** A snapshot of the `catalog` has no data. */
   readonly scope: 'store' | 'catalog';
@@ -26,6 +34,8 @@ export type SnapshotStatus = {
   readonly unreadable: number;
   /** The keys that its encrypted objects need; see `isMasterKey`. */
   readonly neededKeys?: readonly string[] | undefined;
+  /** The buckets that the store has left out. */
+  readonly excludedBuckets?: readonly string[] | undefined;
 };
 
 /** A needed key is the id of a master key, or the oldest needed version of a key in the key service, as `NAME:v1`. */
@@ -38,8 +48,14 @@ export function describeKeys(keys: readonly string[]): string {
   return keys.map((key) => (isMasterKey(key) ? `master key ${key}` : `key ${key} of the key service`)).join(', ');
 }
 
-/** The snapshots, oldest first, and the names of the snapshot files that cannot be read. */
-export type SnapshotList = { readonly snapshots: readonly SnapshotStatus[]; readonly damaged: readonly string[] };
+export type SnapshotList = {
+  /** The snapshots of each series, oldest first. The series with the newest snapshot comes last. */
+  readonly snapshots: readonly SnapshotStatus[];
+  /** The names of the snapshot files that cannot be read. */
+  readonly damaged: readonly string[];
+  /** The series of the store that answers, if it has a snapshot there. */
+  readonly ownSeries?: string | undefined;
+};
 
 /** What a job has done. A job that has found damage has a result, too, although it ends with `failed`. */
 export type BackupResult = {
@@ -83,6 +99,8 @@ export type BackupStatus = {
   readonly missingKeys: readonly string[];
   /** Why the last pruning failed. */
   readonly pruneError?: string | undefined;
+  /** The buckets that backups leave out. */
+  readonly excludedBuckets?: readonly string[] | undefined;
 };
 
 export type RestoreRequest = BackupLocation &
@@ -104,12 +122,9 @@ export function nameForRestore(bucket: string, taken: readonly string[]): string
 }
 
 export type BackupService = {
-  /**
-   * Takes a snapshot. With `adopt`, it does so even if all earlier ones have disappeared. With `force` as well, it
-   * takes the backups over from another store.
-   */
+  /** Takes a snapshot. With `newRepository`, it does so even if the earlier backups have disappeared from the URL. */
   createBackup(
-    input: BackupLocation & { readonly adopt?: boolean; readonly force?: boolean },
+    input: BackupLocation & { readonly newRepository?: boolean },
     options?: CallOptions,
   ): AsyncIterable<BackupProgress>;
   listBackups(input: BackupLocation, options?: CallOptions): Promise<SnapshotList>;
@@ -118,14 +133,12 @@ export type BackupService = {
     input: SnapshotChoice & { readonly percent?: number },
     options?: CallOptions,
   ): AsyncIterable<BackupProgress>;
-  /** Removes the snapshots that the configured retention does not keep, and the data that only they need. */
+  /**
+   * Removes the store's snapshots that the configured retention does not keep, and the data that no snapshot needs.
+   * With `force`, it writes nothing to the repository, which is safe only if no other store uses that.
+   */
   pruneBackups(
-    input: BackupLocation & { readonly dryRun?: boolean },
-    options?: CallOptions,
-  ): AsyncIterable<BackupProgress>;
-  /** Gives up snapshots, which are named by the beginnings of their ids. Without `force`, it only says what is lost. */
-  removeBackups(
-    input: BackupLocation & { readonly snapshots: readonly string[]; readonly force?: boolean },
+    input: BackupLocation & { readonly dryRun?: boolean; readonly force?: boolean },
     options?: CallOptions,
   ): AsyncIterable<BackupProgress>;
   /**

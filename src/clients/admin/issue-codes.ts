@@ -335,6 +335,16 @@ export const issueCodes = {
     'Run `copyset backup prune`. If snapshots are damaged, first give them up with `copyset backup rm`.',
     { see: 'back-up.md' },
   ),
+  'backup.other_series': warning(
+    'The schedule does not prune, because another store has recently made a backup in the same repository.',
+    'Give the other store a `backup-url` of its own. If this store has replaced it, wait for a day.',
+    { see: 'back-up.md#several-stores' },
+  ),
+  'backup.old_series': warning(
+    "Another store's backups in the same repository are older than the whole retention.",
+    'If nobody needs them, run `copyset backup rm --series` and `copyset backup prune`.',
+    { alert: 'info', see: 'back-up.md#several-stores' },
+  ),
   'backup.restore_unfinished': problem(
     'A restore is running or was interrupted.',
     'Repeat `copyset backup restore`, or delete the unfinished bucket.',

@@ -98,7 +98,7 @@ const namespaces = v.optional(
 const edgeGrant = { name: text, buckets: v.array(bucket) };
 const warmup = { bucket, prefix: text, action: v.picklist(['pin', 'check', 'evict']) };
 const backupLocation = { url: v.optional(path), secret: maybeText };
-const snapshotChoice = { snapshot: maybeText, atMs: v.optional(v.number()) };
+const snapshotChoice = { snapshot: maybeText, atMs: v.optional(v.number()), series: maybeText };
 
 /** Each operation is called as `POST /v1/<name>` with its input as JSON. Its action in policies is `admin:<name>`. */
 export const operations: { readonly [Name in OperationName]: Operation<InputOf<Name>> } = {
@@ -313,7 +313,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   createBackup: {
     ...job,
     summary: 'Take a snapshot of the store',
-    input: { ...backupLocation, adopt: flag, force: flag },
+    input: { ...backupLocation, newRepository: flag },
     needsAdministrator: ['url', 'secret'],
   },
   listBackups: { ...read, summary: 'List the snapshots', input: backupLocation, needsAdministrator: ['url'] },
@@ -325,18 +325,8 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   pruneBackups: {
     ...job,
     summary: 'Remove the snapshots that the retention does not keep',
-    input: { ...backupLocation, dryRun: flag },
-    needsAdministrator: ['url', 'secret'],
-  },
-  removeBackups: {
-    ...job,
-    summary: 'Give up snapshots that the retention would keep',
-    input: {
-      ...backupLocation,
-      snapshots: v.pipe(v.array(text), v.minLength(1), v.maxLength(1000)),
-      force: flag,
-    },
-    needsAdministrator: true,
+    input: { ...backupLocation, dryRun: flag, force: flag },
+    needsAdministrator: ['url', 'secret', 'force'],
   },
   restoreBackup: {
     ...job,

@@ -11,8 +11,9 @@
  *    A slow repository must not fill the store's disks, so the registration ends early when space is short. The backup
  *    goes on, and fails if a block is gone by then.
  *
- * Finally it writes the records as segments, checks that the repository still has all files, and writes the snapshot's
- * document. It leaves a cursor in the change log for the next increment.
+ * Finally it writes the records as segments, and then its intent (intents.ts). It checks that none of its files is
+ * retired or missing, and writes the snapshot's document. It leaves a cursor in the change log for the next increment.
+ * The backup of a store deletes nothing, so it works with credentials that cannot delete.
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -32,21 +33,31 @@ import { allVersions, contentDecoder, versionCodec } from '../../store/catalog/r
 import { mayLackVersions } from '../../store/catalog/replicated.ts';
 import type { KeyRange } from '../../store/catalog/stored.ts';
 import type { Kv, Put, Revision } from '../../store/kv/kv.ts';
-import { withRetriedReads } from '../../store/kv/retried-reads.ts';
+import { type RetriedKv, withRetriedReads } from '../../store/kv/retried-reads.ts';
 import { mayBeResident, readResident } from '../../store/replica/read-resident.ts';
 import { alongside } from './alongside.ts';
-import { requireOutsideStore } from './job-files.ts';
+import { ExcludedBuckets } from './excluded-buckets.ts';
+import { writeIntent } from './intents.ts';
 import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
-import type { PackWriter } from './repository/packs.ts';
+import { type PackWriter, packFile } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
+import { otherSeries, type SeriesSummary } from './series.ts';
 import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, snapshotCodec } from './snapshot.ts';
 import { type Dates, datesAfter } from './snapshot-dates.ts';
 import { measure, vanished } from './totals.ts';
-import { type Source, takeWriteAccess, type WriteAccess, type WriteAccessOptions } from './write-access.ts';
+import {
+  type LastSnapshot,
+  type Source,
+  takeWriteAccess,
+  type WriteAccess,
+  type WriteAccessOptions,
+} from './write-access.ts';
 
 export type CreateOptions = WorkOptions &
   WriteAccessOptions & {
     readonly scope: Snapshot['scope'];
+    /** The names of the buckets to leave out. */
+    readonly excludedBuckets?: readonly string[] | undefined;
     /** The caller uses `renewBase`. A base is then made here only if that is long overdue, or cannot be avoided. */
     readonly postponesBase?: boolean;
     /** A base calls this with the number of records that it has read so far. */
@@ -88,12 +99,13 @@ const sizeDecoder = versionCodec.only('bytes');
 type Moment = { readonly revision: Revision; readonly incarnation: string; readonly dates: Dates };
 /** An increment builds on this earlier snapshot. */
 type Parent = { readonly snapshot: Snapshot; readonly moment: Omit<Moment, 'dates'> };
+type RetriedSource = Source & { readonly kv: RetriedKv };
 const undated: Dates = { laterMs: 0, earlierMs: 0 };
 
 /**
  * Resolves with the snapshot, the earlier ones, and the versions whose data the store cannot read; everything else is
- * backed up.
- * Rejects as `takeWriteAccess` does, and with the repository's error if that fails. Earlier snapshots are never harmed.
+ * backed up. Rejects as `takeWriteAccess` does, with `conflict` if another job has retired or deleted a file that the
+ * snapshot needs, and with the repository's error if that fails. Earlier snapshots are never harmed.
  */
 export async function createSnapshot(
   repository: Repository,
@@ -102,18 +114,27 @@ export async function createSnapshot(
 ): Promise<{
   readonly snapshot: Snapshot;
   readonly earlier: readonly Snapshot[];
+  readonly otherSeries: readonly SeriesSummary[];
   readonly unreadable: readonly Damage[];
 }> {
   const call = { signal: options.signal };
   const source = { ...store, kv: withRetriedReads(store.kv, repository.clock) };
-  const isQuickAfter = (newest: Snapshot | undefined) => newest !== undefined && isLarge(newest, options);
-  const access = await takeWriteAccess(repository, source, { ...options, isQuickAfter });
-  await requireOutsideStore(repository, source, call);
-  if (options.scope === 'store') await repository.keepReserve(call);
+  const access = await takeWriteAccess(repository, source, options);
+  if (options.scope === 'store') {
+    const newest = access.own.at(-1);
+    await repository.packs.refresh({ ...call, isQuick: newest !== undefined && isLarge(newest, options) });
+    repository.requireIntactLists();
+    await repository.keepReserve(call);
+  }
   await using run = new Run(repository, source, options);
   const draft = await run.draft(access, await run.findParent(access));
   await run.publish(access, draft);
-  return { snapshot: draft.snapshot, earlier: access.snapshots, unreadable: draft.unreadable };
+  return {
+    snapshot: draft.snapshot,
+    earlier: access.snapshots,
+    otherSeries: otherSeries(access),
+    unreadable: draft.unreadable,
+  };
 }
 
 type RenewOptions = Pick<CreateOptions, 'signal' | 'onScanned' | 'cursorPrefix'> & {
@@ -134,7 +155,7 @@ export async function renewBase(repository: Repository, store: Source, given: Re
   const addIncrement = async (base?: Parent) => {
     await using run = new Run(repository, source, options);
     const draft = await run.draft(access, base ?? (await run.findParent(access)));
-    access = { ...access, snapshots: [draft.snapshot], last: await run.publish(access, draft) };
+    access = { ...access, own: [draft.snapshot], record: await run.publish(access, draft) };
   };
   // The cursor of the base must stay until its increment has read the log.
   await using stack = new AsyncDisposableStack();
@@ -164,24 +185,36 @@ function isLarge({ versions }: Snapshot, { limits }: Limited): boolean {
   return versions >= (limits?.largeVersions ?? defaultLimits.largeVersions);
 }
 
-/** Rejects with `format.damaged` if something without write access has deleted files while the backup was running. */
+/** Rejects with `conflict` if a file on which the snapshot may rely is retired or missing. */
 async function requireFiles(repository: Repository, { segments }: Snapshot, options: CallOptions) {
-  const { packs, documents } = repository;
-  const stored = await documents.list('catalog', options);
-  const lost = [
-    ...segments.map((id) => `catalog/${id}`).filter((name) => !stored.has(name)),
-    ...(await packs.findVanished(options)),
-  ];
-  if (lost[0] !== undefined) throw vanished(repository, lost[0]);
+  const { packs, retired } = repository;
+  const usable = packs.usable().map(({ id }) => id);
+  await retired.read(options);
+  repository.requireIntactLists();
+  const segment = await findUnusable(repository, segments, options);
+  if (segment !== undefined) throw vanished(repository, `catalog/${segment}`);
+  const pack = usable.find((id) => retired.has(id)) ?? (await packs.findMissing(usable, options))[0];
+  if (pack !== undefined) throw vanished(repository, packFile(pack));
+}
+
+/**
+ * Returns a segment that is retired or missing. A backup needs both copies, because a pruning may have deleted the
+ * first and removed its list before the second was written.
+ */
+async function findUnusable(repository: Repository, segments: readonly string[], options: CallOptions) {
+  const { documents, retired, isInVolume } = repository;
+  const copies = await documents.list('catalog', options);
+  return segments.find((id) => retired.has(id) || (copies.get(`catalog/${id}`) ?? 0) < (isInVolume ? 1 : 2));
 }
 
 class Run {
   readonly #records: Records;
   readonly #writer: PackWriter;
   readonly #repository: Repository;
-  readonly #source: Source;
+  readonly #source: RetriedSource;
   readonly #options: CreateOptions;
   readonly #limits: typeof defaultLimits;
+  readonly #excluded: ExcludedBuckets;
   readonly #cursor: string;
   readonly #call: CallOptions;
   readonly #progress = { done: 0, total: 0 };
@@ -192,11 +225,12 @@ class Run {
   #followedAtMs: number;
   #moment: Moment = { revision: 0, incarnation: '', dates: undated };
 
-  constructor(repository: Repository, source: Source, options: CreateOptions, reader = 'backup') {
+  constructor(repository: Repository, source: RetriedSource, options: CreateOptions, reader = 'backup') {
     this.#repository = repository;
     this.#source = source;
     this.#options = options;
     this.#limits = { ...defaultLimits, ...options.limits };
+    this.#excluded = new ExcludedBuckets(source.kv, options.excludedBuckets ?? []);
     this.#cursor = options.cursorPrefix ? options.cursorPrefix + reader : `${reader} ${repository.files.url}`;
     this.#followedAtMs = repository.clock.monotonicMs();
     this.#call = { signal: options.signal };
@@ -205,8 +239,8 @@ class Run {
   }
 
   /** Resolves with undefined if the next snapshot must be a base. */
-  async findParent({ snapshots, last }: WriteAccess): Promise<Parent | undefined> {
-    const snapshot = snapshots.find(({ id }) => id === last.snapshot);
+  async findParent({ own, record: last }: WriteAccess): Promise<Parent | undefined> {
+    const snapshot = own.find(({ id }) => id === last.snapshot);
     const { revision = 0, incarnation = '' } = last;
     const hasSamePacks = this.#repository.packs.stillHas(last.packs);
     if (snapshot === undefined || !hasSamePacks || !(await this.#canBuildOn(snapshot))) return undefined;
@@ -237,16 +271,20 @@ class Run {
   }
 
   /** Writes the snapshot's document, and resolves with what the catalog then says about the repository. */
-  async publish(access: WriteAccess, { snapshot, moment }: Parent): Promise<WriteAccess['last']> {
+  async publish(access: WriteAccess, { snapshot, moment }: Parent): Promise<LastSnapshot> {
     const [repository, call] = [this.#repository, this.#call];
+    const { isInVolume, documents } = repository;
     const name = `snapshots/${snapshot.id}`;
+    if (!isInVolume) await writeIntent(repository, snapshot, call);
     if (isListingDue(this.#parent ?? snapshot, this.#options)) await requireFiles(repository, snapshot, call);
-    await access.commit();
-    await repository.documents.write(name, snapshotCodec.encode(snapshot), call);
+    await (isInVolume ? access.commit() : access.note(snapshot.id));
+    // A database that has restarted may have lost the token or the note.
+    if (!isInVolume) await this.#source.kv.requireSameIncarnation(call);
+    await documents.write(name, snapshotCodec.encode(snapshot), call);
     const last = { ...moment, snapshot: snapshot.id, packs: repository.packs.digest() };
     await access.commit(last).catch(async (error: unknown) => {
-      // The other job may have pruned packs that this snapshot needs.
-      if (isCopysetError(error, 'conflict')) await repository.documents.delete(name, call);
+      // No intent protects the copy of a catalog, so the other job may have pruned its segments.
+      if (isInVolume && isCopysetError(error, 'conflict')) await documents.delete(name, call);
       throw error;
     });
     await this.#leaveCursor(snapshot);
@@ -265,13 +303,13 @@ class Run {
 
   /** An increment trusts that the repository has everything that its parent needs. */
   async #canBuildOn(parent: Snapshot): Promise<boolean> {
-    const { scope, unreadable, unreadableKeys = [], segments } = parent;
+    const { scope, unreadable, unreadableKeys = [], excludedBuckets = [], segments } = parent;
     const { documents } = this.#repository;
     if (scope !== this.#options.scope || unreadable > unreadableKeys.length) return false;
+    if (excludedBuckets.join() !== this.#excluded.names.join()) return false;
     if (isBaseDue(parent, this.#source.stamps.nowMs(), this.#options)) return false;
     if (!isListingDue(parent, this.#options)) return true;
-    const stored = await documents.list('catalog', this.#call);
-    if (!segments.every((id) => stored.has(`catalog/${id}`))) return false;
+    if ((await findUnusable(this.#repository, segments, this.#call)) !== undefined) return false;
     // A copy of the catalog is made every minute, which is too often to read the previous one.
     if (scope !== 'store') return true;
     const isIntact = (id: string) => documents.isIntact(`catalog/${id}`, this.#call);
@@ -351,9 +389,9 @@ class Run {
     return (await kv.status(this.#call)).incarnation === incarnation;
   }
 
-  #apply(records: readonly ChangedRecord[], round = this.#records.round): Promise<void> {
+  async #apply(records: readonly ChangedRecord[], round = this.#records.round): Promise<void> {
     const inScope = records.filter(({ key }) => isInScope(key, this.#options.scope));
-    return this.#records.apply(inScope, this.#call, round);
+    await this.#records.apply(await this.#excluded.leaveOut(inScope, this.#call), this.#call, round);
   }
 
   /** Round 1, with its repetitions. */
@@ -458,13 +496,14 @@ class Run {
   }
 
   /** Writes the segments, and returns the snapshot that names them. */
-  async #describe({ snapshots, last, commit }: WriteAccess) {
+  async #describe({ own, record, commit }: WriteAccess) {
     const { storeId, account, kv } = this.#source;
     const { scope } = this.#options;
     const parent = this.#parent;
     const damage = new DamageList();
     const unreadableKeys: Uint8Array[] = [];
-    const buckets = await listBuckets(kv, this.#call);
+    const excludedBuckets = this.#excluded.names;
+    const buckets = (await listBuckets(kv, this.#call)).filter(({ name }) => !excludedBuckets.includes(name));
     const partial = scope === 'store' ? buckets.filter(mayLackVersions).slice(0, maxNamedBuckets) : [];
     const names = new Map(buckets.map(({ id, name }) => [id, name]));
     for await (const version of this.#records.existing(allVersions, {
@@ -477,14 +516,15 @@ class Run {
     const written = await this.#writeSegments();
     const segments = [...(parent?.segments ?? []), ...written.segments];
     const { revision, incarnation } = this.#moment;
-    const dates = datesAfter(snapshots.at(-1), this.#moment.dates);
+    const dates = datesAfter(own.at(-1), this.#moment.dates);
     const snapshot: Snapshot = {
       id: this.#repository.newId(),
       ...dates,
       storeId,
+      ...(record.series !== undefined && { series: record.series }),
       scope,
       account,
-      ...(await this.#measure(segments, () => commit({ snapshot: last.snapshot }))),
+      ...(await this.#measure(segments, () => commit({ snapshot: record.snapshot }))),
       segments,
       ...(parent && { baseSegments: parent.baseSegments ?? parent.segments.length }),
       baseAtMs: parent?.baseAtMs ?? dates.atMs,
@@ -493,6 +533,7 @@ class Run {
       unreadable: damage.count,
       ...(damage.count > 0 && { unreadableKeys }),
       ...(partial.length > 0 && { partialBuckets: partial.map(({ name }) => name) }),
+      ...(excludedBuckets.length > 0 && { excludedBuckets }),
       ...(scope === 'catalog' && { incarnation, revision }),
     };
     return { snapshot, moment: { revision, incarnation }, unreadable: damage.named };
@@ -526,7 +567,7 @@ class Run {
     try {
       return await measure(this.#repository, segments, this.#call);
     } catch (error) {
-      if (isCopysetError(error, 'format.damaged')) await forgetParent();
+      if (isCopysetError(error, 'conflict')) await forgetParent();
       throw error;
     }
   }

@@ -1,53 +1,68 @@
-/** Gives up snapshots that the retention would keep. The next pruning frees their data. */
+/**
+ * Gives up snapshots that the retention would keep. The next pruning frees their data. This needs no store, so a
+ * store's root key does not allow it, and it writes nothing, so it works in a full repository.
+ */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import { idOfDocument } from './repository/documents.ts';
 import type { Repository } from './repository.ts';
-import { describeSnapshot, idOfSnapshotFile, type Snapshot, shortId } from './snapshot.ts';
-import { inspect, missingSnapshots, type Source, takeWriteAccess } from './write-access.ts';
+import { describeSnapshot, type Snapshot, shortId } from './snapshot.ts';
+import { byDate } from './snapshot-dates.ts';
 
-type RemoveOptions = CallOptions & {
+export type RemoveOptions = CallOptions & {
   /** The beginnings of the snapshots' ids. */
-  readonly ids: readonly string[];
+  readonly ids?: readonly string[] | undefined;
+  /** The beginning of the id of a series, all of whose snapshots are removed. */
+  readonly series?: string | undefined;
   readonly force: boolean;
 };
 
-/** `count` includes the snapshots whose own files are damaged. `left` has the readable others, oldest first. */
-type Removal = { readonly count: number; readonly removed: readonly Snapshot[]; readonly left: readonly Snapshot[] };
+const maxDescribed = 5;
+
+/** Returns the command that removes `what`, which is a list of ids or the option `--series`. */
+export function removalCommand(url: string, what: string, keyFile: string | undefined): string {
+  const key = keyFile === undefined ? '' : ` --backup-key-file ${shellWord(keyFile)}`;
+  return `copyset backup rm ${shellWord(url)} ${what}${key} --force`;
+}
 
 /**
- * Without `force`, it rejects with `precondition_failed` and names the snapshots. Rejects with `not_found` if no id
- * fits a snapshot. Single ids may fit none, so that an interrupted call can be repeated.
+ * Resolves with the ids of the removed snapshots. Without `force`, it rejects with `precondition_failed` and names
+ * them. Rejects with `not_found` if nothing fits. Single ids may fit nothing, so that an interrupted call can be
+ * repeated.
  */
-export async function removeSnapshots(
-  repository: Repository,
-  source: Source,
-  { ids, force, signal }: RemoveOptions,
-): Promise<Removal> {
-  if (!ids.every((id) => /^[0-9a-f]{8,32}$/.test(id)))
-    throw new CopysetError('request.invalid', 'Name each snapshot by at least the first 8 digits of its id');
-  const access = force ? await takeWriteAccess(repository, source, { signal }) : undefined;
-  const { snapshots, damaged, last } = access ?? (await inspect(repository, source, { signal }));
-  const isNamed = (id: string) => ids.some((given) => id.startsWith(given));
-  const [removed, left] = [snapshots.filter(({ id }) => isNamed(id)), snapshots.filter(({ id }) => !isNamed(id))];
-  const unreadable = [...damaged.map(idOfSnapshotFile), ...missingSnapshots({ snapshots, damaged, last })].filter(
-    isNamed,
-  );
+export async function removeSnapshots(repository: Repository, options: RemoveOptions): Promise<string[]> {
+  const { ids = [], series, force } = options;
+  const call = { signal: options.signal };
+  if ((series === undefined) === (ids.length === 0))
+    throw new CopysetError('request.invalid', 'Name either the snapshots to remove, or a series with --series');
+  const given = series === undefined ? ids : [series];
+  if (!given.every((id) => /^[0-9a-f]{8,32}$/.test(id)))
+    throw new CopysetError('request.invalid', 'Name each snapshot or series by at least the first 8 digits of its id');
+  const { snapshots, damaged } = await repository.snapshots(call);
+  const isNamed = (id = '') => given.some((each) => id.startsWith(each));
+  const isDoomed = (snapshot: Snapshot) => isNamed(series === undefined ? snapshot.id : snapshot.series);
+  const [removed, left] = [snapshots.filter(isDoomed), snapshots.filter((snapshot) => !isDoomed(snapshot))];
+  const unreadable = series === undefined ? damaged.map(idOfDocument).filter((id) => isNamed(id)) : [];
   const doomed = [...removed.map(({ id }) => id), ...unreadable];
-  if (doomed.length === 0)
-    throw new CopysetError('not_found', `${repository.files.url} has no snapshot ${ids.join(', ')}`, {
-      details: { hint: '`copyset backup ls` lists the snapshots' },
-    });
-  if (access === undefined) {
-    const names = [...removed.map(describeSnapshot), ...unreadable.map((id) => `the damaged snapshot ${shortId(id)}`)];
-    const newest = left.at(-1);
-    const rest =
-      newest === undefined ? 'No backup would be left' : `The newest would then be ${describeSnapshot(newest)}`;
-    throw new CopysetError('precondition_failed', `This would give up ${names.join(', ')} for good. ${rest}`, {
-      details: { hint: 'add --force to accept that' },
-    });
+  if (doomed.length === 0) {
+    const problem = `${repository.files.url} has no ${series === undefined ? 'snapshot' : 'series'} ${given.join(', ')}`;
+    throw new CopysetError('not_found', problem, { details: { hint: '`copyset backup ls` lists the snapshots' } });
   }
-  // The store must not miss its last snapshot afterwards, so it forgets that one first.
-  await access.commit(isNamed(access.last.snapshot ?? '') ? { snapshot: left.at(-1)?.id } : undefined);
-  for (const id of doomed) await repository.documents.delete(`snapshots/${id}`, { signal });
-  return { count: doomed.length, removed, left };
+  if (!force) throw needsForce(removed, unreadable, left);
+  // An intent would keep the snapshot's data.
+  for (const id of doomed)
+    for (const folder of ['pending', 'snapshots']) await repository.documents.delete(`${folder}/${id}`, call);
+  return doomed;
+}
+
+function needsForce(removed: readonly Snapshot[], unreadable: readonly string[], left: readonly Snapshot[]) {
+  const names = [...unreadable.map((id) => `the damaged snapshot ${shortId(id)}`), ...removed.map(describeSnapshot)];
+  const more = names.length > maxDescribed ? ` and ${counted(names.length - maxDescribed, 'other')}` : '';
+  const newest = left.toSorted(byDate).at(-1);
+  const rest =
+    newest === undefined ? 'No backup would be left' : `The newest would then be ${describeSnapshot(newest)}`;
+  const problem = `This would give up ${names.slice(-maxDescribed).join(', ')}${more} for good. ${rest}`;
+  return new CopysetError('precondition_failed', problem, { details: { hint: 'add --force to accept that' } });
 }

@@ -28,7 +28,9 @@ export function repositoryFilesConformance(open: () => Promise<RepositoryFiles>)
       await files.put('packs/a', [utf8('one '), utf8('two')], {});
       await files.put('packs/b.1', [utf8('b')], {});
       await files.put('packs-2/c', [utf8('c')], {});
-      expect(await list(files, 'packs')).toEqual(['a 7', 'b.1 1']);
+      await files.put('packs/sub/d', [utf8('dd')], {});
+      expect(await list(files, 'packs')).toEqual(['a 7', 'b.1 1', 'sub/d 2']);
+      await files.delete('packs/sub/d', {});
       expect(text(await files.get('packs/a', undefined, {}))).toBe('one two');
       await files.delete('packs/a', {});
       expect(await list(files, 'packs')).toEqual(['b.1 1']);

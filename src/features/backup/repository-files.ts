@@ -2,7 +2,8 @@
  * The contract of the storage that holds the files of a repository. It stores whole files and has no locks.
  *
  * Guarantees
- * - A name has the form `folder/name`, and both parts consist of lower-case letters, digits, dots and hyphens.
+ * - A name has the form `folder/name` or `folder/subfolder/name`. Its parts consist of lower-case letters, digits, dots
+ *   and hyphens.
  * - `put` resolves when the file is durable. After any failure or crash, the file is as it was before or complete.
  * - `list` includes every file whose `put` resolved before the call, and none whose `delete` did. It has no order.
  * - `get` and `list` change nothing, so they work with permission to read only.
@@ -27,7 +28,10 @@ export type RepositoryFiles = {
   put(name: string, pieces: readonly Uint8Array[], options: CallOptions): Promise<void>;
   /** Resolves with bytes that the caller owns, or undefined if the file is missing. A range is clipped to its end. */
   get(name: string, range: FileRange | undefined, options: CallOptions): Promise<Uint8Array | undefined>;
-  /** Yields the names without the folder. A folder that does not exist is empty. */
+  /**
+   * Yields the files in the folder and its subfolders, with names that are relative to the folder. A folder that does
+   * not exist is empty.
+   */
   list(folder: string, options: CallOptions): AsyncIterable<ListedFile>;
   /** Deleting a missing file is not an error. */
   delete(name: string, options: CallOptions): Promise<void>;

@@ -1,13 +1,13 @@
 /**
- * A repository is the set of encrypted files that holds all backups of one store. No file ever changes, and a snapshot
- * is written after everything that it needs. So readers need no lock, and a crash leaves only garbage.
+ * A repository is the set of encrypted files that holds the backups of a store, or of several. No file ever changes,
+ * and a snapshot is written after everything that it needs. So readers need no lock, and a crash leaves only garbage.
  * docs/formats/backup.md describes the files.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { requireNameAlgorithm } from '../../base/format-level.ts';
 import { sha256 } from '../../base/hash.ts';
 import type { Random } from '../../base/random.ts';
@@ -15,10 +15,11 @@ import { KiB, MiB } from '../../base/units.ts';
 import { BlockIndex } from './repository/block-index.ts';
 import { Documents } from './repository/documents.ts';
 import { Packs } from './repository/packs.ts';
+import { RetiredLists } from './repository/retired-lists.ts';
 import { Keys } from './repository/seal.ts';
 import type { RepositoryFiles } from './repository-files.ts';
 import { type Progress, type Snapshot, snapshotCodec } from './snapshot.ts';
-import { inOrder } from './snapshot-dates.ts';
+import { inSeriesOrder } from './snapshot-dates.ts';
 
 export type RepositoryOptions = {
   readonly files: RepositoryFiles;
@@ -32,12 +33,20 @@ export type RepositoryOptions = {
   /** A pack is uploaded when it has this size. */
   readonly packBytes?: number;
   /**
-   * Whether this is the copy of a catalog inside a volume. The volume keeps other stores out, so it has no job files.
+   * Whether this is the copy of a catalog inside a volume. The volume keeps other stores out, so it needs no id, series
+   * or intents.
    */
   readonly isInVolume?: boolean;
 };
 
 export type WorkOptions = CallOptions & { readonly onProgress?: ((progress: Progress) => void) | undefined };
+
+export type Listing = {
+  /** Each series is in the order in which it was made, and the one with the newest snapshot comes last. */
+  readonly snapshots: readonly Snapshot[];
+  /** The names of the snapshots of which no copy can be read. */
+  readonly damaged: readonly string[];
+};
 
 const readsAtOnce = 16;
 const reserveFile = 'reserve/space';
@@ -50,6 +59,7 @@ export class Repository {
   readonly workDir: string;
   readonly documents: Documents;
   readonly index: BlockIndex;
+  readonly retired: RetiredLists;
   readonly packs: Packs;
   readonly isInVolume: boolean;
   /** This is part of the names of the caches in `workDir`. */
@@ -65,31 +75,51 @@ export class Repository {
     this.documents = new Documents(files, keys);
     this.cacheName = hex(sha256(utf8(`${hex(keys.id)} ${files.url}`))).slice(0, 16);
     this.index = new BlockIndex(workDir, `index-${this.cacheName}.db`);
-    const { documents, index } = this;
+    const newId = () => this.newId();
+    this.retired = new RetiredLists(this.documents, newId);
+    const { retired, index } = this;
     const pause = (options: CallOptions) => this.pause(options);
-    this.packs = new Packs({ files, keys, documents, index, packBytes, pause, newId: () => this.newId() });
+    this.packs = new Packs({ files, keys, retired, index, packBytes, pause, newId });
   }
 
   /**
-   * Lists the snapshots, oldest first. `damaged` names those of which no copy can be read. Rejects with `access.denied`
-   * if the secret is not the repository's, and with `format.unknown_version` if the backups have another format.
+   * `expected` has the ids of snapshots that are read even if the storage does not list them. Rejects with
+   * `access.denied` if the secret is not the repository's, and with `format.unknown_version` if the backups have
+   * another format.
    */
-  async snapshots(options: CallOptions = {}): Promise<{ snapshots: Snapshot[]; damaged: string[] }> {
-    const names = [...(await this.documents.list('snapshots', options)).keys()];
+  async snapshots({
+    expected = [],
+    ...options
+  }: CallOptions & { readonly expected?: Iterable<string> } = {}): Promise<Listing> {
+    const listed = (await this.documents.list('snapshots', options)).keys();
+    const names = [...new Set([...listed, ...Array.from(expected, (id) => `snapshots/${id}`)])];
     const readings = await mapBounded(names, readsAtOnce, (name) => this.documents.read(name, options));
     const snapshots = readings.flatMap(({ content }) => (content === undefined ? [] : snapshotCodec.decode(content)));
-    if (snapshots.length === 0 && readings.some(({ isForeign }) => isForeign))
-      throw new CopysetError('access.denied', `The backups in ${this.files.url} were made with another key`, {
-        details: { hint: 'use the key file of the store that made them' },
-      });
+    if (snapshots.length === 0 && readings.some(({ isForeign }) => isForeign)) throw anotherKey(this);
     for (const { account } of snapshots)
       if (account?.hashAlgorithm !== undefined)
         requireNameAlgorithm(account.hashAlgorithm, `The backup in ${this.files.url}`, 'backup');
-    const unread = names.filter((_, at) => readings[at]?.content === undefined);
     // A snapshot that was pruned since the listing is not damaged.
-    const listed = unread.length === 0 ? undefined : await this.documents.list('snapshots', options);
-    const damaged = unread.filter((name) => listed?.has(name));
-    return { snapshots: inOrder(snapshots), damaged };
+    const damaged = names.filter((_, at) => readings[at]?.content === undefined && readings[at]?.isMissing !== true);
+    return { snapshots: inSeriesOrder(snapshots), damaged };
+  }
+
+  /** Throws `format.damaged` unless all retired lists could be read, because any file might be retired otherwise. */
+  requireIntactLists(): void {
+    const [name] = this.retired.damaged;
+    if (name === undefined) return;
+    const command = 'copyset backup prune --force';
+    const hint = `bring back that file, or give it up with \`${command}\` if no other store uses this repository`;
+    throw new CopysetError('format.damaged', `Both copies of ${name} in ${this.files.url} are damaged`, {
+      details: { hint, commands: [command] },
+    });
+  }
+
+  /** Adds the second copy of a snapshot or a segment where a crash has left only one. `segments` is their listing. */
+  async completeCopies(snapshots: readonly Snapshot[], segments: ReadonlyMap<string, number>, options: CallOptions) {
+    const copies = new Map([...segments, ...(await this.documents.list('snapshots', options))]);
+    const names = snapshots.flatMap((each) => [`snapshots/${each.id}`, ...each.segments.map((id) => `catalog/${id}`)]);
+    for (const name of new Set(names)) if (copies.get(name) === 1) await this.documents.repair(name, options);
   }
 
   /**
@@ -100,13 +130,8 @@ export class Repository {
     await this.files.put(reserveFile, [this.random.bytes(reserveBytes)], options);
   }
 
-  /** Runs the work again without the reserve if the repository is full. */
-  async usingReserve(work: () => Promise<void>, options: CallOptions): Promise<void> {
-    await work().catch(async (error: unknown) => {
-      if (!isCopysetError(error, 'disk.full')) throw error;
-      await this.files.delete(reserveFile, options);
-      await work();
-    });
+  releaseReserve(options: CallOptions): Promise<void> {
+    return this.files.delete(reserveFile, options);
   }
 
   newId(): string {
@@ -123,4 +148,10 @@ export class Repository {
     this.index.close();
     await this.files.close();
   }
+}
+
+export function anotherKey({ files }: Repository): CopysetError {
+  return new CopysetError('access.denied', `The backups in ${files.url} were made with another key`, {
+    details: { hint: 'use the key file of the store that made them' },
+  });
 }

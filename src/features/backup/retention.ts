@@ -36,3 +36,8 @@ export function chooseKept<S extends Dated>(snapshots: readonly S[], keep: Reten
     ...lastOfEach(keep.weekly, (day) => Math.floor((day + daysSinceMonday) / 7)),
   ]);
 }
+
+/** Returns how far back the snapshots of a store reach that makes a backup every day. */
+export function spanOf({ allForMs, daily, weekly }: Retention): number {
+  return Math.max(allForMs, daily * dayMs, weekly * 7 * dayMs);
+}

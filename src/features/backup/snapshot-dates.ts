@@ -11,7 +11,7 @@ export type Dates = { readonly laterMs: number; readonly earlierMs: number };
 /** After a restart, the earlier date can be up to a minute before that of the previous snapshot. */
 const restartMarginMs = 2 * 60_000;
 
-/** Returns the order and the dates of a new snapshot. `previous` is the newest one so far. */
+/** Returns the order and the dates of a new snapshot. `previous` is the newest one of its series. */
 export function datesAfter(previous: Snapshot | undefined, { laterMs, earlierMs }: Dates) {
   const followingMs = (previous?.atMs ?? 0) + 1;
   // A small difference between two nodes' clocks must not make the dates go back.
@@ -48,6 +48,12 @@ export function inOrder(stored: readonly StoredSnapshot[]): Snapshot[] {
     previousMs = snapshot.atMs;
   }
   return snapshots;
+}
+
+/** Orders and dates each series by itself, because each store has its own clock. */
+export function inSeriesOrder(stored: readonly StoredSnapshot[]): Snapshot[] {
+  const all = [...Map.groupBy(stored, ({ series }) => series).values()].map(inOrder);
+  return all.sort((left, right) => (left.at(-1)?.atMs ?? 0) - (right.at(-1)?.atMs ?? 0)).flat();
 }
 
 export function byDate(left: Snapshot, right: Snapshot): number {

@@ -24,7 +24,9 @@ export type Account = RecordOf<typeof accountFields>;
 
 const fields = {
   id: required(1, textField),
-  /** Greater than in all earlier snapshots. It is also the snapshot's date, unless `laterMs` is present. */
+  /**
+   * Greater than in all earlier snapshots of the series. It is also the snapshot's date, unless `laterMs` is present.
+   */
   orderMs: required(2, uintField),
   storeId: required(3, textField),
   /** `store`: buckets, versions and access keys, with their blocks. `catalog`: all records, without blocks. */
@@ -56,6 +58,10 @@ const fields = {
   unreadableKeys: optional(19, listField(bytesField)),
   /** The first replicated buckets of which the site's copy may have lacked versions. */
   partialBuckets: optional(20, listField(textField)),
+  /** Only a copy of the catalog has no series; see series.ts. */
+  series: optional(21, textField),
+  /** The names of the buckets that the store leaves out of its backups, in order. */
+  excludedBuckets: optional(22, listField(textField)),
 };
 
 export type StoredSnapshot = RecordOf<typeof fields>;
@@ -66,11 +72,6 @@ export const snapshotCodec = defineRecord('snapshot', 2, fields);
 /** The beginning of an id, as commands show it. */
 export function shortId(id: string): string {
   return id.slice(0, 8);
-}
-
-/** `name` is that of a document, such as `snapshots/ID`. */
-export function idOfSnapshotFile(name: string): string {
-  return name.slice(name.indexOf('/') + 1);
 }
 
 export function printTime(ms: number): string {

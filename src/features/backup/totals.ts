@@ -25,7 +25,7 @@ type Totals = { segment?: string; versions: number; bytes: number; uses: Record<
 type Counted = [bytes: number, neededKey?: string];
 type Measures = Pick<Snapshot, 'versions' | 'bytes' | 'neededKeys'>;
 
-/** Reads only the segments that the cache has not seen. Rejects with `format.damaged` if one of them is lost. */
+/** Reads only the segments that the cache has not seen. Rejects with `conflict` if one of them is lost. */
 export async function measure(
   repository: Repository,
   segments: readonly string[],
@@ -45,10 +45,10 @@ export async function measure(
   return present(await attempt(), 'the totals of a new cache');
 }
 
-/** The error for a file that something without write access has deleted. */
+/** The error for a file that was retired or deleted while a backup relied on it. */
 export function vanished({ files }: Repository, name: string): CopysetError {
-  return new CopysetError('format.damaged', `${name} disappeared from ${files.url} during the backup`, {
-    details: { hint: 'check that no other store and no lifecycle rule deletes files there' },
+  return new CopysetError('conflict', `${name} in ${files.url} was pruned or lost during the backup`, {
+    details: { hint: 'give each store a backup-url of its own, and check that no lifecycle rule deletes files there' },
   });
 }
 

@@ -19,6 +19,7 @@ import { blocksOf, DamageList, Records } from './records.ts';
 import type { Pack } from './repository/block-index.ts';
 import { documentOf } from './repository/documents.ts';
 import { openBlock, readIndex } from './repository/pack.ts';
+import { packFile, packOf } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import type { Damage, Snapshot } from './snapshot.ts';
 import { type Source, takeWriteAccess } from './write-access.ts';
@@ -60,14 +61,14 @@ export async function verifySnapshot(
   snapshot: Snapshot,
   options: VerifyOptions,
 ): Promise<Verification> {
-  const { packs, index, documents } = repository;
+  const { packs, index, retired, documents } = repository;
   const call = { signal: options.signal };
   await packs.refresh(call);
   using records = new Records(repository);
   const damagedFiles = [
     ...(await documents.read(`snapshots/${snapshot.id}`, { ...call, checksAll: true })).damaged,
     ...(await records.load(snapshot, { ...call, checksAll: true })),
-    ...packs.unreadable.filter((id) => !packs.retired.has(id)).map((id) => `packs/${id}`),
+    ...[...packs.unreadable.keys()].filter((id) => !retired.has(id)).map(packFile),
   ];
   if (snapshot.scope !== 'store')
     return {
@@ -84,13 +85,13 @@ export async function verifySnapshot(
   const hasCopy = (name: BlockName) => {
     const intact = index.find(name).filter(({ pack }) => damagedCopies.get(pack)?.has(name) !== true);
     // A retired pack does not matter for a block that has been stored again.
-    const current = intact.filter(({ pack }) => !packs.retired.has(pack.id));
+    const current = intact.filter(({ pack }) => !retired.has(pack.id));
     for (const { pack } of current.length > 0 ? current : intact) used.add(pack);
     return intact.length > 0;
   };
   let found = await findDamage(repository, records, hasCopy, call);
   const readBytes = await checkPacks(repository, used, options, (pack, lost) => {
-    damagedFiles.push(`packs/${pack.id}`);
+    damagedFiles.push(packFile(pack.id));
     if (lost !== undefined) damagedCopies.set(pack, lost);
   });
   damagedFiles.push(...(await findLostIndexes(repository, used, options)));
@@ -121,7 +122,7 @@ async function checkPacks(
   const after = last?.choice === choice ? last.after : '';
   // A retired pack is always read, or a check of a small share would pass a snapshot whose damage is already known.
   const chosen = [...used]
-    .filter((pack) => repository.packs.retired.has(pack.id) || (pack.id > after && isChosen(pack, options)))
+    .filter((pack) => repository.retired.has(pack.id) || (pack.id > after && isChosen(pack, options)))
     .sort((left, right) => (left.id < right.id ? -1 : 1));
   const progress = { done: 0, total: chosen.reduce((sum, { bytes }) => sum + bytes, 0) };
   let areIntact = true;
@@ -145,17 +146,14 @@ async function checkPacks(
  * Returns the chosen packs that the snapshot does not use and whose own index is lost. A check on another machine
  * reports these. The local index hides them from the server, which would therefore never retire them.
  */
-async function findLostIndexes({ packs, index }: Repository, used: ReadonlySet<Pack>, options: VerifyOptions) {
+async function findLostIndexes({ packs, index, retired }: Repository, used: ReadonlySet<Pack>, options: VerifyOptions) {
   const call = { signal: options.signal };
-  const others = index.packs.filter(
-    (pack) => !used.has(pack) && !packs.retired.has(pack.id) && isChosen(pack, options),
-  );
+  const others = index.packs.filter((pack) => !used.has(pack) && !retired.has(pack.id) && isChosen(pack, options));
   const lost: string[] = [];
   const check = async ({ id, bytes }: Pack) => {
-    const file = packs.file(id, bytes);
-    if ((await readIndex(file, 'first', call)) ?? (await readIndex(file, 'last', call))) return;
+    if ((await packs.readIndex(id, bytes, call)) !== undefined) return;
     // A pack that has just been pruned is not damaged.
-    if (packs.failing.has(id) || (await file.read(0, 1, call)).byteLength > 0) lost.push(`packs/${id}`);
+    if (packs.failing.has(id) || (await packs.file(id, bytes).read(0, 1, call)).byteLength > 0) lost.push(packFile(id));
   };
   await eachBounded(others, readBounds, check, call);
   return lost;
@@ -237,12 +235,11 @@ export async function noteDamage(
   damagedFiles: readonly string[],
   options: CallOptions = {},
 ) {
-  const { packs, documents } = repository;
+  const { retired, documents } = repository;
   const access = await takeWriteAccess(repository, source, options);
   // Without a digest of the packs, the next snapshot is a base.
-  await access.commit({ snapshot: access.last.snapshot });
-  const damagedPacks = new Set(damagedFiles.flatMap((file) => /^packs\/(.*)/.exec(file)?.[1] ?? []));
-  if (damagedPacks.size > 0) await packs.setRetired(packs.retired.union(damagedPacks), options);
+  await access.commit({ snapshot: access.record.snapshot });
+  await retired.add([...new Set(damagedFiles.flatMap((file) => packOf(file) ?? []))], options);
   for (const name of new Set(damagedFiles.flatMap((file) => documentOf(file) ?? [])))
     await documents.repair(name, options);
 }

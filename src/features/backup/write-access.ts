@@ -1,23 +1,26 @@
 /**
- * Only one job at a time may change a repository, and its storage has no locks. So a job takes *write access* by
- * writing a new token to the store's catalog, and a job file (job-files.ts) to the repository. It checks both before it
- * publishes a snapshot or deletes a file. The token stops a job that was paused while another node became the
- * coordinator. The job file stops the jobs of other stores.
+ * A store runs one job at a time on a repository. The job takes *write access* by writing a new token to the catalog,
+ * and checks it before it publishes a snapshot or deletes a file. That stops a job that was paused while another node
+ * became the coordinator. Other stores are not kept out; prune.ts explains why they need not be.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
-import { shellWord } from '../../base/shell-word.ts';
-import { storeRestoreCodec, storeRestoreKey } from '../../store/catalog/records/backup-run.ts';
-import { type RepositoryRecord, repositoryCodec, repositoryKey } from '../../store/catalog/records/repository.ts';
+import {
+  noteOf,
+  type RepositoryRecord,
+  repositoryCodec,
+  repositoryKey,
+} from '../../store/catalog/records/repository.ts';
 import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
+import type { Put } from '../../store/kv/kv.ts';
 import { untilAnswered } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import { findOtherStore, hasBegunLastJob, hasJobFile, writeJobFile } from './job-files.ts';
+import { findOrBeginRepository, requireOutsideStore, requireRepository } from './identity.ts';
 import type { Repository } from './repository.ts';
-import { type Account, idOfSnapshotFile, type Snapshot } from './snapshot.ts';
+import { noteSnapshots, readRepositoryRecord, type StoreView, viewOfStore } from './series.ts';
+import type { Account } from './snapshot.ts';
 
 /** The store that is backed up. */
 export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes' | 'stamps'> & {
@@ -27,143 +30,75 @@ export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes' | 'stamps'> 
   readonly isSpaceShort?: ((options: CallOptions) => Promise<boolean>) | undefined;
 };
 
-export type WriteAccess = {
-  /** The snapshots that existed when the job took write access, oldest first, and the names of unreadable ones. */
-  readonly snapshots: readonly Snapshot[];
-  readonly damaged: readonly string[];
-  readonly last: Omit<RepositoryRecord, 'token'>;
-  /** Stores what the next snapshot builds on. Rejects with `conflict` if another job has taken write access. */
-  readonly commit: (last?: Omit<RepositoryRecord, 'token'>) => Promise<void>;
+/** What the next snapshot builds on. */
+export type LastSnapshot = Pick<RepositoryRecord, 'snapshot' | 'revision' | 'incarnation' | 'packs'>;
+
+/** The view is that of the moment when the job took write access. */
+export type WriteAccess = StoreView & {
+  /** Checks the token, and stores `last`. Rejects with `conflict` if another job has taken write access. */
+  readonly commit: (last?: LastSnapshot) => Promise<void>;
+  /** Checks the token likewise, and notes a snapshot that the job is about to write. */
+  readonly note: (snapshot: string) => Promise<void>;
 };
 
 export type WriteAccessOptions = CallOptions & {
-  /** Takes the repository over from another store. */
-  readonly adopts?: boolean | undefined;
-  /** Accepts that all snapshots have disappeared. */
-  readonly startsAnew?: boolean | undefined;
+  /** Goes on even if the URL no longer has the repository that the catalog remembers. */
+  readonly acceptsNewRepository?: boolean | undefined;
 };
 
-/**
- * Reads what `takeWriteAccess` would find, and changes nothing. Rejects with `precondition_failed` if the repository
- * belongs to another store, or if all snapshots that this store has made are gone.
- */
-export async function inspect(
-  repository: Repository,
-  source: Source,
-  { adopts = false, startsAnew = adopts, signal }: WriteAccessOptions,
-): Promise<Omit<WriteAccess, 'commit'>> {
-  const { url } = repository.files;
-  const last: WriteAccess['last'] =
-    (await readRecord(source.kv, repositoryCodec, repositoryKey(url), { signal }))?.record ?? {};
-  const { snapshots, damaged } = await repository.snapshots({ signal });
-  if (!adopts) {
-    // Job files can be lost, and the copy in a volume has none, so the newest snapshot counts as well.
-    const newest = snapshots.at(-1);
-    const maker = newest?.storeId ?? source.storeId;
-    // A store that has adopted a full repository must prune it before it can make its first snapshot.
-    const isOwn = maker === source.storeId || (await hasBegunLastJob(repository, source, { signal }));
-    const other = isOwn ? await findOtherStore(repository, source, { signal }) : maker;
-    if (other !== undefined) {
-      const restored = (await readRecord(source.kv, storeRestoreCodec, storeRestoreKey, { signal }))?.record.snapshot;
-      const isBehind = newest !== undefined && newest.id !== restored && newest.id !== last.snapshot;
-      if (!isOwn && (restored ?? last.snapshot) === undefined) throw notRestored(repository, other);
-      throw belongsToOther(url, { other, own: source.storeId, snapshots, isBehind });
-    }
-  }
-  const isEmpty = snapshots.length + damaged.length === 0;
-  if (isEmpty && last.snapshot !== undefined && !startsAnew && !repository.isInVolume)
-    throw new CopysetError('precondition_failed', `All earlier backups have disappeared from ${url}`, {
-      details: {
-        hint:
-          'check that its disk is mounted and that all nodes see the same files, and run `copyset backup create`; ' +
-          'to begin again there, run `copyset backup create --adopt`',
-        commands: ['copyset backup create', 'copyset backup create --adopt'],
-      },
-    });
-  return { snapshots, damaged, last };
-}
-
-/** Returns the id of the store's last snapshot if the repository has no file of it. The files may only be away. */
-export function missingSnapshots({ snapshots, damaged, last }: Omit<WriteAccess, 'commit'>): string[] {
-  const listed = [...snapshots.map(({ id }) => id), ...damaged.map(idOfSnapshotFile)];
-  return last.snapshot === undefined || listed.includes(last.snapshot) ? [] : [last.snapshot];
-}
-
-/** A new store often stands in for a lost one. If it adopted the backups, its own snapshots would replace them. */
-function notRestored({ files: { url, fullUrl = url } }: Repository, maker: string): CopysetError {
-  const command = `copyset backup restore ${shellWord(fullUrl)}`;
-  const problem = `The backups in ${url} belong to another store, ${maker}, and this store was not restored from them`;
-  const hint =
-    `if it replaces that store, bring the data back with \`${command}\`, or from the other sites if it had any. ` +
-    'Otherwise choose another backup-url. Make a backup with --adopt --force only when all data is back, because ' +
-    'this store then prunes the earlier snapshots';
-  return new CopysetError('precondition_failed', problem, { details: { hint, commands: [command] } });
-}
-
-type Dispute = {
-  readonly other: string;
-  readonly own: string;
-  readonly snapshots: readonly Snapshot[];
-  /** This store does not remember making the newest snapshot, and was not restored from it. */
-  readonly isBehind: boolean;
-};
-
-function belongsToOther(url: string, { other, own, snapshots, isBehind }: Dispute): CopysetError {
-  const whom =
-    other === own
-      ? 'another copy of this store, such as a cloned machine or a newer state of its catalog'
-      : `another store, ${other}`;
-  const pruned =
-    snapshots.length === 0 ? '' : `, and this store will prune its ${counted(snapshots.length, 'snapshot')}`;
-  const command = isBehind ? 'copyset backup ls' : 'copyset backup create --adopt --force';
-  const advice = isBehind
-    ? `its snapshots, which \`${command}\` lists, may have data that this store lacks. If it is in use, choose ` +
-      'another backup-url here. Otherwise restore what is missing, and only then make a backup with --adopt --force'
-    : `choose another backup-url, or take them over with \`${command}\``;
-  const hint = `${advice}. The other one can then make no more backups there${pruned}`;
-  return new CopysetError('precondition_failed', `The backups in ${url} belong to ${whom}`, {
-    details: { hint, commands: [command] },
-  });
-}
-
-/** Rejects as `inspect` does, and with `conflict` if another job begins at the same time. */
+/** Rejects as `requireRepository` and `requireOutsideStore` do, and with `conflict` if another job begins meanwhile. */
 export async function takeWriteAccess(
   repository: Repository,
   source: Source,
-  options: WriteAccessOptions & { readonly isQuickAfter?: (newest: Snapshot | undefined) => boolean },
+  options: WriteAccessOptions,
 ): Promise<WriteAccess> {
   const { kv } = source;
-  const { adopts = false, signal } = options;
+  const call = { signal: options.signal };
   const { url } = repository.files;
   const key = repositoryKey(url);
-  const fencedOut = () => new CopysetError('conflict', `Another job has begun to change the backups in ${url}`);
-  // A store that is refused must not write to the repository.
-  if (!repository.isInVolume) await inspect(repository, source, options);
+  const id = repository.isInVolume ? undefined : await identify(repository, source, options);
   const take = async () => {
-    const stored = await readRecord(kv, repositoryCodec, key, { signal });
-    const value = { ...stored?.record, token: newId<string>(repository.random) };
+    const stored = await readRecord(kv, repositoryCodec, key, call);
+    const value = { ...stored?.record, id, token: newId<string>(repository.random) };
     const put = [{ key, value: repositoryCodec.encode(value) }];
     return { commit: { expect: [asRead(key, stored)], put, isEssential: true }, value };
   };
-  const first = await transact(kv, take, { signal });
-  const jobFile = repository.isInVolume ? undefined : await writeJobFile(repository, source, { adopts, signal });
-  if (jobFile === undefined && !repository.isInVolume) throw fencedOut();
-  // The previous job could change the repository until now.
-  const { snapshots, damaged } = await inspect(repository, source, options);
-  await repository.packs.refresh({ signal, isQuick: options.isQuickAfter?.(snapshots.at(-1)) === true });
-  let record: RepositoryRecord = first;
-  const commit: WriteAccess['commit'] = async (last = record) => {
-    if (jobFile !== undefined && !(await hasJobFile(repository, jobFile, { signal }))) throw fencedOut();
-    const next = { ...last, token: first.token };
+  let record: RepositoryRecord = await transact(kv, take, call);
+  const replace = async (next: RepositoryRecord, more: readonly Put[] = []) => {
     const expect = [{ kind: 'value', key, value: repositoryCodec.encode(record) } as const];
     const value = repositoryCodec.encode(next);
-    const attempt = () => kv.commit({ expect, put: [{ key, value }], isEssential: true }, { signal });
-    if (!(await untilAnswered(attempt, repository.clock, { signal })).committed) {
+    const attempt = () => kv.commit({ expect, put: [{ key, value }, ...more], isEssential: true }, call);
+    if (!(await untilAnswered(attempt, repository.clock, call)).committed) {
       // An attempt that got no answer may have succeeded. No other job writes this token.
-      const stored = await kv.get(key, { signal });
-      if (stored === undefined || !equalBytes(stored.value, value)) throw fencedOut();
+      const stored = await kv.get(key, call);
+      if (stored === undefined || !equalBytes(stored.value, value))
+        throw new CopysetError('conflict', `Another job has begun to change the backups in ${url}`);
     }
     record = next;
   };
-  return { snapshots, damaged, last: first, commit };
+  // The previous job could change the repository until now.
+  const view = await viewOfStore(repository, kv, call);
+  if (id !== undefined) {
+    const { token, series } = record;
+    await replace(series === undefined || view.isContested ? { token, id, series: repository.newId() } : record);
+    const unnoted = view.snapshots.map((snapshot) => snapshot.id).filter((each) => !view.noted.has(each));
+    await noteSnapshots(repository, kv, unnoted, call);
+  }
+  return {
+    ...view,
+    record,
+    commit: ({ snapshot, revision, incarnation, packs } = record) =>
+      replace({ ...record, snapshot, revision, incarnation, packs }),
+    note: (snapshot) => replace(record, [noteOf(url, snapshot)]),
+  };
+}
+
+/** Resolves with the id of the repository. */
+async function identify(repository: Repository, { kv }: Source, options: WriteAccessOptions): Promise<string> {
+  const call = { signal: options.signal };
+  const known = options.acceptsNewRepository ? undefined : (await readRepositoryRecord(repository, kv, call))?.id;
+  if (known !== undefined) await requireRepository(repository, known, call);
+  const id = known ?? (await findOrBeginRepository(repository, call));
+  await requireOutsideStore(repository, id, kv, call);
+  return id;
 }

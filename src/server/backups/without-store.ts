@@ -1,4 +1,4 @@
-/** Lists and verifies backups in a process that has no store. Nothing is written to them. */
+/** Lists, verifies and removes backups in a process that has no store. Nothing is written to them. */
 
 import { systemClock } from '../../base/clock.ts';
 import { Jobs } from '../../base/jobs/jobs.ts';
@@ -10,6 +10,7 @@ import {
   type ObjectListing,
   type SavedBucket,
 } from '../../features/backup/contents.ts';
+import { type RemoveOptions, removeSnapshots } from '../../features/backup/remove-snapshots.ts';
 import { startJob } from '../../features/backup/service/backup-job.ts';
 import { type Location, readRepository } from '../../features/backup/service/repositories.ts';
 import {
@@ -39,6 +40,10 @@ export function listObjectsInBackup(request: Location & SnapshotChoice, listing:
   return readRepository(request, async (repository) =>
     listSavedObjects(repository, (await chooseSnapshot(repository, request, {})).snapshot, listing),
   );
+}
+
+export function removeBackups(location: Location, options: RemoveOptions): Promise<string[]> {
+  return readRepository(location, (repository) => removeSnapshots(repository, options));
 }
 
 /** If only a part of the data is read, it is another part each day. */

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { followAdvice } from '../../support/advice.ts';
+import { followAdvice, untilReported } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { issueCodesIn } from '../../support/exported-issues.ts';
@@ -84,20 +84,20 @@ test('a trial restore beside the running original changes neither it nor its bac
   expect(await objectsIn(restored, 'models')).toEqual(objects);
   expect((await runCommand(['key', 'ls', '--dir', path('trial')])).last.limits).toEqual({ requests: 50 });
   await restored.delete('models', '1');
-  await expect.poll(async () => (await trial.status()).problems).toEqual([expect.stringContaining('--adopt')]);
-  expect(await runCommand(['backup', 'prune', '--dir', path('trial')])).toMatchObject(failure('another store'));
-  expect((await trial.status()).problems).toContainEqual(expect.stringContaining('could not be removed'));
-  expect(await restore('--dir', path('trial'))).toMatchObject(failure('has buckets'));
-  expect([await objectsIn(client, 'models'), await filesIn(url)]).toEqual([objects, files]);
+  expect(await filesIn(url)).toMatchObject(files);
   const [own, other] = [await original.status(), await trial.status()];
   expect([other.accountId, other.storeId === own.storeId, own.problems]).toEqual([own.accountId, false, []]);
 
-  const adopt = ['create', '--adopt', '--dir', path('trial')];
-  expect(await runCommand(['backup', ...adopt])).toMatchObject(failure('will prune its 1 snapshot'));
-  expect(await filesIn(url)).toEqual(files);
-  await followAdvice('backup.failed', path('trial'), { choose: '--adopt --force' });
-  expect(await runCommand(['backup', 'verify', '--dir', path('store')])).toMatchObject(failure('has taken over'));
-  expect(await runCommand(['backup', 'create', '--dir', path('store')])).toMatchObject(failure('another store'));
+  const { snapshot } = await backup('create', '--dir', path('trial'));
+  await untilReported('backup.other_series', path('trial'));
+  expect(await restore('--series', snapshot?.series ?? '', '--dir', path('store'))).toMatchObject(
+    failure('has buckets'),
+  );
+  await backup('verify', '--dir', path('store'));
+  await backup('restore', ...from, 's3://models', '--into', 'copy', '--dir', path('store'));
+  expect(await objectsIn(client, 'copy')).toEqual(objects);
+  const { err } = await runWithText(['backup', 'ls', ...from, 's3://models']);
+  expect(err).toContain(`--series ${snapshot?.series.slice(0, 8)}`);
 });
 
 test('the schedule backs up and drills, and reports an unreachable repository, damage and a wrong key', async () => {
@@ -118,7 +118,7 @@ test('the schedule backs up and drills, and reports an unreachable repository, d
   const small = randomBytes(1_000);
   await Promise.all([client.put('models', 'large', randomBytes(500_000)), client.put('models', 'small', small)]);
   await backup('create', ...dir);
-  const pack = join(url, 'packs', (await readdir(join(url, 'packs')))[0] ?? '');
+  const pack = join(url, Object.keys(await filesIn(url)).find((name) => name.startsWith('packs/')) ?? '');
   const bytes = await readFile(pack);
   await writeFile(pack, bytes.fill(0, 250_000, 250_100));
   expect(await runCommand(['backup', 'verify', ...from])).toMatchObject(failure('restored: s3://models/large'));

@@ -23,7 +23,8 @@ test(`each of ${flipCount} flipped bits is detected, and costs only the objects 
   const { backups, snapshot, state } = await withTwoBackups();
   const { random, disk, files } = backups;
   const { snapshots } = await backups.repository.snapshots();
-  const sizes = [...(await backups.fileSizes())].filter(([name]) => !name.includes(present(snapshots[0], 'it').id));
+  const isOfSnapshot = (name: string) => /^(packs|catalog)\//.test(name) || name.startsWith(`snapshots/${snapshot.id}`);
+  const sizes = [...(await backups.fileSizes())].filter(([name]) => isOfSnapshot(name));
   const outcomes = { identical: 0, named: 0 };
   for (let flips = 0; flips < flipCount; flips++) {
     const [name, bytes] = pick(random, sizes);

@@ -23,7 +23,7 @@ import { bodyOf, readAll } from '../../support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../support/memory-storage.ts';
 
 export const secret = 'a backup key of sufficient length 0123456789';
-export const folders = ['packs', 'catalog', 'snapshots', 'retired'];
+export const folders = ['packs', 'catalog', 'snapshots', 'retired', 'pending', 'repository'];
 
 /** With blocks of 1,024 bytes, an object of more than 2,048 bytes has a manifest. */
 export function startStore(): Promise<MemoryStorage> {

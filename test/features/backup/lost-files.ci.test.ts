@@ -1,10 +1,14 @@
 /** What an operator sees and does when files of the backups are lost. */
-import { readdir, rm, writeFile } from 'node:fs/promises';
+import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
+import { openRepositoryFiles } from '../../../src/features/backup/drivers/open-files.ts';
 import { followAdvice, untilReported } from '../../support/advice.ts';
 import { issueCodesIn } from '../../support/exported-issues.ts';
-import { failure, startWithBackups } from './support.ts';
+import { runCommand } from '../../support/run-command.ts';
+import { Backups } from './in-memory.ts';
+import { backup, failure, startWithBackups } from './support.ts';
 
 async function filesOf(url: string, folder: string, start = ''): Promise<string[]> {
   const names = (await readdir(join(url, folder))).filter((name) => name.startsWith(start));
@@ -16,12 +20,14 @@ async function commandsFor(...asked: Parameters<typeof untilReported>): Promise<
 }
 
 test('snapshots that share a lost catalog file are named, and the advice gives them up', async () => {
-  const { site, url, run, create, metrics } = await startWithBackups();
+  const { site, url, path, run, create, metrics } = await startWithBackups();
   const damaged = [await create(), await create()];
   for (const file of await filesOf(url, 'catalog')) await writeFile(file, 'garbage');
   const intact = await create();
   expect(await run('verify', '--at', damaged[0] ?? '')).toMatchObject(failure(`Snapshot ${damaged[0]} cannot`));
-  expect(await run('prune')).toMatchObject(failure(`copyset backup rm ${damaged.join()} --force`));
+  expect(await run('prune')).toMatchObject(
+    failure(`backup rm ${url} ${damaged.join()} --backup-key-file ${path('key')} --force`),
+  );
   expect(issueCodesIn(await metrics())).toContain('backup.prune_failed');
   await followAdvice('backup.prune_failed', site.directory, { choose: ['backup rm', 'backup prune'] });
   expect((await run('ls')).lines).toMatchObject([{ id: expect.stringContaining(intact) }]);
@@ -37,21 +43,17 @@ test('a snapshot whose own files are damaged is given up in the same way', async
   expect(await run('ls')).toMatchObject({ code: 0, lines: [{}] });
 });
 
-test('removing a snapshot needs --force, and status then stops counting it', async () => {
-  const { site, run, create } = await startWithBackups();
+test('removing a snapshot needs --force and the key, but no store', async () => {
+  const { site, from, create } = await startWithBackups();
   const [first, second] = [await create(), await create()];
-  const lastGoodMs = async () => (await site.admin.status()).backups?.backup.lastGoodMs;
-  expect(await run('rm', second)).toMatchObject(failure(`The newest would then be snapshot ${first}`));
-  expect(await run('rm', second, '--yes')).toMatchObject(failure('This would give up'));
-  expect(await run('rm', `${second},`, '--force')).toMatchObject(failure('first 8 digits'));
-  const { snapshots } = await site.admin.listBackups({});
-  expect(snapshots).toHaveLength(2);
-  await run('rm', second, '--force');
-  expect([await lastGoodMs(), (await run('verify')).code]).toEqual([snapshots[0]?.atMs, 0]);
-  expect(await run('rm', first)).toMatchObject(failure('No backup would be left'));
-  await run('rm', first, '--force');
-  expect(await lastGoodMs()).toBeUndefined();
-  await create();
+  await site.stop();
+  const remove = (...args: readonly string[]) => runCommand(['backup', 'rm', ...from, ...args]);
+  const refusal = (text: string) => ({ err: expect.stringContaining(text) });
+  expect(await remove(second, '--yes')).toMatchObject(refusal(`The newest would then be snapshot ${first}`));
+  expect(await remove(`${second},`, '--force')).toMatchObject(refusal('first 8 digits'));
+  expect(await remove('--force')).toMatchObject(refusal('Name either'));
+  expect(await remove(second, '--force')).toMatchObject({ code: 0 });
+  expect(await remove(first)).toMatchObject(refusal('No backup would be left'));
 });
 
 test('a drill fails if the last snapshot has disappeared', async () => {
@@ -64,17 +66,7 @@ test('a drill fails if the last snapshot has disappeared', async () => {
   await followAdvice('backup.drill_failed', site.directory, { choose: ['create', 'verify'] });
 });
 
-test('nothing is pruned while all snapshots are away, and a new beginning needs no --force', async () => {
-  const { client, url, run, create } = await startWithBackups();
-  await client.putObject({ Bucket: 'models', Key: 'key', Body: 'content' });
-  await create();
-  await rm(join(url, 'snapshots'), { recursive: true });
-  expect(await run('prune')).toMatchObject(failure('have disappeared'));
-  expect(await filesOf(url, 'packs')).toHaveLength(1);
-  expect((await run('create', '--adopt')).code).toBe(0);
-});
-
-test('a drill does not pass with the snapshot of another copy of the store', async () => {
+test('a store with an old catalog must choose what it restores, and goes on with a new series', async () => {
   const { site, url, path, run, create } = await startWithBackups();
   const settings = { backupUrl: url, backupKeyFile: path('key'), backupSchedule: 'off', drillSchedule: 'off' };
   await create();
@@ -85,25 +77,36 @@ test('a drill does not pass with the snapshot of another copy of the store', asy
   await site.stop();
   await goBack();
   await site.start(settings);
-  expect(await run('verify')).toMatchObject(failure('has taken over the backups'));
-  expect(await commandsFor('backup.drill_failed', site.directory)).toEqual(['create', 'verify']);
-  expect(await run('create')).toMatchObject(failure('another copy'));
-  expect(await commandsFor('backup.failed', site.directory)).toEqual(['create', 'ls']);
-  await run('create', '--adopt', '--force');
+  expect(await run('restore', url, 's3://models', '--into', 'copy')).toMatchObject(
+    failure('newer state of its catalog'),
+  );
+  await create();
+  expect(new Set((await run('ls')).lines.map(({ series }) => series)).size).toBe(2);
   expect((await run('verify')).code).toBe(0);
 });
 
-test('status advises an empty store to restore the backups, and only then to adopt them', async () => {
-  const { site, client, url, run, create } = await startWithBackups();
+test('a new, empty store must choose the series from which it is rebuilt', async () => {
+  const { site, client, url, dir, run, create } = await startWithBackups();
   await client.putObject({ Bucket: 'models', Key: 'key', Body: 'content' });
-  await create();
+  const series = (await backup('create', ...dir)).snapshot?.series.slice(0, 8) ?? '';
   await site.stop();
   await site.erase();
   await site.start();
-  await run('create');
-  expect(await commandsFor('backup.failed', site.directory)).toEqual([`restore ${url}`, 'create']);
-  await run('restore', url);
-  await run('create');
-  await followAdvice('backup.failed', site.directory, { choose: '--adopt --force' });
-  expect((await run('ls')).lines).toMatchObject([{ versions: 1 }, { versions: 1 }]);
+  await create();
+  expect(await run('restore', url)).toMatchObject(failure(`--series ${series}`));
+  expect(await run('restore', url, 's3://models')).toMatchObject(failure(`--series ${series}`));
+  await backup('restore', url, '--series', series, ...dir);
+  await create();
+  expect((await run('ls')).lines).toMatchObject([{ versions: 1 }, { versions: 0 }, { versions: 1 }]);
+});
+
+test("status offers to remove another store's series once it is older than the retention", async () => {
+  const { site, url, path, run, create } = await startWithBackups();
+  const lost = await Backups.start();
+  const stamps = Object.create(lost.source.stamps, { nowMs: { value: () => 1e12 }, passedMs: { value: () => 1e12 } });
+  const repository = lost.open({ files: await openRepositoryFiles(url), key: await readFile(path('key'), 'utf8') });
+  await createSnapshot(repository, { ...lost.source, stamps }, { scope: 'store' });
+  const own = await create();
+  await followAdvice('backup.old_series', site.directory, { choose: ['backup rm', 'backup prune'] });
+  expect((await run('ls')).lines).toMatchObject([{ id: expect.stringContaining(own) }]);
 });

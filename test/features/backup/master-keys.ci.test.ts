@@ -34,7 +34,7 @@ async function rotatedStore() {
 }
 
 test('commands and status name the old key for as long as a snapshot needs it', async () => {
-  const { site, dir, url, run, create, before, old, rewrap } = await rotatedStore();
+  const { site, dir, url, from, run, create, before, old, rewrap } = await rotatedStore();
   const needs = `The backups in ${url} need master key ${old}.`;
   expect(rewrap.err).toContain(needs);
   expect((await runWithText(['encryption', 'ls', ...dir])).err).toContain(needs);
@@ -44,7 +44,8 @@ test('commands and status name the old key for as long as a snapshot needs it', 
   expect((await run('ls')).lines.map(({ neededKeys }) => neededKeys)).toEqual([[old], [currentKey], [currentKey]]);
   await run('prune');
   expect((await runWithText(['status', ...dir])).out).toMatch(new RegExp(`they need .*master key ${old}`));
-  await run('rm', before, '--force');
+  await run('rm', ...from, before, '--force');
+  await run('prune');
   expect((await site.admin.status()).backups?.neededKeys).toEqual([currentKey]);
 });
 

@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { partitionCount } from '../../../src/base/block-name.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
+import { pruneCopy } from '../../../src/features/backup/catalog-copy/prune-copy.ts';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
 import type { RepositoryFiles } from '../../../src/features/backup/repository-files.ts';
 import { type RestoreOptions, restoreObjects } from '../../../src/features/backup/restore-objects.ts';
@@ -134,7 +135,7 @@ test('a damaged snapshot does not stop the pruning of the copies of a catalog', 
   const { snapshot } = await copy();
   for (const at of [1, 2]) backups.disk.corrupt(`snapshots/${snapshot.id}.${at}`, 20, new Uint8Array(8));
   await copy();
-  await backups.prune(repository);
+  await pruneCopy(repository, backups.source, { beforeMs: 0 });
   expect(await repository.snapshots()).toMatchObject({ snapshots: [{}], damaged: [] });
 });
 
@@ -174,7 +175,7 @@ test('a backup fails if all earlier ones have disappeared', async () => {
   const backups = await Backups.start();
   await backups.backUp();
   for (const name of (await backups.fileSizes()).keys()) await backups.files.delete(name, {});
-  await expect(backups.backUp()).rejects.toThrow('have disappeared');
+  await expect(backups.backUp()).rejects.toThrow('does not have the repository');
 });
 
 test('a restore brings back the lost blocks of versions that the store still lists', async () => {

@@ -2,7 +2,6 @@
 
 import { describe, expect, test } from 'vitest';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
-import { removeSnapshots } from '../../../src/features/backup/remove-snapshots.ts';
 import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { chooseKept } from '../../../src/features/backup/retention.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
@@ -119,14 +118,30 @@ describe('a backup', () => {
     expect((await backups.restore(snapshot)).report).toMatchObject({ restored: 1, damage: [{ key: 'lost' }] });
   });
 
-  test('is refused with another key, by another store, and by a full repository', async () => {
+  test('leaves out buckets, also new ones, and is a base when their list changes', async () => {
+    const backups = await Backups.start();
+    const { store } = backups.storage;
+    const backUp = async (...excludedBuckets: string[]) =>
+      (await createSnapshot(backups.repository, backups.source, { scope: 'store', excludedBuckets })).snapshot;
+    await backups.put('key');
+    const state = await stateOf(store);
+    await store.createBucket('old');
+    await backups.put('key', 50_000, 'old');
+    expect((await backUp('old', 'new')).addedBytes).toBeLessThan(5_000);
+    await store.createBucket('new');
+    await backups.put('key', 50_000, 'new');
+    const second = await backUp('new', 'old');
+    expect(second).toMatchObject({ increments: 1, versions: 1, excludedBuckets: ['new', 'old'] });
+    expect((await backups.restore(second)).state).toEqual(state);
+    expect((await backups.restore(await backUp())).state).toEqual(await stateOf(store));
+  });
+
+  test('is refused with another key, and by a full repository', async () => {
     const backups = await Backups.start();
     await backups.put('key');
     const snapshot = await backups.backUp();
     const files = await backups.fileSizes();
     await expect(backups.backUp(backups.open({ key: 'x'.repeat(40) }))).rejects.toThrow('made with another key');
-    const other = { ...(await startStore()).context, storeId: 'trial' };
-    await expect(createSnapshot(backups.open(), other, { scope: 'store' })).rejects.toThrow('belong to another store');
     await backups.put('large', 100_000);
     backups.disk.setCapacity(sum(files));
     await expect(backups.backUp()).rejects.toMatchObject({ code: 'disk.full' });
@@ -204,7 +219,7 @@ describe('pruning', () => {
   });
 });
 
-test('nothing is pruned while the last snapshot is away, until it is given up', async () => {
+test('nothing is pruned while the last snapshot is away, until the next backup', async () => {
   const backups = await Backups.start();
   await backups.backUp();
   await backups.put('new');
@@ -214,8 +229,8 @@ test('nothing is pruned while the last snapshot is away, until it is given up', 
   await expect(backups.prune()).rejects.toThrow('Nothing was pruned');
   expect(await backups.fileSizes()).toEqual(before);
 
-  await removeSnapshots(backups.repository, backups.source, { ids: [id], force: true });
-  expect((await backups.prune()).freedBytes).toBeGreaterThan(0);
+  await backups.backUp();
+  expect((await backups.prune()).removed).toHaveLength(1);
 });
 
 test('pruning keeps the snapshot of an interrupted restore until that has ended', async () => {

@@ -97,7 +97,7 @@ describe.skipIf(missing !== undefined)(`a whole store${missing ? `, skipped: ${m
     {
       await using half = await startDev(path('new'), ...manual);
       expect((await half.status()).problems).toEqual([expect.stringContaining('not finished')]);
-      expect((await runCommand(['backup', 'create', '--adopt', '--dir', path('new')])).code).toBe(3);
+      expect((await runCommand(['backup', 'create', '--dir', path('new')])).code).toBe(3);
       await half.end();
     }
     await client.put('models', 'later', randomBytes(10));

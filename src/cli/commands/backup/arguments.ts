@@ -31,8 +31,18 @@ export function complete({ url, secret }: BackupLocation): { readonly url: strin
   throw new CopysetError('request.invalid', 'the key of the backups is missing; name its file with --backup-key-file');
 }
 
-/** Parses `--at`. A time includes all of its second, so that a time from `backup ls` selects that snapshot. */
-export function choiceOf(at: string | undefined, nowMs: number): SnapshotChoice {
+/** The options that choose a snapshot. */
+export const choiceOptions = ['at', 'series'] as const;
+
+export function choiceOf(
+  { at, series }: { readonly at?: string | undefined; readonly series?: string | undefined },
+  nowMs: number,
+): SnapshotChoice {
+  return { ...parseAt(at, nowMs), ...(series !== undefined && { series }) };
+}
+
+/** A time includes all of its second, so that a time from `backup ls` selects that snapshot. */
+function parseAt(at: string | undefined, nowMs: number): SnapshotChoice {
   if (at === undefined) return {};
   if (/^[0-9a-f]{8,32}$/.test(at)) return { snapshot: at };
   const atMs = parseTime(at, nowMs);

@@ -1,14 +1,15 @@
-/** The commands for backups. With a URL, `ls` and `verify` read the backups themselves and need no store. */
+/** The commands for backups. With a URL, `ls`, `verify` and `rm` open the backups themselves and need no store. */
 import { open } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { systemClock } from '../../../base/clock.ts';
+import { counted } from '../../../base/counted.ts';
 import { newCheckedKey } from '../../../base/encryption/checked-text.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import type { SnapshotStatus } from '../../../clients/admin/backup-service.ts';
 import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
 import { type Column, printBytes, printCount, printTable } from '../../../clients/terminal/print.ts';
-import { choiceOf, complete, keyOptions, locationOf } from './arguments.ts';
+import { choiceOf, choiceOptions, complete, keyOptions, locationOf } from './arguments.ts';
 import { showContents } from './contents.ts';
 import { followBackupJob } from './follow.ts';
 import { backupRestore } from './restore.ts';
@@ -26,6 +27,7 @@ const columns: readonly Column<SnapshotStatus>[] = [
   { head: 'SIZE', cell: ({ bytes, scope }) => (scope === 'store' ? printBytes(bytes) : 'no data'), right: true },
   { head: 'ADDED', cell: ({ addedBytes }) => printBytes(addedBytes), right: true },
   { head: 'UNREADABLE', cell: ({ unreadable }) => printCount(unreadable), right: true },
+  { head: 'SERIES', cell: ({ series }) => series.slice(0, 8) },
   { head: 'STORE', cell: ({ storeId }) => storeId },
   {
     head: 'NEEDS KEYS',
@@ -53,9 +55,9 @@ const create = defineCommand({
   name: 'backup create',
   text: 'back up the running store now: objects, versions, buckets, policies and access keys',
   arguments: [urlArgument],
-  options: ['backupKeyFile', 'adopt', 'force', 'dir', 'json'],
+  options: ['backupKeyFile', 'newRepository', 'dir', 'json'],
   run: async ({ args: [url], options }, context) => {
-    const request = { ...(await locationOf(url, options, context)), adopt: options.adopt, force: options.force };
+    const request = { ...(await locationOf(url, options, context)), newRepository: options.newRepository };
     return followBackupJob(context.connect(options.dir).createBackup(request), context, ({ snapshot }) =>
       snapshot === undefined
         ? ''
@@ -66,24 +68,26 @@ const create = defineCommand({
 
 const list = defineCommand({
   name: 'backup ls',
-  text: 'list the snapshots, oldest first; with --at, the buckets in one of them; with a prefix, its objects',
+  text: 'list the snapshots, oldest first; with --at or --series, the buckets in one of them; with a prefix, its objects',
   arguments: [urlArgument, { name: 'objects', text: 's3://BUCKET or s3://BUCKET/PREFIX', optional: true }],
-  options: ['backupKeyFile', 'at', 'dir', 'json'],
+  options: ['backupKeyFile', ...choiceOptions, 'dir', 'json'],
   fromServerFile: ['backupKeyFile'],
   run: async (call, { connect, output }) => {
     const {
       args: [url, objects],
       options,
     } = call;
-    if (objects !== undefined || options.at !== undefined) {
+    if (objects !== undefined || (options.at ?? options.series) !== undefined) {
       await showContents(call, output);
       return exitCodes.ok;
     }
-    const { snapshots, damaged } =
+    const { snapshots, damaged, ownSeries } =
       url === undefined
         ? await connect(options.dir).listBackups(await locationOf(url, options))
         : await (await loadOffline()).listBackups(complete(await locationOf(url, options)));
     output.rows(snapshots, columns);
+    if (ownSeries !== undefined && snapshots.some(({ series }) => series !== ownSeries))
+      output.note(`Series ${ownSeries.slice(0, 8)} is this store's.`);
     for (const name of damaged) output.note(`${name}: the file is damaged`);
     return damaged.length === 0 ? exitCodes.ok : exitCodes.notMet;
   },
@@ -93,10 +97,10 @@ const verify = defineCommand({
   name: 'backup verify',
   text: 'check that a snapshot can be restored, and list the objects that cannot; without a URL, this is a drill',
   arguments: [urlArgument],
-  options: ['backupKeyFile', ...keyOptions, 'at', 'readPercent', 'dir', 'json'],
+  options: ['backupKeyFile', ...keyOptions, ...choiceOptions, 'readPercent', 'dir', 'json'],
   fromServerFile: ['backupKeyFile', ...keyOptions],
   run: async ({ args: [url], options, origins }, context) => {
-    const request = { ...choiceOf(options.at, systemClock.wallMs()), percent: options.readPercent };
+    const request = { ...choiceOf(options, systemClock.wallMs()), percent: options.readPercent };
     const given = await locationOf(url, options);
     if (url === undefined) {
       const flag = keyOptions.map((name) => origins[name]).find((origin) => origin.startsWith('--'));
@@ -119,16 +123,18 @@ const verify = defineCommand({
 
 const prune = defineCommand({
   name: 'backup prune',
-  text: "remove the snapshots that the store's retention does not keep; scheduled backups do this by themselves",
+  text: "remove the snapshots that the store's retention does not keep; scheduled backups do this by themselves. --force works over a quota, if no other store uses the repository",
   arguments: [urlArgument],
-  options: ['backupKeyFile', 'dryRun', 'dir', 'json'],
-  question: () => 'Delete the snapshots that the retention does not keep?',
+  options: ['backupKeyFile', 'dryRun', 'force', 'dir', 'json'],
+  question: ({ options }) =>
+    `${options.force ? 'With --force, this can destroy the backup of any other store that is using the repository. ' : ''}` +
+    'Delete the snapshots that the retention does not keep?',
   async *atStake({ args: [url], options }, { connect }) {
     const { snapshots } = await connect(options.dir).listBackups(await locationOf(url, options));
     yield snapshots.map(({ id }) => id);
   },
   run: async ({ args: [url], options }, context) => {
-    const request = { ...(await locationOf(url, options, context)), dryRun: options.dryRun };
+    const request = { ...(await locationOf(url, options, context)), dryRun: options.dryRun, force: options.force };
     return followBackupJob(
       context.connect(options.dir).pruneBackups(request),
       context,
@@ -141,12 +147,22 @@ const prune = defineCommand({
 const remove = defineCommand({
   name: 'backup rm',
   text: 'give up snapshots that are damaged or no longer wanted; without --force, it only says what would be lost',
-  arguments: [{ name: 'snapshots', text: 'ids from `backup ls`, separated by commas' }, urlArgument],
-  options: ['backupKeyFile', 'force', 'dir', 'json'],
-  question: ({ args: [ids], options }) => options.force && `Delete the snapshots ${ids} for good?`,
-  run: async ({ args: [ids = '', url], options }, context) => {
-    const request = { ...(await locationOf(url, options, context)), snapshots: ids.split(','), force: options.force };
-    return followBackupJob(context.connect(options.dir).removeBackups(request), context);
+  arguments: [
+    { name: 'url', text: 'directory, or URL of S3 or HDFS, with the backups' },
+    { name: 'snapshots', text: 'ids from `backup ls`, separated by commas; or give --series', optional: true },
+  ],
+  options: ['backupKeyFile', 'series', 'force', 'dir', 'json'],
+  fromServerFile: ['backupKeyFile'],
+  question: ({ args: [, ids], options }) =>
+    options.force && `Delete the snapshots ${ids ?? `of series ${options.series}`} for good?`,
+  run: async ({ args: [url, ids], options }, { output }) => {
+    const request = { ids: ids?.split(','), series: options.series, force: options.force };
+    const removed = await (await loadOffline()).removeBackups(complete(await locationOf(url, options)), request);
+    output.value(
+      { removed },
+      () => `Removed ${counted(removed.length, 'snapshot')}. The next pruning frees the space.\n`,
+    );
+    return exitCodes.ok;
   },
 });
 

@@ -20,10 +20,16 @@ const objectColumns: readonly Column<SavedObject>[] = [
   { head: 'KEY', cell: ({ key }) => key },
 ];
 
-export async function showContents({ args: [url, objects], options }: Call<'at' | 'backupKeyFile'>, output: Output) {
+export async function showContents(
+  { args: [url, objects], options }: Call<'at' | 'series' | 'backupKeyFile'>,
+  output: Output,
+) {
   if (url === undefined)
-    throw new CopysetError('request.invalid', '--at needs the URL of the backups, which `copyset status` shows');
-  const request = { ...complete(await locationOf(url, options)), ...choiceOf(options.at, systemClock.wallMs()) };
+    throw new CopysetError(
+      'request.invalid',
+      '--at and --series need the URL of the backups, which `copyset status` shows',
+    );
+  const request = { ...complete(await locationOf(url, options)), ...choiceOf(options, systemClock.wallMs()) };
   const { listBucketsInBackup, listObjectsInBackup } = await import('../../../server/backups/without-store.ts');
   if (objects === undefined) return output.rows(await listBucketsInBackup(request), bucketColumns);
   const { bucket, key: prefix } = parseS3Location(objects);

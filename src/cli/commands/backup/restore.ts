@@ -12,7 +12,7 @@ import type { AdminService } from '../../../clients/admin/contract.ts';
 import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../../clients/terminal/command.ts';
 import { catchInterrupts } from '../../catch-interrupts.ts';
 import { parseBucket, parseS3Location } from '../../s3-location.ts';
-import { choiceOf, complete, keyOptions, locationOf } from './arguments.ts';
+import { choiceOf, choiceOptions, complete, keyOptions, locationOf } from './arguments.ts';
 import { followBackupJob } from './follow.ts';
 
 /** The options of `serve` that shape a new store. Those of its listeners, caches and sites are never used here. */
@@ -30,7 +30,7 @@ const storeOptions = [
   ...keyOptions,
 ] as const;
 
-const ownOptions = ['backupKeyFile', 'at', 'into', 'dir', 'json'] as const;
+const ownOptions = ['backupKeyFile', ...choiceOptions, 'into', 'dir', 'json'] as const;
 
 type RestoreCall = Call<(typeof storeOptions | typeof ownOptions)[number]>;
 
@@ -49,7 +49,7 @@ export const backupRestore = defineCommand({
       options,
     } = call;
     const location = await locationOf(url, options, context);
-    const request = { ...location, ...choiceOf(options.at, systemClock.wallMs()) };
+    const request = { ...location, ...choiceOf(options, systemClock.wallMs()) };
     const service = context.connect(options.dir);
     if (objects !== undefined) {
       const { bucket, key: prefix } = parseS3Location(objects);
@@ -125,8 +125,5 @@ function nextSteps({ options, origins }: RestoreCall, keyFlags: readonly string[
   );
   const file = /^(.*):\d+$/.exec(origins.dir)?.[1];
   const words = [...(file === undefined ? flags : ['--config', file]), ...keyFlags].map(shellWord);
-  return (
-    `Start the store with \`copyset serve ${words.join(' ')}\`.\n` +
-    'If it replaces the original, `copyset backup create --adopt --force` then takes these backups over from it.\n'
-  );
+  return `Start the store with \`copyset serve ${words.join(' ')}\`.\n`;
 }

@@ -12,7 +12,9 @@ export function printBackups(backups: BackupStatus | undefined): string {
   const next = inMs > 0 ? `next in ${printDuration(inMs)}` : backup.nextMs === undefined ? 'no schedule' : 'due now';
   const keys =
     backup.lastGoodMs === undefined || backups.neededKeys?.length === 0 ? '' : `; they need ${describeNeeds(backups)}`;
-  return `Backups in ${url}: ${age('backup', backup)} (${next}), ${age('drill', drill)}${keys}\n`;
+  const excluded =
+    backups.excludedBuckets === undefined ? '' : `; they leave out ${backups.excludedBuckets.join(', ')}`;
+  return `Backups in ${url}: ${age('backup', backup)} (${next}), ${age('drill', drill)}${keys}${excluded}\n`;
 }
 
 export function describeNeeds({ neededKeys }: BackupStatus): string {

@@ -35,13 +35,13 @@ import { type VolumeRegistry, withVolumeTimeout } from '../../../store/replica/v
 import { alongside } from '../alongside.ts';
 import { createSnapshot, isBaseDue, isListingDue, renewBase } from '../create-snapshot.ts';
 import { openRepositoryFiles } from '../drivers/open-files.ts';
-import { prune } from '../prune.ts';
 import type { Repository } from '../repository.ts';
 import { noteDamage } from '../verify.ts';
 import type { Source } from '../write-access.ts';
 import { cursorPrefixOf, removeFormerCursors } from './cursors.ts';
 import { findDamagedFiles } from './find-damage.ts';
 import { chooseDiskHolders, chooseEngineHolders, copyUrl, maxCopies, prepareCopy } from './location.ts';
+import { pruneCopy } from './prune-copy.ts';
 
 export type CatalogCopiesOptions = {
   readonly source: Source;
@@ -298,9 +298,9 @@ export class CatalogCopies {
     const { snapshot } = await update(add);
     const nowMs = source.stamps.nowMs();
     const renews = isBaseDue(snapshot, nowMs);
-    const keep = { allForMs: damaged.length > 0 ? 0 : keptPeriods * periodMs, daily: 0, weekly: 0 };
+    const beforeMs = damaged.length > 0 ? nowMs : nowMs - keptPeriods * periodMs;
     const keepsSegments = !verifies && !renews && !isListingDue(snapshot);
-    await prune(repository, source, { ...call, keep, nowMs, keepsSegments }).catch((error: unknown) => {
+    await pruneCopy(repository, source, { ...call, beforeMs, keepsSegments }).catch((error: unknown) => {
       // A copy that cannot be pruned fills its volume, so it must become overdue.
       delete progress.currentAtMs;
       throw error;
@@ -320,8 +320,7 @@ async function freeSpace(repository: Repository, source: Source, call: CallOptio
   const replacement = snapshots.length > 1 ? snapshots.at(-1) : undefined;
   for (const id of replacement?.segments ?? [])
     if (!(await repository.documents.isIntact(`catalog/${id}`, call))) return;
-  const keep = { allForMs: 0, daily: 0, weekly: 0 };
-  await prune(repository, source, { ...call, keep, nowMs: Number.MAX_SAFE_INTEGER, expected: snapshots });
+  await pruneCopy(repository, source, { ...call, beforeMs: Number.MAX_SAFE_INTEGER, expected: snapshots });
 }
 
 /** A root key that was replaced must not open the catalog any more. */

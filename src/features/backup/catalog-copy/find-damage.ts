@@ -1,14 +1,10 @@
 /** Verifies the copy of the catalog in a volume. An increment does not read what it builds on, so this must. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { isCopysetError } from '../../../base/errors.ts';
-import type { Repository } from '../repository.ts';
+import type { Listing, Repository } from '../repository.ts';
 
 /** Reads both files of each listed snapshot and of its segments, and returns those that are damaged or missing. */
-export async function findDamagedFiles(
-  repository: Repository,
-  listed: Awaited<ReturnType<Repository['snapshots']>>,
-  call: CallOptions,
-): Promise<string[]> {
+export async function findDamagedFiles(repository: Repository, listed: Listing, call: CallOptions): Promise<string[]> {
   const damaged = [...listed.damaged];
   const names = listed.snapshots.flatMap(({ id, segments }) => [
     `snapshots/${id}`,

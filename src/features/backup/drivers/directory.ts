@@ -4,7 +4,7 @@ import { hex } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import type { Disk } from '../../../store/disk/disk.ts';
-import type { RepositoryFiles } from '../repository-files.ts';
+import type { ListedFile, RepositoryFiles } from '../repository-files.ts';
 import { folderOf, joined, unfinished } from './file-systems.ts';
 
 /** The directory must exist, so that a disk which is not mounted is never mistaken for an empty repository. */
@@ -37,10 +37,7 @@ export function directoryFiles(disk: Disk): RepositoryFiles {
     },
     async *list(folder, options) {
       await requireRoot(options);
-      for (const name of (await disk.list(folder, options).catch(undefinedIfMissing)) ?? []) {
-        const entry = await disk.stat(`${folder}/${name}`, options);
-        if (entry?.kind === 'file') yield { name, bytes: entry.bytes };
-      }
+      yield* listFiles(disk, folder, options);
     },
     async delete(name, options) {
       await requireRoot(options);
@@ -49,6 +46,16 @@ export function directoryFiles(disk: Disk): RepositoryFiles {
     },
     close: async () => undefined,
   };
+}
+
+async function* listFiles(disk: Disk, folder: string, options: CallOptions): AsyncGenerator<ListedFile> {
+  for (const name of (await disk.list(folder, options).catch(undefinedIfMissing)) ?? []) {
+    const entry = await disk.stat(`${folder}/${name}`, options);
+    if (entry?.kind === 'file') yield { name, bytes: entry.bytes };
+    if (entry?.kind !== 'directory') continue;
+    for await (const file of listFiles(disk, `${folder}/${name}`, options))
+      yield { ...file, name: `${name}/${file.name}` };
+  }
 }
 
 async function writeFile(disk: Disk, name: string, pieces: readonly Uint8Array[], options: CallOptions) {
@@ -68,7 +75,8 @@ async function writeFile(disk: Disk, name: string, pieces: readonly Uint8Array[]
     await disk.remove(path).catch(throwIfBug);
     throw error;
   }
-  for (const directory of ['', unfinished, folder]) await disk.syncDirectory(directory, options);
+  const [top = ''] = name.split('/');
+  for (const directory of new Set(['', unfinished, top, folder])) await disk.syncDirectory(directory, options);
 }
 
 /** Removes what a crash has left. If another process is writing at this moment, its `put` fails and harms nothing. */

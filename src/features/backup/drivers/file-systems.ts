@@ -16,5 +16,5 @@ export function joined(pieces: readonly Uint8Array[]): readonly Uint8Array[] {
 }
 
 export function folderOf(name: string): string {
-  return name.slice(0, name.indexOf('/'));
+  return name.slice(0, name.lastIndexOf('/'));
 }

@@ -7,7 +7,7 @@ import { emptyBytes } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { openHdfsLocation, parseHdfsLocation } from '../../../clients/webhdfs/location.ts';
 import type { WebHdfs } from '../../../clients/webhdfs/webhdfs.ts';
-import type { FileRange, RepositoryFiles } from '../repository-files.ts';
+import type { FileRange, ListedFile, RepositoryFiles } from '../repository-files.ts';
 import { folderOf, joined, unfinished } from './file-systems.ts';
 import { folderNames, namingErrors } from './remote.ts';
 
@@ -39,20 +39,29 @@ export async function openHdfsFiles(url: string): Promise<RepositoryFiles> {
       await client.write(`${root}/${name}`, joined(pieces), { ...options, ...settings });
     },
     get: (name, range, options) => read(client, `${root}/${name}`, range, options),
-    async *list(folder, options) {
-      let hasBegun = false;
-      try {
-        for await (const page of client.list(`${root}/${folder}`, options)) {
-          hasBegun = true;
-          for (const { name, bytes, isDirectory } of page) if (!isDirectory) yield { name, bytes };
-        }
-      } catch (error) {
-        if (hasBegun || !isCopysetError(error, 'not_found')) throw error;
-      }
-    },
+    list: (folder, options) => list(client, `${root}/${folder}`, options),
     delete: (name, options) => client.delete(`${root}/${name}`, options),
     close: async () => client.close(),
   });
+}
+
+async function* list(client: WebHdfs, path: string, options: CallOptions): AsyncGenerator<ListedFile> {
+  const subfolders: string[] = [];
+  let hasBegun = false;
+  try {
+    for await (const page of client.list(path, options)) {
+      hasBegun = true;
+      for (const { name, bytes, isDirectory } of page) {
+        if (isDirectory) subfolders.push(name);
+        else yield { name, bytes };
+      }
+    }
+  } catch (error) {
+    if (hasBegun || !isCopysetError(error, 'not_found')) throw error;
+  }
+  for (const subfolder of subfolders)
+    for await (const { name, bytes } of list(client, `${path}/${subfolder}`, options))
+      yield { name: `${subfolder}/${name}`, bytes };
 }
 
 /** HDFS rejects a range that begins after the end of the file, so the size is needed first. */

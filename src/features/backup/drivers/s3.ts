@@ -35,8 +35,8 @@ export async function openS3Files(url: string): Promise<RepositoryFiles> {
     },
     async *list(folder, options) {
       const { key: prefix } = pathOf(`${folder}/`);
-      for await (const { objects } of client.list(bucket, { prefix, delimiter: '/' }, options))
-        for (const { key, bytes } of objects) if (key !== prefix) yield { name: key.slice(prefix.length), bytes };
+      for await (const { objects } of client.list(bucket, { prefix }, options))
+        for (const { key, bytes } of objects) if (!key.endsWith('/')) yield { name: key.slice(prefix.length), bytes };
     },
     delete: (name, options) => client.delete(pathOf(name), options).catch(undefinedIfMissing),
     close: async () => client.close(),

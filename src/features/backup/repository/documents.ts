@@ -20,10 +20,18 @@ const magic = utf8('CSB');
 const headerBytes = 12;
 const suffixes = ['.1', '.2'];
 
-export type Folder = 'snapshots' | 'catalog' | 'retired';
+export type Folder = 'repository' | 'snapshots' | 'pending' | 'catalog' | 'retired';
 
-/** `content` is undefined if no copy is intact. `isForeign` means that the file was written with another key. */
-export type Reading = { readonly content?: Uint8Array; readonly damaged: string[]; readonly isForeign?: boolean };
+export type Reading = {
+  /** Undefined if no copy is intact. */
+  readonly content?: Uint8Array;
+  /** The copies that are damaged or missing. */
+  readonly damaged: string[];
+  /** Whether the files were written with another key. */
+  readonly isForeign?: boolean;
+  /** Whether no copy exists. */
+  readonly isMissing?: boolean;
+};
 
 type ReadOptions = CallOptions & { readonly checksAll?: boolean };
 
@@ -73,7 +81,8 @@ export class Documents {
       if (compressed !== undefined && checksAll !== true) break;
     }
     if (compressed === undefined && errors.length > 0) throw errors[0];
-    if (compressed === undefined) return { damaged, isForeign: this.#isForeign(name, headers) };
+    if (compressed === undefined)
+      return { damaged, isForeign: this.#isForeign(name, headers), isMissing: headers.length === 0 };
     return { content: compressed, damaged };
   }
 
@@ -127,4 +136,9 @@ export class Documents {
 /** Returns the name of the document of which the file is a copy, or undefined if it is none. */
 export function documentOf(file: string): string | undefined {
   return /^([a-z]+\/[0-9a-f]{32})\.[12]$/.exec(file)?.[1];
+}
+
+/** `name` is that of a document, such as `snapshots/ID`. */
+export function idOfDocument(name: string): string {
+  return name.slice(name.indexOf('/') + 1);
 }

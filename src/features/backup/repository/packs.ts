@@ -5,25 +5,27 @@ import { Semaphore } from '../../../base/async/semaphore.ts';
 import { BlockMemory, give } from '../../../base/block-memory.ts';
 import type { BlockName } from '../../../base/block-name.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
-import { emptyBytes, fromUtf8, totalBytes, utf8 } from '../../../base/bytes.ts';
+import { emptyBytes, totalBytes } from '../../../base/bytes.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
-import type { FileRange, ListedFile, RepositoryFiles } from '../repository-files.ts';
+import type { FileRange, RepositoryFiles } from '../repository-files.ts';
 import type { BlockIndex, Location, Pack } from './block-index.ts';
-import type { Documents } from './documents.ts';
-import { openBlock, PackBuilder, type PackFile, readIndex } from './pack.ts';
+import { openBlock, PackBuilder, type PackFile, type PackIndex, readIndex } from './pack.ts';
+import type { RetiredLists } from './retired-lists.ts';
 import type { FileKey, Keys } from './seal.ts';
 
 export type PackParts = {
   readonly files: RepositoryFiles;
   readonly keys: Keys;
-  readonly documents: Documents;
+  readonly retired: RetiredLists;
   readonly index: BlockIndex;
   /** Returns a name for a new file. */
   readonly newId: () => string;
   readonly packBytes: number;
   readonly pause: (options: CallOptions) => Promise<void>;
 };
+
+type ListedPack = Pick<Pack, 'id' | 'bytes'>;
 
 const maxBlocksPerPack = 8_192;
 const uploadsAtOnce = 3;
@@ -33,98 +35,115 @@ const windowBytes = MiB;
 const maxSmallBytes = 128 * KiB;
 const maxWindows = 32;
 
+/** The packs are spread over 256 folders, because HDFS by default allows about a million files in one. */
+export function packFile(id: string): string {
+  return `packs/${id.slice(0, 2)}/${id}`;
+}
+
+/** Returns the id of the pack, or undefined if the file is none. */
+export function packOf(file: string): string | undefined {
+  return /^packs\/([0-9a-f]{2})\/(\1[0-9a-f]{30})$/.exec(file)?.[2];
+}
+
 export class Packs {
-  /** The packs that are damaged or about to be deleted. They can be read, but no new snapshot may rely on them. */
-  retired: ReadonlySet<string> = new Set();
-  /** The files whose index cannot be read at either end. */
-  unreadable: readonly string[] = [];
+  /** The sizes of the packs whose index cannot be read at either end, by their ids. */
+  readonly unreadable = new Map<string, number>();
   /** The files of which the repository has answered a read with an error. That may pass, so they are never given up. */
   readonly failing = new Set<string>();
   readonly #parts: PackParts;
   readonly #readable = new Set<string>();
-  #retiredDocuments: readonly string[] = [];
 
   constructor(parts: PackParts) {
     this.#parts = parts;
   }
 
-  /** Brings the index up to date with the repository. With `isQuick`, the index is not verified. */
-  async refresh({ isQuick = false, ...options }: CallOptions & { readonly isQuick?: boolean }): Promise<void> {
-    const { files, index, pause } = this.#parts;
+  /**
+   * Reads the retired lists, and then brings the index up to date with the repository. With `isQuick`, the index is not
+   * verified. Resolves with true if a pack has appeared, disappeared or been retired.
+   */
+  async refresh({ isQuick = false, ...options }: CallOptions & { readonly isQuick?: boolean }): Promise<boolean> {
+    const { index, retired, pause } = this.#parts;
+    const before = `${index.packs.length} ${this.digest()}`;
     await index.clearIfDamaged(() => pause(options), { isQuick });
-    // The retired packs are read first, because their list is deleted after them.
-    await this.#readRetired(options);
+    await retired.read(options);
     const known = new Map(index.packs.map(({ id, bytes }) => [id, bytes]));
-    const added: ListedFile[] = [];
-    for await (const file of files.list('packs', options)) {
-      if (known.get(file.name) === file.bytes) known.delete(file.name);
-      else if (/^[0-9a-f]{32}$/.test(file.name)) added.push(file);
+    const added: ListedPack[] = [];
+    for await (const pack of this.#list(options)) {
+      if (known.get(pack.id) === pack.bytes) known.delete(pack.id);
+      else added.push(pack);
     }
     for (const id of known.keys()) {
       index.forget(id);
       await pause(options);
     }
     this.#readable.clear();
-    const unreadable: string[] = [];
-    await mapBounded(added, indexReadsAtOnce, async ({ name, bytes }) => {
-      const file = this.file(name, bytes);
-      const found = (await readIndex(file, 'first', options)) ?? (await readIndex(file, 'last', options));
-      if (found === undefined) return void unreadable.push(name);
-      // A pack that was cut off still has its first blocks.
-      const entries = found.entries.filter((entry) => found.start + entry.at + entry.bytes <= bytes);
-      await index.add(name, bytes, { start: found.start, entries }, () => pause(options));
+    this.unreadable.clear();
+    await mapBounded(added, indexReadsAtOnce, async ({ id, bytes }) => {
+      const found = await this.readIndex(id, bytes, options);
+      if (found === undefined) this.unreadable.set(id, bytes);
+      else await index.add(id, bytes, found, () => pause(options));
     });
-    this.unreadable = unreadable;
+    return known.size > 0 || before !== `${index.packs.length} ${this.digest()}`;
   }
 
-  async #readRetired(options: CallOptions): Promise<void> {
-    const { documents } = this.#parts;
-    const names = [...(await documents.list('retired', options)).keys()];
-    const lists = await Promise.all(names.map((name) => documents.read(name, options)));
-    this.retired = new Set(lists.flatMap(({ content = emptyBytes }) => fromUtf8(content)?.match(/\S+/g) ?? []));
-    this.#retiredDocuments = names;
+  async *#list(options: CallOptions): AsyncGenerator<ListedPack> {
+    for await (const { name, bytes } of this.#parts.files.list('packs', options)) {
+      const id = packOf(`packs/${name}`);
+      if (id !== undefined) yield { id, bytes };
+    }
   }
 
-  /** Makes these the retired packs. The list must include those that are retired now and still exist. */
-  async setRetired(ids: ReadonlySet<string>, options: CallOptions): Promise<void> {
-    const { documents, newId } = this.#parts;
-    const names = ids.size === 0 ? [] : [`retired/${newId()}`];
-    for (const name of names) await documents.write(name, utf8([...ids].join('\n')), options);
-    const outdated = this.#retiredDocuments;
-    this.retired = ids;
-    this.#retiredDocuments = names;
-    for (const name of outdated) await documents.delete(name, options);
+  /** Reads the pack's own index. Resolves with undefined if it is damaged at both ends. */
+  async readIndex(id: string, bytes: number, options: CallOptions): Promise<PackIndex | undefined> {
+    const file = this.file(id, bytes);
+    const found = (await readIndex(file, 'first', options)) ?? (await readIndex(file, 'last', options));
+    // A pack that was cut off still has its first blocks.
+    return found && { ...found, entries: found.entries.filter((each) => found.start + each.at + each.bytes <= bytes) };
   }
 
-  /**
-   * Returns the names of the packs that a new snapshot can rely on according to the index, but that the repository
-   * lacks.
-   */
-  async findVanished(options: CallOptions): Promise<string[]> {
-    const { files, index } = this.#parts;
-    const expected = new Set(index.packs.map(({ id }) => id)).difference(this.retired);
-    for await (const { name } of files.list('packs', options)) expected.delete(name);
-    return [...expected].map((id) => `packs/${id}`);
+  /** Returns the sizes of all known packs by their ids. */
+  sizes(): Map<string, number> {
+    return new Map([...this.#parts.index.packs.map(({ id, bytes }) => [id, bytes] as const), ...this.unreadable]);
   }
 
-  /** Returns a text that changes whenever a pack appears, disappears or changes its size. */
+  /** Call this after deleting a pack. */
+  forget(id: string): void {
+    this.#parts.index.forget(id);
+    this.unreadable.delete(id);
+  }
+
+  /** Returns the packs on which a new snapshot can rely, in the order of the index. */
+  usable(): Pack[] {
+    const { index, retired } = this.#parts;
+    return index.packs.filter(({ id }) => !retired.has(id));
+  }
+
+  /** Returns those of the packs that the repository lacks. */
+  async findMissing(ids: readonly string[], options: CallOptions): Promise<string[]> {
+    const missing = new Set(ids);
+    for await (const { id } of this.#list(options)) missing.delete(id);
+    return [...missing];
+  }
+
+  /** Returns a text that changes whenever a usable pack appears, disappears, changes its size or is retired. */
   digest(): string {
-    return digestOf(this.#parts.index.packs);
+    return digestOf(this.usable());
   }
 
-  /** Whether the packs that had this digest are known to be unchanged. An interrupted job may have added others. */
+  /** Whether the packs that had this digest are known to be unchanged. Another job may have added others. */
   stillHas(digest: string | undefined): boolean {
-    return digest !== undefined && digest === digestOf(this.#parts.index.packs.slice(0, Number.parseInt(digest, 10)));
+    return digest !== undefined && digest === digestOf(this.usable().slice(0, Number.parseInt(digest, 10)));
   }
 
   /** Whether a new snapshot can rely on the block. */
   has(name: BlockName): boolean {
-    return this.#parts.index.find(name).some(({ pack }) => !this.retired.has(pack.id));
+    const { index, retired } = this.#parts;
+    return index.find(name).some(({ pack }) => !retired.has(pack.id));
   }
 
   file(id: string, bytes: number): PackFile {
     const read: PackFile['read'] = (from, to, options) => this.#read(id, { from, to }, options);
-    return { key: this.#parts.keys.of(`packs/${id}`), bytes, read };
+    return { key: this.#parts.keys.of(packFile(id)), bytes, read };
   }
 
   /**
@@ -134,7 +153,7 @@ export class Packs {
   async #read(id: string, range: FileRange, options: CallOptions): Promise<Uint8Array> {
     const { files } = this.#parts;
     try {
-      const bytes = await files.get(`packs/${id}`, range, options);
+      const bytes = await files.get(packFile(id), range, options);
       if (bytes !== undefined && !this.failing.has(id)) this.#readable.add(id);
       return bytes ?? emptyBytes;
     } catch (error) {
@@ -142,7 +161,7 @@ export class Packs {
       this.failing.add(id);
       this.#readable.delete(id);
       const [other] = this.#readable;
-      if (other !== undefined) await files.get(`packs/${other}`, { from: 0, to: 1 }, options);
+      if (other !== undefined) await files.get(packFile(other), { from: 0, to: 1 }, options);
       return emptyBytes;
     }
   }
@@ -219,6 +238,7 @@ export class BlockReader {
 /** Collects blocks into packs. A block is durable when `flush` has resolved. */
 export class PackWriter {
   writtenBytes = 0;
+  readonly writtenPacks: string[] = [];
   readonly #parts: PackParts;
   readonly #options: CallOptions;
   readonly #slots = new Semaphore('uploads of packs', uploadsAtOnce, Number.POSITIVE_INFINITY);
@@ -266,7 +286,7 @@ export class PackWriter {
 
   #begin() {
     const id = this.#parts.newId();
-    this.#open = { id, builder: new PackBuilder(this.#parts.keys.of(`packs/${id}`)) };
+    this.#open = { id, builder: new PackBuilder(this.#parts.keys.of(packFile(id))) };
     return this.#open;
   }
 
@@ -280,9 +300,10 @@ export class PackWriter {
     const upload = async () => {
       using _ = await permit;
       const { pieces, index } = builder.finish();
-      await this.#parts.files.put(`packs/${id}`, pieces, this.#options);
+      await this.#parts.files.put(packFile(id), pieces, this.#options);
       await this.#parts.index.add(id, totalBytes(pieces), index, () => this.#parts.pause(this.#options));
       this.writtenBytes += totalBytes(pieces);
+      this.writtenPacks.push(id);
       for (const piece of pieces) give(piece);
       for (const { name } of index.entries) this.#unwritten.delete(name);
     };

@@ -34,7 +34,7 @@ export function messageOf(thrown: unknown): string {
   return typeof details.hint === 'string' ? `${message}; ${details.hint}` : message;
 }
 
-function throwWithAdvice(cause: unknown): never {
+export function throwWithAdvice(cause: unknown): never {
   throw new CopysetError(toCopysetError(cause).code, messageOf(cause), { cause });
 }
 

@@ -1,19 +1,20 @@
 /**
  * The backups of a running server: the operations of the admin API, and the schedule that calls them.
  *
- * A site runs one backup, pruning or drill at a time. That only avoids wasted work, because the writers of a repository
- * also fence each other. Restores into different buckets run beside each other and beside a backup, but nothing is
+ * A site runs one backup, pruning or drill at a time. That only avoids wasted work, because the jobs also fence each
+ * other in the catalog. Restores into different buckets run beside each other and beside a backup, but nothing is
  * pruned meanwhile.
  */
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import type { BackgroundJob, JobRunner } from '../../../base/jobs/runner.ts';
+import type { JobRunner } from '../../../base/jobs/runner.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { BackupLocation, BackupProgress, BackupService } from '../../../clients/admin/backup-service.ts';
 import type { JobKind, JobProgress } from '../../../clients/admin/contract.ts';
-import { type BackupJob, type StartedJob, startJob } from './backup-job.ts';
-import { backUp, drill, pruneBackups, removeBackups } from './operations.ts';
+import { type BackupJob, type StartedJob, startJob, throwWithAdvice } from './backup-job.ts';
+import { checkRepository } from './check-repository.ts';
+import { backUp, drill, pruneBackups } from './operations.ts';
 import type { BackupParts } from './parts.ts';
 import type { Location } from './repositories.ts';
 import { restore } from './restore.ts';
@@ -46,6 +47,7 @@ type Work<Request> = (parts: BackupParts, request: Request, job: BackupJob) => P
 type FollowOptions = CallOptions & { readonly isScheduled?: boolean };
 
 const checkScheduleEveryMs = 1_000;
+const repositoryChecks = { pauseMs: 60_000, retryMs: 5_000 };
 const waitForOtherJobMs = 500;
 
 export class Backups {
@@ -53,23 +55,24 @@ export class Backups {
   readonly #parts: BackupParts;
   readonly #running = new Map<string, Running>();
   readonly #stopping = new AbortController();
-  readonly #scheduler: BackgroundJob | undefined;
+  readonly #background: JobRunner;
   #hasTriedBackup = false;
 
   constructor(parts: BackupParts, runner: JobRunner) {
     const { settings, jobs } = parts;
+    const { kv } = parts.context;
     this.#parts = parts;
     this.service = {
-      createBackup: ({ adopt = false, force = false, ...given }, options) =>
-        this.#follow({ kind: 'backup' }, backUp, { ...this.#locate(given), adopt, force }, options),
+      createBackup: ({ newRepository = false, ...given }, options) =>
+        this.#follow({ kind: 'backup' }, backUp, { ...this.#locate(given), newRepository }, options),
       listBackups: async (given, options = {}) =>
-        parts.repositories.read(this.#locate(given), (repository) => listSnapshots(repository, options)),
+        parts.repositories.read(this.#locate(given), (repository) => listSnapshots(repository, { ...options, kv })),
       verifyBackup: ({ percent = 100, ...choice }, options) =>
         this.#follow({ kind: 'drill' }, drill, { ...this.#locate({}), ...choice, percent }, options),
-      pruneBackups: ({ dryRun = false, ...given }, options) =>
-        this.#follow({ kind: 'prune' }, pruneBackups, { ...this.#locate(given), dryRun }, options),
-      removeBackups: ({ snapshots, force = false, ...given }, options) =>
-        this.#follow({ kind: 'prune' }, removeBackups, { ...this.#locate(given), snapshots, force }, options),
+      pruneBackups: ({ dryRun = false, force = false, ...given }, options: FollowOptions = {}) => {
+        const request = { ...this.#locate(given), dryRun, force, isScheduled: options.isScheduled === true };
+        return this.#follow({ kind: 'prune' }, pruneBackups, request, options);
+      },
       restoreBackup: (request, options) =>
         this.#follow(
           restoreOf(request.into ?? request.bucket),
@@ -79,13 +82,19 @@ export class Backups {
         ),
       cancelRestore: ({ bucket }, options = {}) => this.#cancel(restoreOf(bucket), options),
     };
+    this.#background = runner.group();
     if (settings.backupUrl === undefined) return;
     const advancedAtMs = () => jobs.advancedAtMs('backup', 'drill', 'prune');
     // An outdated state must not become the newest snapshot. `#readRun` says why every node takes part.
-    this.#scheduler = runner.every(
+    this.#background.every(
       'backup',
       { on: 'every-node', withOldCatalog: 'pause', pauseMs: checkScheduleEveryMs, advancedAtMs, stalledAfterMs: dayMs },
       (call) => this.#runWhatIsDue({ ...call, isScheduled: true }),
+    );
+    this.#background.every(
+      'check of the backup repository',
+      { on: 'every-node', withOldCatalog: 'pause', ...repositoryChecks },
+      (call) => this.#checkRepository(call),
     );
   }
 
@@ -95,11 +104,19 @@ export class Backups {
 
   /** Ends the schedule and the running jobs. */
   async stop(): Promise<void> {
-    await this.#scheduler?.stop();
+    await this.#background.stop();
     this.#stopping.abort(new CopysetError('closed', 'the server is stopping'));
     for (const { stop } of this.#running.values()) stop.abort(this.#stopping.signal.reason);
     await Promise.allSettled([...this.#running.values()].map(({ id }) => this.#parts.jobs.finished(id)));
     await this.#parts.repositories.close();
+  }
+
+  /** `status` shows only the message of a failing job, so that must have the advice. */
+  async #checkRepository(call: CallOptions): Promise<void> {
+    const { repositories, context } = this.#parts;
+    await repositories
+      .read(this.#locate({}), (repository) => checkRepository(repository, context.kv, call))
+      .catch(throwWithAdvice);
   }
 
   async #cancel(subject: Subject, options: CallOptions): Promise<{ readonly wasRunning: boolean }> {

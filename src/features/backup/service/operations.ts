@@ -1,4 +1,4 @@
-/** The work of the jobs that back up, prune, remove and drill. They record their results in the catalog. */
+/** The work of the jobs that back up, prune and drill. They record their results in the catalog. */
 
 import { counted } from '../../../base/counted.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
@@ -7,22 +7,19 @@ import { readStore } from '../../../store/catalog/format-level.ts';
 import { JobPosition } from '../../../store/catalog/job-positions.ts';
 import { readHighestToken } from '../../../store/catalog/lock-tokens.ts';
 import type { BackupRun, RunKind } from '../../../store/catalog/records/backup-run.ts';
-import { repositoryCodec, repositoryKey } from '../../../store/catalog/records/repository.ts';
-import { readRecord } from '../../../store/catalog/stored.ts';
 import { createSnapshot } from '../create-snapshot.ts';
-import { findOtherStore } from '../job-files.ts';
 import { NeededKeys } from '../needed-keys.ts';
 import { prune } from '../prune.ts';
-import { removeSnapshots } from '../remove-snapshots.ts';
-import type { Repository } from '../repository.ts';
-import { describeSnapshot, idOfSnapshotFile, type Snapshot, shortId } from '../snapshot.ts';
+import { readRepositoryRecord, type SeriesSummary } from '../series.ts';
+import { describeSnapshot, type Snapshot } from '../snapshot.ts';
 import { drillPositionCodec, noteDamage } from '../verify.ts';
 import type { Source } from '../write-access.ts';
 import { type BackupJob, messageOf, progressOf, reportDamage } from './backup-job.ts';
-import type { BackupParts } from './parts.ts';
+import { checkRepository } from './check-repository.ts';
+import { type BackupParts, retentionOf } from './parts.ts';
 import type { Location } from './repositories.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
-import { changeRun, describePartial, type RunChange, readRun } from './runs.ts';
+import { changeRun, describePartial, readRun } from './runs.ts';
 import { type Checked, checkSnapshot, chooseSnapshot, examplesOf, failIfUnrestorable, statusOf } from './snapshots.ts';
 
 async function sourceOf(parts: BackupParts, job: BackupJob): Promise<Source> {
@@ -47,7 +44,13 @@ function keysOf(snapshots: readonly Snapshot[]): string[] {
   return new NeededKeys(snapshots.flatMap(({ neededKeys = [] }) => neededKeys)).list;
 }
 
-type Creation = Location & { readonly adopt: boolean; readonly force: boolean };
+const maxRecordedSeries = 10;
+
+function newestOf(series: readonly SeriesSummary[]): readonly SeriesSummary[] {
+  return series.slice(-maxRecordedSeries);
+}
+
+type Creation = Location & { readonly newRepository: boolean };
 
 /** The job fails if the store cannot read some objects, but the snapshot has all others and counts as good. */
 export async function backUp(parts: BackupParts, request: Creation, job: BackupJob) {
@@ -57,17 +60,23 @@ export async function backUp(parts: BackupParts, request: Creation, job: BackupJ
   const run = new Run(parts, { kind: 'backup', url: request.url }, job);
   const options = {
     scope: 'store',
-    startsAnew: request.adopt,
-    adopts: request.adopt && request.force,
+    acceptsNewRepository: request.newRepository,
+    excludedBuckets: parts.settings.backupExclude,
     ...progressOf(job),
   } as const;
   const create = async () =>
     createSnapshot(await parts.repositories.forWriting(request), await sourceOf(parts, job), options);
-  const { snapshot, earlier, unreadable } = await create().catch((error) => run.fail(error));
+  const { snapshot, earlier, otherSeries, unreadable } = await create().catch((error) => run.fail(error));
   const examples = examplesOf(unreadable, snapshot.unreadable);
   const neededKeys = keysOf([...earlier, snapshot]);
   const { partialBuckets } = snapshot;
-  await run.succeed({ unreadable: snapshot.unreadable, examples, neededKeys, partialBuckets });
+  await run.succeed({
+    unreadable: snapshot.unreadable,
+    examples,
+    neededKeys,
+    partialBuckets,
+    otherSeries: newestOf(otherSeries),
+  });
   reportDamage(job, unreadable);
   const needs = snapshot.neededKeys?.length ? ` Its encrypted objects need ${describeKeys(snapshot.neededKeys)}.` : '';
   const summary = `Created ${describeSnapshot(snapshot)} with ${counted(snapshot.versions, 'version')}.${needs}`;
@@ -78,68 +87,57 @@ export async function backUp(parts: BackupParts, request: Creation, job: BackupJ
   throw new CopysetError('block.unavailable', `${problem}: ${examples}`);
 }
 
-/** Changes the record of the backups after snapshots were removed, unless it is about the backups at another URL. */
-async function noteRemaining(parts: BackupParts, request: Omit<RunChange, 'kind'>, job: BackupJob): Promise<void> {
-  if ((await readRun(parts, 'backup', job))?.url === request.url)
-    await changeRun(parts, { kind: 'backup', ...request }, job);
-}
+type Pruning = Location & { readonly dryRun: boolean; readonly force: boolean; readonly isScheduled: boolean };
 
-export async function pruneBackups(
-  parts: BackupParts,
-  request: Location & { readonly dryRun: boolean },
-  job: BackupJob,
-) {
-  const { dryRun } = request;
+export async function pruneBackups(parts: BackupParts, request: Pruning, job: BackupJob): Promise<void> {
+  const { url, secret, dryRun, force, isScheduled } = request;
+  const { settings, context } = parts;
   if (!dryRun) requireCurrentCatalog(parts);
-  const { backupKeepAllMs: allForMs, backupKeepDaily: daily, backupKeepWeekly: weekly } = parts.settings;
-  const nowMs = parts.context.stamps.passedMs();
-  const options = { keep: { allForMs, daily, weekly }, nowMs, dryRun, ...progressOf(job) };
-  const run = dryRun ? undefined : new Run(parts, { kind: 'prune', url: request.url }, job);
+  const [keep, nowMs] = [retentionOf(settings), context.stamps.passedMs()];
+  const keyFile = secret === settings.backupSecret ? settings.backupKeyFile : undefined;
+  const options = { keep, nowMs, dryRun, force, isScheduled, keyFile, ...progressOf(job) };
+  const run = dryRun ? undefined : new Run(parts, { kind: 'prune', url }, job);
   const work = async () => prune(await parts.repositories.forWriting(request), await sourceOf(parts, job), options);
-  const { removed, freedBytes, neededKeys } = await work().catch((error) => run?.fail(error) ?? Promise.reject(error));
-  if (!dryRun) await noteRemaining(parts, { url: request.url, change: (old) => ({ ...old, neededKeys }) }, job);
+  const { removed, freedBytes, neededKeys, otherSeries } = await work()
+    .catch(adviseOnPruning)
+    .catch((error) => run?.fail(error) ?? Promise.reject(error));
+  const change = (old: BackupRun) => ({
+    ...old,
+    ...(neededKeys && { neededKeys }),
+    otherSeries: newestOf(otherSeries),
+  });
+  if (!dryRun && (await readRun(parts, 'backup', job))?.url === url)
+    await changeRun(parts, { kind: 'backup', url, change }, job);
   await run?.succeed({});
   const summary = `${dryRun ? 'Would remove' : 'Removed'} ${counted(removed.length, 'snapshot')}.`;
   job.report({ summary, removed: removed.map(statusOf), freedBytes });
 }
 
-type Removal = Location & { readonly snapshots: readonly string[]; readonly force: boolean };
-
-export async function removeBackups(parts: BackupParts, request: Removal, job: BackupJob): Promise<void> {
-  requireCurrentCatalog(parts);
-  const [repository, source] = [await parts.repositories.forWriting(request), await sourceOf(parts, job)];
-  const options = { ids: request.snapshots, force: request.force, signal: job.signal };
-  const { count, removed, left } = await removeSnapshots(repository, source, options);
-  const newestMs = left.at(-1)?.atMs;
-  const change = (run: BackupRun): BackupRun => ({
-    ...run,
-    neededKeys: keysOf(left),
-    partialBuckets: left.at(-1)?.partialBuckets,
-    // If the last good backup is gone, the one before it takes its place, and the next one is due at once.
-    ...((newestMs ?? 0) < (run.goodAtMs ?? 0) && {
-      goodAtMs: newestMs,
-      goodEarlierMs: undefined,
-      endedAtMs: undefined,
-    }),
-  });
-  await noteRemaining(parts, { url: request.url, change }, job);
-  const summary = `Removed ${counted(count, 'snapshot')}. The next pruning frees the space.`;
-  job.report({ summary, removed: removed.map(statusOf) });
+function adviseOnPruning(cause: unknown): never {
+  if (!isCopysetError(cause, 'disk.full')) throw cause;
+  const command = 'copyset backup prune --force';
+  const hint =
+    `if no other store uses this repository, \`${command}\` deletes without writing anything first. To free more, keep ` +
+    'fewer backups, or give some up with `backup rm`';
+  throw new CopysetError('disk.full', cause.message, { cause, details: { hint, commands: [command] } });
 }
 
 type Drill = Location & SnapshotChoice & { readonly percent: number };
 
-/** Only a check of the newest snapshot is recorded. */
+/** Only a check of the store's newest snapshot is recorded. */
 export async function drill(parts: BackupParts, request: Drill, job: BackupJob): Promise<void> {
   const run = new Run(parts, { kind: 'drill', url: request.url }, job);
   const round = (await readRun(parts, 'drill', job))?.goodRuns ?? 0;
-  let isRecorded = request.snapshot === undefined && request.atMs === undefined;
+  let isRecorded = (request.snapshot ?? request.atMs ?? request.series) === undefined;
   let found: Checked | undefined;
   try {
     const repository = await parts.repositories.forWriting(request);
-    const chosen = await chooseSnapshot(repository, request, job);
-    isRecorded = chosen.isNewest;
-    if (isRecorded) await requireOwnBackups(parts, repository, job);
+    const { kv } = parts.context;
+    // A drill must not pass with an older snapshot, or with another store's, in place of the last one of this store.
+    const last = isRecorded ? await checkRepository(repository, kv, job) : undefined;
+    const chosen = await chooseSnapshot(repository, last ? { snapshot: last } : request, { signal: job.signal, kv });
+    const record = await readRepositoryRecord(repository, kv, job);
+    isRecorded ||= chosen.snapshot.id === record?.snapshot;
     try {
       // A check of everything promises that it has read all packs of this very snapshot.
       const isSample = isRecorded && request.percent < 100;
@@ -150,7 +148,9 @@ export async function drill(parts: BackupParts, request: Drill, job: BackupJob):
       found = await checkSnapshot(repository, check, job);
       failIfUnrestorable(found);
     } catch (error) {
-      if (isCopysetError(error, 'format.damaged')) await repair(parts, repository, found?.damagedFiles ?? [], job);
+      // The next backup then stores again what is damaged. A store that has made no backups there writes nothing.
+      if (isCopysetError(error, 'format.damaged') && record !== undefined)
+        await noteDamage(repository, await sourceOf(parts, job), found?.damagedFiles ?? [], job);
       throw error;
     }
   } catch (error) {
@@ -158,32 +158,6 @@ export async function drill(parts: BackupParts, request: Drill, job: BackupJob):
     throw error;
   }
   if (isRecorded) await run.succeed({});
-}
-
-/** A drill must not pass with an older snapshot, or with another store's, in place of the last one of this store. */
-async function requireOwnBackups({ context, storeId }: BackupParts, repository: Repository, job: BackupJob) {
-  const { url } = repository.files;
-  const last = (await readRecord(context.kv, repositoryCodec, repositoryKey(url), job))?.record.snapshot;
-  if (last === undefined) return;
-  const { snapshots, damaged } = await repository.snapshots(job);
-  const other = await findOtherStore(repository, { kv: context.kv, storeId }, job);
-  if (snapshots.at(-1)?.storeId !== storeId || other !== undefined) {
-    const problem = `another store or a copy of this one has taken over the backups in ${url}`;
-    const command = 'copyset backup create';
-    const hint = `\`${command}\` says how to take them back. To check them, name their URL and --backup-key-file`;
-    throw new CopysetError('precondition_failed', problem, { details: { hint, commands: [command] } });
-  }
-  if (![...snapshots.map(({ id }) => id), ...damaged.map(idOfSnapshotFile)].includes(last)) {
-    const problem = `snapshot ${shortId(last)}, the last one of this store, has disappeared from ${url}`;
-    const hint = 'find out what deletes files there, and run `copyset backup create`';
-    throw new CopysetError('not_found', problem, { details: { hint, commands: ['copyset backup create'] } });
-  }
-}
-
-/** Makes the next backup store again what is damaged. The backups of another store are left alone. */
-async function repair(parts: BackupParts, repository: Repository, damagedFiles: readonly string[], job: BackupJob) {
-  const { snapshot } = await chooseSnapshot(repository, {}, job);
-  if (snapshot.storeId === parts.storeId) await noteDamage(repository, await sourceOf(parts, job), damagedFiles, job);
 }
 
 const maxErrorLength = 4_000;
@@ -206,7 +180,9 @@ class Run {
     };
   }
 
-  succeed(outcome: Pick<BackupRun, 'unreadable' | 'examples' | 'neededKeys' | 'partialBuckets'>): Promise<void> {
+  succeed(
+    outcome: Pick<BackupRun, 'unreadable' | 'examples' | 'neededKeys' | 'partialBuckets' | 'otherSeries'>,
+  ): Promise<void> {
     const good = { ...outcome, ...this.#started, error: undefined, commands: undefined };
     return this.#record(({ goodRuns = 0 }) => ({ ...good, goodRuns: goodRuns + 1 }));
   }

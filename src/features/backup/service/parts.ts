@@ -8,6 +8,7 @@ import type { Log } from '../../../base/observe/log.ts';
 import type { JobProgress } from '../../../clients/admin/contract.ts';
 import type { AccessKey, Account } from '../../../store/access/credentials.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
+import type { Retention } from '../retention.ts';
 import type { Repositories } from './repositories.ts';
 
 /** The options of the same names, which config/backup-options.ts explains. */
@@ -15,12 +16,19 @@ export type BackupSettings = {
   readonly backupUrl?: string | undefined;
   /** The content of the key file. */
   readonly backupSecret?: string | undefined;
+  /** The absolute path of that file, for the commands that `status` offers. */
+  readonly backupKeyFile?: string | undefined;
+  readonly backupExclude: readonly string[];
   readonly backupSchedule: string;
   readonly backupKeepAllMs: number;
   readonly backupKeepDaily: number;
   readonly backupKeepWeekly: number;
   readonly drillSchedule: string;
 };
+
+export function retentionOf(settings: BackupSettings): Retention {
+  return { allForMs: settings.backupKeepAllMs, daily: settings.backupKeepDaily, weekly: settings.backupKeepWeekly };
+}
 
 export type BackupParts = {
   readonly settings: BackupSettings;

@@ -2,15 +2,16 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { counted } from '../../../base/counted.ts';
-import { CopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { RestoreRequest } from '../../../clients/admin/backup-service.ts';
 import { bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
-import { repositoryCodec, repositoryKey } from '../../../store/catalog/records/repository.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
+import { idOfDocument } from '../repository/documents.ts';
 import type { Repository } from '../repository.ts';
 import { type RestoreReport, restoreObjects } from '../restore-objects.ts';
-import { describeSnapshot, idOfSnapshotFile, type Snapshot, shortId } from '../snapshot.ts';
+import { viewOfStore } from '../series.ts';
+import { describeSnapshot, type Snapshot, shortId } from '../snapshot.ts';
 import { type BackupJob, progressOf, reportDamage } from './backup-job.ts';
 import type { BackupParts } from './parts.ts';
 import type { Location } from './repositories.ts';
@@ -20,19 +21,22 @@ import { chooseSnapshot, examplesOf, statusOf } from './snapshots.ts';
 
 /** The job fails at its end if anything was left out. */
 export function restore(parts: BackupParts, request: RestoreRequest & Location, job: BackupJob): Promise<void> {
-  const { bucket, prefix, into, atMs } = request;
+  const { bucket, prefix, into, atMs, series } = request;
   return parts.repositories.read(request, async (repository) => {
     if (bucket !== undefined && (into ?? bucket) === bucket) await requireNoRebuild(parts.context.kv, job);
     const id = request.snapshot ?? (atMs === undefined ? await findBegun(parts.context.kv, request, job) : undefined);
-    const { snapshot, isNewest, damaged } = await chooseSnapshot(repository, { snapshot: id, atMs }, job);
-    if (id === undefined && isNewest) await requireLastSnapshot(parts, repository, snapshot, job);
     const isWholeStore = bucket === undefined;
+    const view = { signal: job.signal, kv: isWholeStore ? undefined : parts.context.kv };
+    const { snapshot, isNewest, damaged } = await chooseSnapshot(repository, { snapshot: id, atMs, series }, view);
+    if (id === undefined && isNewest) await requireLastSnapshot(parts, repository, snapshot, job);
     if (isWholeStore) {
       await checkDestination(parts, snapshot, job);
       await beginRestore(parts, { repository, snapshot }, job);
     }
     const options = { bucket, prefix, into, ...progressOf(job) };
-    const report = await restoreObjects(repository, snapshot, parts.context, options);
+    const report = await restoreObjects(repository, snapshot, parts.context, options).catch((error: unknown) =>
+      mentionOtherSeries(repository, snapshot, error, job),
+    );
     reportDamage(job, [...report.damage, ...report.heldBack]);
     const lostKeys = isWholeStore ? await finishRestore(parts, { repository, snapshot }, job) : 0;
     const present = report.unchanged === 0 ? '' : ` The store already had ${counted(report.unchanged, 'other')}.`;
@@ -41,7 +45,7 @@ export function restore(parts: BackupParts, request: RestoreRequest & Location, 
       summary,
       snapshot: statusOf(snapshot),
       damaged: report.damagedVersions,
-      warnings: warningsOf(report, isWholeStore),
+      warnings: [...warningsOf(report, isWholeStore), ...(isWholeStore ? describeExcluded(snapshot) : [])],
     });
     // A new store usually gets its master key after the restore, so a missing key is only a warning there.
     failIfIncomplete(report, {
@@ -65,14 +69,33 @@ async function requireLastSnapshot(parts: BackupParts, repository: Repository, n
   const { url } = repository.files;
   // The last snapshot that an old catalog knows may have been pruned in favor of newer ones.
   if (newest.atMs >= ((await readRun(parts, 'backup', options))?.goodAtMs ?? 0)) return;
-  const last = (await readRecord(parts.context.kv, repositoryCodec, repositoryKey(url), options))?.record.snapshot;
-  const { snapshots, damaged } = await repository.snapshots(options);
-  if (last === undefined || [...snapshots.map(({ id }) => id), ...damaged.map(idOfSnapshotFile)].includes(last)) return;
+  const { record, snapshots, damaged } = await viewOfStore(repository, parts.context.kv, options);
+  const { snapshot: last, series } = record;
+  if (last === undefined || series !== newest.series) return;
+  if ([...snapshots.map(({ id }) => id), ...damaged.map(idOfDocument)].includes(last)) return;
   const problem = `${url} lacks snapshot ${shortId(last)}, the last one of this store`;
   const hint =
     'check that the right disk is mounted and that all nodes see the same files. To restore the older ' +
     `${describeSnapshot(newest)}, give --at ${shortId(newest.id)}`;
   throw new CopysetError('precondition_failed', problem, { details: { hint } });
+}
+
+/** What the snapshot lacks may be in the series of the store that this one replaces. Throws the error in any case. */
+async function mentionOtherSeries(
+  repository: Repository,
+  used: Snapshot,
+  error: unknown,
+  options: CallOptions,
+): Promise<never> {
+  if (!isCopysetError(error, 'not_found')) throw error;
+  const other = (await repository.snapshots(options)).snapshots.findLast(({ series }) => series !== used.series);
+  if (other?.series === undefined) throw error;
+  const hint = `choose another backup with --at, or another series, such as \`--series ${shortId(other.series)}\``;
+  throw new CopysetError('not_found', error.message, { details: { hint } });
+}
+
+function describeExcluded({ excludedBuckets }: Snapshot): string[] {
+  return excludedBuckets === undefined ? [] : [`This backup leaves out these buckets: ${excludedBuckets.join(', ')}.`];
 }
 
 /** Returns the snapshot of an interrupted restore, so that a second call continues it even if there are newer ones. */

@@ -13,8 +13,12 @@ import {
 } from '../../../store/catalog/records/backup-run.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
+import { removalCommand } from '../remove-snapshots.ts';
 import { argumentsOf, removalOf } from '../restore-bucket.ts';
-import type { BackupParts } from './parts.ts';
+import { spanOf } from '../retention.ts';
+import { isActive } from '../series.ts';
+import { printTime, shortId } from '../snapshot.ts';
+import { type BackupParts, retentionOf } from './parts.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
 import { backupDueMs, drillDueMs, isOverdue, withoutFutureDates } from './schedule.ts';
 
@@ -26,7 +30,7 @@ export async function readRun({ context, settings }: Parts, kind: RunKind, optio
   return run?.url === (settings.backupUrl ?? run?.url) ? run : undefined;
 }
 
-export type RunChange = {
+type RunChange = {
   readonly kind: RunKind;
   readonly url: string;
   readonly change: (run: BackupRun) => BackupRun;
@@ -81,13 +85,40 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
     neededKeys,
     missingKeys: await findMissingKeys(parts, neededKeys),
     pruneError: pruning?.error,
+    ...(parts.settings.backupExclude.length > 0 && { excludedBuckets: parts.settings.backupExclude }),
     backup: statusOf(lastBackup, backupSchedule, backupDueMs(backupSchedule, lastBackup)),
     drill: statusOf(lastDrill, drillSchedule, drillDueMs(drillSchedule, lastDrill, lastBackup)),
   };
   if (backupUrl !== undefined) issues.push(...problemsOf(backups, lastBackup, lastDrill));
   if (backupUrl !== undefined && backups.missingKeys.length > 0) issues.push(missingKeysIssue(backups.missingKeys));
   if (backupUrl !== undefined && pruning?.error !== undefined) issues.push(pruningIssue(pruning));
+  if (backupUrl !== undefined) issues.push(...seriesIssues(parts, lastBackup));
   return { backups, issues };
+}
+
+function seriesIssues({ settings, context }: Parts, { url, otherSeries = [], goodAtMs }: BackupRun): Issue[] {
+  const nowMs = context.stamps.passedMs();
+  const active = otherSeries.findLast((each) => isActive(each, nowMs));
+  const old = otherSeries.find(
+    (each) => !isActive(each, nowMs) && nowMs - each.newestMs > spanOf(retentionOf(settings)),
+  );
+  const issues: Issue[] = [];
+  if (active !== undefined) {
+    const message =
+      `The schedule does not prune, because series ${shortId(active.id)} of the backups is not this store's, and has ` +
+      `a snapshot of ${printTime(active.newestMs)}. If a trial or a clone uses the same backup-url, give it another ` +
+      'one. Pruning continues a day after the last snapshot of that series.';
+    issues.push(issue('backup.other_series', {}, message));
+  }
+  if (old !== undefined && goodAtMs !== undefined) {
+    const removal = removalCommand(url, `--series ${shortId(old.id)}`, settings.backupKeyFile);
+    const describe = (offer: Offer) =>
+      `Series ${shortId(old.id)} of the backups is not this store's, so it never expires. Its last snapshot, of ` +
+      `${printTime(old.newestMs)}, is older than the whole retention. If nobody needs its data, run ${offer(removal)} ` +
+      `and ${offer('copyset backup prune')}.`;
+    issues.push(issue('backup.old_series', {}, describe));
+  }
+  return issues;
 }
 
 /** The key service is not asked, because `status` must be cheap. Drills try its keys. */
@@ -103,8 +134,8 @@ function missingKeysIssue(keys: readonly string[]): Issue {
     {},
     (_, show) =>
       `Some backups cannot be decrypted, because this server lacks ${describeKeys(keys)}. Put its line back into the ` +
-      `master key file. If it is lost for good, make a new backup, and remove the snapshots that need it with ` +
-      `\`backup rm\`; ${show('copyset backup ls')} shows them.`,
+      `master key file. If it is lost for good, make a new backup, remove the snapshots that need it with ` +
+      `\`backup rm\`, and prune; ${show('copyset backup ls')} shows them.`,
   );
 }
 

@@ -1,4 +1,4 @@
-/** Finds the snapshot that an operator means, and checks it. This needs no store. */
+/** Finds the snapshot that an operator means, and checks it. This works without a store, too. */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { counted } from '../../../base/counted.ts';
@@ -9,37 +9,66 @@ import {
   type SnapshotList,
   type SnapshotStatus,
 } from '../../../clients/admin/backup-service.ts';
+import type { Kv } from '../../../store/kv/kv.ts';
 import type { KeySources } from '../../../store/object/context.ts';
 import { KeyCheck } from '../needed-keys.ts';
 import type { Repository } from '../repository.ts';
-import { type Damage, describeSnapshot, printTime, type Snapshot } from '../snapshot.ts';
+import { viewOfStore } from '../series.ts';
+import { type Damage, describeSnapshot, printTime, type Snapshot, shortId } from '../snapshot.ts';
 import { byDate, snapshotsAt } from '../snapshot-dates.ts';
 import { type Verification, type VerifyOptions, verifySnapshot } from '../verify.ts';
 import { type BackupJob, nameOf, progressOf, reportDamage } from './backup-job.ts';
 
 /** Leaves out the secrets that a snapshot contains. */
 export function statusOf(snapshot: Snapshot): SnapshotStatus {
-  const { id, atMs, storeId, scope, versions, bytes, addedBytes, unreadable, neededKeys } = snapshot;
-  return { id, atMs, storeId, scope, versions, bytes, addedBytes, unreadable, neededKeys };
+  const { id, atMs, series = '', storeId, scope, versions, bytes, addedBytes, unreadable } = snapshot;
+  const { neededKeys, excludedBuckets } = snapshot;
+  return { id, atMs, series, storeId, scope, versions, bytes, addedBytes, unreadable, neededKeys, excludedBuckets };
 }
 
-export async function listSnapshots(repository: Repository, options: CallOptions): Promise<SnapshotList> {
-  const { snapshots, damaged } = await repository.snapshots(options);
-  return { snapshots: snapshots.map(statusOf), damaged };
+/** `kv` is the catalog of the store that asks, if its own series matters. */
+type ViewOptions = CallOptions & { readonly kv?: Kv | undefined };
+
+async function readView(repository: Repository, { kv, signal }: ViewOptions) {
+  if (kv !== undefined) return await viewOfStore(repository, kv, { signal });
+  return { ...(await repository.snapshots({ signal })), own: [], isContested: false };
 }
 
-export type Chosen = { readonly snapshot: Snapshot; readonly isNewest: boolean; readonly damaged: readonly string[] };
+export async function listSnapshots(repository: Repository, options: ViewOptions): Promise<SnapshotList> {
+  const { snapshots, damaged, own } = await readView(repository, options);
+  return { snapshots: snapshots.map(statusOf), damaged, ownSeries: own[0]?.series };
+}
+
+export type Chosen = {
+  readonly snapshot: Snapshot;
+  /** Whether it is the newest one of its series. */
+  readonly isNewest: boolean;
+  /** The snapshot files that cannot be read. */
+  readonly damaged: readonly string[];
+};
 
 /**
- * `damaged` has the snapshot files that cannot be read. Rejects with `not_found` if no snapshot fits, and with
- * `precondition_failed` if a wrong clock has left two that may fit.
+ * Prefers the store's own series if that reaches back far enough. Rejects with `not_found` if no snapshot fits, and
+ * with `precondition_failed` if several may fit, because there are several series or a clock was wrong.
  */
 export async function chooseSnapshot(
   repository: Repository,
-  { snapshot: id, atMs }: SnapshotChoice,
-  options: CallOptions,
+  { snapshot: id, atMs, series }: SnapshotChoice,
+  options: ViewOptions,
 ): Promise<Chosen> {
-  const { snapshots, damaged } = await repository.snapshots(options);
+  const { url } = repository.files;
+  const { snapshots: all, damaged, own, isContested } = await readView(repository, options);
+  const fitsOwn = id === undefined && series === undefined && own.some((each) => each.atMs <= (atMs ?? Infinity));
+  const snapshots = fitsOwn ? own : all.filter((each) => (each.series ?? '').startsWith(series ?? ''));
+  if (all.length > 0 && snapshots.length === 0)
+    throw new CopysetError('not_found', `${url} has no series ${series}; \`copyset backup ls\` lists the snapshots`);
+  const isAmbiguous = snapshots[0]?.series !== snapshots.at(-1)?.series;
+  if (id === undefined && isAmbiguous) throw needsChoice(url, snapshots);
+  if (id === undefined && series === undefined && isContested) {
+    const problem = `a clone of this store, or a newer state of its catalog, has added snapshots to its series in ${url}`;
+    const hint = 'choose a snapshot with --at; `copyset backup ls` lists them';
+    throw new CopysetError('precondition_failed', problem, { details: { hint } });
+  }
   const [snapshot, rival] =
     id === undefined && atMs !== undefined
       ? snapshotsAt(snapshots, atMs)
@@ -50,8 +79,8 @@ export async function chooseSnapshot(
     const hint = 'the second was made after the first; give one of their ids to --at';
     throw new CopysetError('precondition_failed', problem, { details: { hint } });
   }
-  if (snapshot !== undefined) return { snapshot, isNewest: snapshot === snapshots.at(-1), damaged };
-  const { url } = repository.files;
+  if (snapshot !== undefined)
+    return { snapshot, isNewest: snapshot === all.findLast((each) => each.series === snapshot.series), damaged };
   const [oldest] = snapshots.toSorted(byDate);
   if (oldest === undefined && damaged.length > 0)
     throw new CopysetError('format.damaged', `all snapshots in ${url} are damaged`);
@@ -60,6 +89,19 @@ export async function chooseSnapshot(
   const problem =
     id === undefined ? `the oldest backup in ${url} is of ${printTime(oldest.atMs)}` : `${url} has no snapshot ${id}`;
   throw new CopysetError('not_found', `${problem}; \`copyset backup ls\` lists the snapshots`);
+}
+
+const maxDescribedSeries = 10;
+
+/** A rebuilt store that is still empty has a series too, so the newest one may well be the wrong one. */
+function needsChoice(url: string, snapshots: readonly Snapshot[]): CopysetError {
+  const newest = [...new Map(snapshots.map((each) => [each.series, each])).values()];
+  const describe = ({ series = '', atMs, versions, storeId }: Snapshot) =>
+    `\`--series ${shortId(series)}\` (store ${storeId}, last backup ${printTime(atMs)} with ${counted(versions, 'version')})`;
+  const hint = `choose one with ${newest.slice(-maxDescribedSeries).map(describe).join(' or ')}`;
+  return new CopysetError('precondition_failed', `${url} has ${newest.length} series of backups`, {
+    details: { hint },
+  });
 }
 
 type Check = Chosen & {

@@ -1,7 +1,9 @@
 /** The results of the last backup, drill and pruning, and the state of a restore of the whole store. */
-import { flagField, listField, textField, uintField } from '../codec/fields.ts';
+import { flagField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const seriesFields = { id: required(1, textField), newestMs: required(2, uintField) };
 
 const runFields = {
   /** The backups that the record is about. */
@@ -28,6 +30,10 @@ const runFields = {
   tookMs: optional(12, uintField),
   /** Only in the record of backups: the field of the same name in the last snapshot. */
   partialBuckets: optional(13, listField(textField)),
+  /**
+   * Only in the record of backups: the newest series that are not the store's, with the dates of their last snapshots.
+   */
+  otherSeries: optional(14, listField(recordField(defineRecord('series', 1, seriesFields)))),
 };
 
 export type RunKind = 'backup' | 'drill' | 'prune';
@@ -36,14 +42,6 @@ export const backupRunCodec = defineRecord('backup run', 1, runFields);
 
 export function backupRunKey(kind: RunKind): Uint8Array {
   return keyOf('backupRun', textKey(kind));
-}
-
-/** The number of the last job that has begun to change backups, anywhere or in one place. See backup/job-files.ts. */
-export const backupJobsCodec = defineRecord('backup jobs', 1, { count: required(1, uintField) });
-export const backupJobsKey = Uint8Array.from(keyOf('backupRun', textKey('jobs')));
-
-export function backupJobsKeyOf(place: string): Uint8Array {
-  return keyOf('backupRun', textKey(`jobs ${place}`));
 }
 
 const restoreFields = {

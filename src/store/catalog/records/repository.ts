@@ -1,6 +1,7 @@
-/** What a store remembers about one repository of backups. See backup/write-access.ts. */
+/** What a store remembers about one repository of backups. See backup/write-access.ts and backup/series.ts. */
+import type { Put } from '../../kv/kv.ts';
 import { idField, textField, uintField } from '../codec/fields.ts';
-import { keyOf, textKey } from '../codec/keys.ts';
+import { idKey, keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
 const fields = {
@@ -10,8 +11,11 @@ const fields = {
   snapshot: optional(2, textField),
   revision: optional(3, uintField),
   incarnation: optional(4, textField),
-  /** A digest of the list of packs. If the repository has other packs, the next snapshot checks all of its blocks. */
+  /** A digest of the unretired packs. If one of them is retired or gone, the next snapshot checks all of its blocks. */
   packs: optional(5, textField),
+  /** The ids of the repository and of the store's series in it. The copy of a catalog has neither. */
+  id: optional(6, textField),
+  series: optional(7, textField),
 };
 
 export type RepositoryRecord = RecordOf<typeof fields>;
@@ -19,4 +23,15 @@ export const repositoryCodec = defineRecord('repository', 1, fields);
 
 export function repositoryKey(url: string): Uint8Array {
   return keyOf('repository', textKey(url));
+}
+
+export const noteCodec = defineRecord('note of a snapshot', 1, {});
+
+/** The record which says that the store has seen or written a snapshot. Its key ends with the snapshot's id. */
+export function noteOf(url: string, snapshot: string): Put {
+  return { key: keyOf('repository', textKey(url), terminator, idKey(snapshot)), value: noteCodec.encode({}) };
+}
+
+export function notesIn(url: string): { readonly from: Uint8Array; readonly to: Uint8Array } {
+  return rangeOf('repository', textKey(url), terminator);
 }

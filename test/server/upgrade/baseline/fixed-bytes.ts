@@ -8,7 +8,7 @@ import { keyOf, type RecordKind } from '../../../../src/store/catalog/codec/keys
 import { accessKeyKey } from '../../../../src/store/catalog/records/access-key.ts';
 import { appLockKey, lockLedgerKey } from '../../../../src/store/catalog/records/app-lock.ts';
 import { attachmentKey } from '../../../../src/store/catalog/records/attachment.ts';
-import { backupJobsKey, backupRunKey, storeRestoreKey } from '../../../../src/store/catalog/records/backup-run.ts';
+import { backupRunKey, storeRestoreKey } from '../../../../src/store/catalog/records/backup-run.ts';
 import { bucketKey } from '../../../../src/store/catalog/records/bucket.ts';
 import { bucketChangesKey } from '../../../../src/store/catalog/records/bucket-changes.ts';
 import { bucketCountKey } from '../../../../src/store/catalog/records/bucket-count.ts';
@@ -97,7 +97,7 @@ const keys: Readonly<Record<RecordKind, readonly Uint8Array[]>> = {
   ],
   bucket: [bucketKey('a')],
   bucketChanges: [bucketChangesKey],
-  backupRun: [backupRunKey('drill'), backupJobsKey, storeRestoreKey],
+  backupRun: [backupRunKey('drill'), storeRestoreKey],
   repair: [repairKey(block)],
   epoch: [epochKey(258)],
   finished: [finishedUploadKey(upload)],

@@ -1,0 +1,85 @@
+/**
+ * Each snapshot belongs to a *series*, and a store expires only its own. No program can tell a successor from a clone
+ * or a trial, so nobody owns a repository. Instead, the catalog *notes* each snapshot that the store sees, and its own
+ * before they are written. A snapshot of the store's series that is not noted must then come from a copy of the store,
+ * and the store begins a new series.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { hex } from '../../base/bytes.ts';
+import { dayMs } from '../../base/units.ts';
+import {
+  noteOf,
+  notesIn,
+  type RepositoryRecord,
+  repositoryCodec,
+  repositoryKey,
+} from '../../store/catalog/records/repository.ts';
+import { commitEach, readRecord, scanPages } from '../../store/catalog/stored.ts';
+import type { Kv } from '../../store/kv/kv.ts';
+import type { Listing, Repository } from './repository.ts';
+import type { Snapshot } from './snapshot.ts';
+
+/** The snapshots of a repository, as one store sees them. */
+export type StoreView = Listing & {
+  readonly record: Partial<RepositoryRecord>;
+  readonly noted: ReadonlySet<string>;
+  /** Whether a copy of the store has added to its series. No snapshot is its own then. */
+  readonly isContested: boolean;
+  /** The snapshots of the store's series, oldest first. */
+  readonly own: readonly Snapshot[];
+};
+
+export async function readRepositoryRecord({ files }: Repository, kv: Kv, options: CallOptions) {
+  return (await readRecord(kv, repositoryCodec, repositoryKey(files.url), options))?.record;
+}
+
+/** Changes nothing. A noted snapshot is fetched by its name if the listing omits it. */
+export async function viewOfStore(repository: Repository, kv: Kv, options: CallOptions): Promise<StoreView> {
+  const record: StoreView['record'] = (await readRepositoryRecord(repository, kv, options)) ?? {};
+  if (repository.isInVolume) {
+    const listing = await repository.snapshots(options);
+    return { ...listing, record, noted: new Set(), isContested: false, own: listing.snapshots };
+  }
+  let noted = await readNotes(repository, kv, options);
+  const listing = await repository.snapshots({ ...options, expected: noted });
+  const inSeries = listing.snapshots.filter(({ series }) => series === record.series);
+  const hasStranger = () => inSeries.some(({ id }) => !noted.has(id));
+  // A running backup of this store may have added a snapshot since the notes were read.
+  if (hasStranger()) noted = noted.union(await readNotes(repository, kv, options));
+  const isContested = hasStranger();
+  return { ...listing, record, noted, isContested, own: isContested ? [] : inSeries };
+}
+
+async function readNotes({ files }: Repository, kv: Kv, options: CallOptions): Promise<Set<string>> {
+  const range = notesIn(files.url);
+  const ids = new Set<string>();
+  for await (const page of scanPages(kv, range, options))
+    for (const { key } of page) ids.add(hex(key.subarray(range.from.byteLength)));
+  return ids;
+}
+
+/** The snapshots must be of other series than the store's. */
+export async function noteSnapshots({ files }: Repository, kv: Kv, ids: readonly string[], options: CallOptions) {
+  const changes = ids.map((id) => ({ put: [noteOf(files.url, id)], isEssential: true }));
+  await commitEach(kv, changes, options);
+}
+
+/** The snapshots must be gone. */
+export async function forgetSnapshots({ files }: Repository, kv: Kv, ids: readonly string[], options: CallOptions) {
+  const changes = ids.map((id) => ({ delete: [noteOf(files.url, id).key] }));
+  await commitEach(kv, changes, options);
+}
+
+export type SeriesSummary = { readonly id: string; readonly newestMs: number };
+
+/** Describes the series other than the store's, with the newest last. */
+export function otherSeries({ snapshots, own }: Pick<StoreView, 'snapshots' | 'own'>): SeriesSummary[] {
+  const newest = new Map(snapshots.map(({ series = '', atMs }) => [series, atMs]));
+  newest.delete(own[0]?.series ?? '');
+  return [...newest].map(([id, newestMs]) => ({ id, newestMs }));
+}
+
+/** Whether the series' store may still be running. A date far in the future comes from a wrong clock. */
+export function isActive({ newestMs }: SeriesSummary, nowMs: number): boolean {
+  return Math.abs(nowMs - newestMs) < dayMs;
+}

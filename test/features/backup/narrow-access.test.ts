@@ -1,0 +1,63 @@
+/** Backups in a repository that refuses some calls, or gives wrong answers. */
+import { expect, test } from 'vitest';
+import { utf8 } from '../../../src/base/bytes.ts';
+import { CopysetError } from '../../../src/base/errors.ts';
+import { prune } from '../../../src/features/backup/prune.ts';
+import type { RepositoryFiles } from '../../../src/features/backup/repository-files.ts';
+import { Backups, stateOf, withHook } from './in-memory.ts';
+
+const forced = { keep: { allForMs: 0, daily: 0, weekly: 0 }, nowMs: Number.MAX_SAFE_INTEGER, force: true };
+
+/** Only the first of two snapshots has an object. */
+async function withOldObject() {
+  const backups = await Backups.start();
+  await backups.put('old', 20_000);
+  const [first, state] = [await backups.backUp(), await stateOf(backups.storage.store)];
+  await backups.storage.store.delete('runs', 'old');
+  await backups.backUp();
+  return { backups, first, state };
+}
+
+function refusing(files: RepositoryFiles, refused: 'put' | 'delete', error: Error): RepositoryFiles {
+  return withHook(files, (call) => {
+    if (call === refused) throw error;
+  });
+}
+
+test('backups need no right to delete', async () => {
+  const backups = await Backups.start();
+  const repository = backups.open({ files: refusing(backups.files, 'delete', new Error('denied')) });
+  for (const increments of [0, 1, 2]) {
+    await backups.put('key');
+    expect(await backups.backUp(repository)).toMatchObject({ increments });
+    await expect(backups.prune(repository)).rejects.toThrow('denied');
+  }
+});
+
+test('over a quota, only a forced pruning deletes packs', async () => {
+  const { backups } = await withOldObject();
+  const repository = backups.open({ files: refusing(backups.files, 'put', new CopysetError('disk.full', 'quota')) });
+  await expect(backups.prune(repository)).rejects.toThrow('quota');
+  expect((await prune(repository, backups.source, forced)).freedBytes).toBeGreaterThan(20_000);
+});
+
+test('a snapshot that the listings omit keeps its data', async () => {
+  const { backups, first, state } = await withOldObject();
+  await backups.prune(backups.repository, first);
+  const { files } = backups;
+  const list: RepositoryFiles['list'] = async function* (folder, options) {
+    for await (const file of files.list(folder, options)) if (!file.name.startsWith(first.id)) yield file;
+  };
+  await backups.prune(backups.open({ files: { ...files, list } }), first);
+  expect((await backups.restore(first)).state).toEqual(state);
+});
+
+test('a damaged retired list stops all jobs until a forced pruning gives it up', async () => {
+  const { backups, first, state } = await withOldObject();
+  await backups.files.put(`retired/${backups.repository.newId()}.1`, [utf8('garbage')], {});
+  await expect(backups.backUp()).rejects.toThrow('are damaged');
+  await expect(backups.prune()).rejects.toThrow('are damaged');
+  expect((await backups.restore(first)).state).toEqual(state);
+  await prune(backups.repository, backups.source, forced);
+  expect((await backups.backUp()).increments).toBe(0);
+});
