@@ -10,8 +10,8 @@ type Props = {
   readonly title: string;
   /** The text of the button that runs the action, such as `Drain`. */
   readonly label: string;
-  /** The command that does the same. */
-  readonly command: string;
+  /** The command that does the same, if there is one. */
+  readonly command?: string;
   /** Marks the action as destructive: the user must type this name first. */
   readonly confirmName?: string | undefined;
   readonly isDisabled?: boolean | undefined;
@@ -25,7 +25,11 @@ type Props = {
   readonly children?: ReactNode;
 };
 
-type Refusal = { readonly command: string; readonly losses: readonly string[]; readonly isAccepted: boolean };
+type Refusal = {
+  readonly command: string | undefined;
+  readonly losses: readonly string[];
+  readonly isAccepted: boolean;
+};
 
 /** A dialog that asks before an action. It is open for as long as it is rendered. */
 export function ActionDialog({
@@ -72,12 +76,14 @@ export function ActionDialog({
             />
           )}
           {refusal && <Losses refusal={refusal} onChange={setRefusal} />}
-          <Stack gap={4}>
-            <Text size="xs" c="dimmed">
-              The same on the command line
-            </Text>
-            <Command>{refusal ? `${command} --force` : command}</Command>
-          </Stack>
+          {command !== undefined && (
+            <Stack gap={4}>
+              <Text size="xs" c="dimmed">
+                The same on the command line
+              </Text>
+              <Command>{refusal ? `${command} --force` : command}</Command>
+            </Stack>
+          )}
           {!(action.error instanceof NeedsForce) && <ErrorNotice error={action.error} />}
           <Group justify="flex-end" gap="xs">
             <Button variant="default" onClick={onClose}>

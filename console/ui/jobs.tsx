@@ -1,5 +1,5 @@
 import type { ReactNode } from 'react';
-import { useEffect, useRef } from 'react';
+import { Fragment, useEffect, useRef } from 'react';
 import type { JobProgress } from '../../src/clients/admin/contract.ts';
 import type { FollowedJob } from '../api/admin.ts';
 import { JobBar } from './job-bar.tsx';
@@ -10,11 +10,13 @@ type Props = {
   readonly own: Pick<FollowedJob<JobProgress>, 'progress' | 'error'>;
   /** The jobs in the status. They include the user's own, also after a reload. */
   readonly running: readonly JobProgress[];
+  /** Returns the buttons below a running job. */
+  readonly actionsOf?: (job: JobProgress) => ReactNode;
   readonly children?: ReactNode;
 };
 
 /** The section with a page's jobs. It is hidden while there are none. */
-export function Jobs({ own: { progress, error }, running, children }: Props) {
+export function Jobs({ own: { progress, error }, running, actionsOf, children }: Props) {
   const place = useRef<HTMLDivElement>(null);
   const ownId = progress?.id;
   useEffect(() => {
@@ -27,9 +29,13 @@ export function Jobs({ own: { progress, error }, running, children }: Props) {
     <div ref={place}>
       <Section title="Jobs" description={isAnyRunning && 'A job continues when you leave this page.'}>
         <JobBar progress={progress} error={error} />
+        {progress?.state === 'running' && actionsOf?.(progress)}
         {children}
         {others.map((job) => (
-          <JobBar key={`${job.node}/${job.id}`} progress={job} />
+          <Fragment key={`${job.node}/${job.id}`}>
+            <JobBar progress={job} />
+            {actionsOf?.(job)}
+          </Fragment>
         ))}
       </Section>
     </div>

@@ -1,11 +1,11 @@
-/** The dialogs that verify, restore and prune snapshots. */
+/** The dialogs that verify, restore and prune snapshots, and stop a restore. */
 import { List, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import { useEffect, useState } from 'react';
 import { counted } from '../../../src/base/counted.ts';
 import type { BackupProgress, SnapshotStatus } from '../../../src/clients/admin/backup-service.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
-import { type FollowedJob, streamAdmin, useJob } from '../../api/admin.ts';
+import { callAdmin, type FollowedJob, streamAdmin, useJob } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { BucketInput } from '../../ui/bucket-input.tsx';
 import { sh } from '../../ui/command.tsx';
@@ -85,17 +85,18 @@ export function RestoreDialog({ snapshot, url, job, onClose }: SnapshotProps & {
   );
 }
 
-export function RemoveDialog({ snapshot, job, onClose }: SnapshotProps) {
+/** Without a bucket, the restore is that of the whole store. */
+export function StopDialog({ bucket, onClose }: Pick<Props, 'onClose'> & { readonly bucket: string | undefined }) {
   return (
     <ActionDialog
-      title={`Remove the snapshot of ${timeOf(snapshot.atMs)}`}
-      label="Remove"
-      command={sh`copyset backup rm ${shortId(snapshot)} --force`}
-      confirmName={shortId(snapshot)}
-      run={() => job.start((signal) => streamAdmin('removeBackups', { snapshots: [snapshot.id], force: true }, signal))}
+      title={`Stop the restore of ${bucket ?? 'the store'}`}
+      label="Stop"
+      run={() => callAdmin('cancelRestore', { bucket })}
       onClose={onClose}
     >
-      <Text>Objects that are only in this snapshot can never be restored again. The next pruning frees the space.</Text>
+      <Text>
+        What has been restored so far stays, but its bucket accepts no writes. The Overview then says how to go on.
+      </Text>
     </ActionDialog>
   );
 }

@@ -1,5 +1,5 @@
 /** The state of the backups, and their snapshots. */
-import { Stack, Text } from '@mantine/core';
+import { Group, Stack, Text } from '@mantine/core';
 import { Archive } from 'lucide-react';
 import { counted } from '../../../src/base/counted.ts';
 import {
@@ -8,7 +8,7 @@ import {
   describeKeys,
   type RunStatus,
 } from '../../../src/clients/admin/backup-service.ts';
-import type { JobKind } from '../../../src/clients/admin/contract.ts';
+import type { JobKind, JobProgress } from '../../../src/clients/admin/contract.ts';
 import { streamAdmin, useJob, useStatus } from '../../api/admin.ts';
 import { isDenied } from '../../api/request.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
@@ -22,6 +22,7 @@ import { Loaded } from '../../ui/loaded.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Page } from '../../ui/page.tsx';
 import { sentence } from '../../ui/prose.tsx';
+import { StopDialog } from './dialogs.tsx';
 import { Snapshots } from './snapshots.tsx';
 
 const backupJobs: readonly JobKind[] = ['backup', 'drill', 'prune', 'restore'];
@@ -60,7 +61,7 @@ export function BackupsPage() {
   const content = (
     <>
       {backups && <Summary {...backups} />}
-      <Jobs own={job} running={running}>
+      <Jobs own={job} running={running} actionsOf={stopButton}>
         {result && <Text>{result.summary}</Text>}
         {result?.warnings?.map((warning) => (
           <Notice key={warning} tone="warn">
@@ -78,7 +79,22 @@ export function BackupsPage() {
   );
 }
 
-function Summary({ backup, drill, neededKeys = [], missingKeys, pruneError }: BackupStatus) {
+function stopButton({ kind, state, bucket }: JobProgress) {
+  if (kind !== 'restore' || state !== 'running') return null;
+  return (
+    <Group>
+      <ActionButton
+        id={`stop:${bucket ?? ''}`}
+        label="Stop this restore"
+        look="small"
+        needs={{ action: 'admin:cancelRestore', administrator: true }}
+        dialog={(onClose) => <StopDialog bucket={bucket} onClose={onClose} />}
+      />
+    </Group>
+  );
+}
+
+function Summary({ backup, drill, excludedBuckets = [], neededKeys = [], missingKeys, pruneError }: BackupStatus) {
   const last = ({ lastGoodMs }: RunStatus) => (lastGoodMs === undefined ? 'None yet' : <Ago ms={lastGoodMs} />);
   const next = ({ nextMs }: RunStatus) =>
     nextMs === undefined ? 'No schedule' : nextMs <= Date.now() ? 'Due now' : <Ago ms={nextMs} />;
@@ -102,6 +118,9 @@ function Summary({ backup, drill, neededKeys = [], missingKeys, pruneError }: Ba
         </Notice>
       ))}
       <Figures figures={figures} />
+      {excludedBuckets.length > 0 && (
+        <Text c="dimmed">These buckets are not backed up, as set by backup-exclude: {excludedBuckets.join(', ')}.</Text>
+      )}
       {neededKeys.length > 0 && <Text c="dimmed">The snapshots need {describeKeys(neededKeys)}.</Text>}
     </>
   );

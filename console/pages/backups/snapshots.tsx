@@ -1,5 +1,5 @@
 /** The list of snapshots, newest first. */
-import { Box, Button, Group } from '@mantine/core';
+import { Box, Button, Group, Text } from '@mantine/core';
 import { useDidUpdate } from '@mantine/hooks';
 import { Archive } from 'lucide-react';
 import { counted } from '../../../src/base/counted.ts';
@@ -19,7 +19,7 @@ import { Named } from '../../ui/named.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';
-import { PruneDialog, RemoveDialog, RestoreDialog, shortId, VerifyDialog } from './dialogs.tsx';
+import { PruneDialog, RestoreDialog, shortId, VerifyDialog } from './dialogs.tsx';
 
 const firstRows = 10;
 
@@ -53,6 +53,11 @@ const facts: readonly Column<SnapshotStatus>[] = [
       <Group gap="xs">
         <code className="inline-code">{shortId(snapshot)}</code>
         {snapshot.unreadable > 0 && <Badge tone="bad">lacks {counted(snapshot.unreadable, 'version')}</Badge>}
+        {snapshot.excludedBuckets?.length ? (
+          <Text size="xs" c="dimmed">
+            without {snapshot.excludedBuckets.join(', ')}
+          </Text>
+        ) : null}
       </Group>
     ),
   },
@@ -61,11 +66,24 @@ const facts: readonly Column<SnapshotStatus>[] = [
   { head: 'Added', right: true, cell: ({ addedBytes }) => printBytes(addedBytes) },
 ];
 
-function SnapshotTable({ snapshots, damaged, backups, job }: Props & SnapshotList) {
+function seriesColumn(ownSeries: string | undefined): Column<SnapshotStatus> {
+  const cell = ({ series }: SnapshotStatus) => (
+    <Group gap="xs">
+      <code className="inline-code">{series.slice(0, 8)}</code>
+      {series === ownSeries && <Badge tone="good">this store</Badge>}
+    </Group>
+  );
+  return { head: 'Series', cell };
+}
+
+function SnapshotTable({ snapshots, damaged, ownSeries, backups, job }: Props & SnapshotList) {
   const [show, setShow] = useParameter('show');
   const [open] = useParameter('action');
+  const hasSeveralSeries = new Set(snapshots.map(({ series }) => series)).size > 1;
+  // The list is grouped by series, so the first rows could otherwise all be another store's.
+  const ordered = hasSeveralSeries ? snapshots.toSorted((left, right) => left.atMs - right.atMs) : snapshots;
   // A new snapshot must not push away the row whose dialog is open.
-  const rows = snapshots.toReversed().filter(({ id }, at) => show === 'all' || at < firstRows || open.endsWith(id));
+  const rows = ordered.toReversed().filter(({ id }, at) => show === 'all' || at < firstRows || open.endsWith(id));
   const buttons = (snapshot: SnapshotStatus) => (
     <Group gap="xs" justify="flex-end" wrap="nowrap">
       <ActionButton
@@ -85,16 +103,10 @@ function SnapshotTable({ snapshots, damaged, backups, job }: Props & SnapshotLis
           <RestoreDialog snapshot={snapshot} url={backups?.url ?? 'URL'} job={job} onClose={onClose} />
         )}
       />
-      <ActionButton
-        id={`remove:${snapshot.id}`}
-        label="Remove"
-        look="small"
-        needs={{ action: 'admin:removeBackups', administrator: true }}
-        dialog={(onClose) => <RemoveDialog snapshot={snapshot} job={job} onClose={onClose} />}
-      />
     </Group>
   );
-  const columns = [...facts, { head: 'Actions', isHeadHidden: true, right: true, cell: buttons }];
+  const series = hasSeveralSeries ? [seriesColumn(ownSeries)] : [];
+  const columns = [...facts, ...series, { head: 'Actions', isHeadHidden: true, right: true, cell: buttons }];
   return (
     <>
       {damaged.length > 0 && (
