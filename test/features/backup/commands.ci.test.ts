@@ -1,9 +1,9 @@
 /** What an operator does with the backups of one machine. The servers are real processes. */
 import { randomBytes } from 'node:crypto';
-import { readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
+import { readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { followAdvice, untilReported } from '../../support/advice.ts';
+import { untilReported } from '../../support/advice.ts';
 import { S3Client } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { issueCodesIn } from '../../support/exported-issues.ts';
