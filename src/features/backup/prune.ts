@@ -113,7 +113,7 @@ async function inspect(repository: Repository, { kv }: Source, call: CallOptions
 /** The files may only be away, and their data would look like garbage. */
 function requireLastSnapshot({ files }: Repository, { record: { snapshot: last }, snapshots, damaged }: StoreView) {
   if (last === undefined || [...snapshots.map(({ id }) => id), ...damaged.map(idOfDocument)].includes(last)) return;
-  const problem = `Nothing was pruned, because ${files.url} lacks snapshot ${shortId(last)}, the last one of this store`;
+  const problem = `Nothing was pruned, because ${files.url} lacks this store's last snapshot, ${shortId(last)}`;
   const hint = 'bring its files back, or run `copyset backup create`. If you have removed it to make room, add --force';
   throw new CopysetError('precondition_failed', problem, { details: { hint, commands: ['copyset backup create'] } });
 }

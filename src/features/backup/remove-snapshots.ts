@@ -47,7 +47,8 @@ export async function removeSnapshots(repository: Repository, options: RemoveOpt
   const unreadable = series === undefined ? damaged.map(idOfDocument).filter((id) => isNamed(id)) : [];
   const doomed = [...removed.map(({ id }) => id), ...unreadable];
   if (doomed.length === 0) {
-    const problem = `${repository.files.url} has no ${series === undefined ? 'snapshot' : 'series'} ${given.join(', ')}`;
+    const kind = series === undefined ? 'snapshot' : 'series';
+    const problem = `${repository.files.url} has no ${kind} ${given.join(', ')}`;
     throw new CopysetError('not_found', problem, { details: { hint: '`copyset backup ls` lists the snapshots' } });
   }
   if (!force) throw needsForce(removed, unreadable, left);

@@ -22,7 +22,7 @@ async function twoStores() {
     pruneOther: (options: Partial<PruneOptions> = {}) =>
       prune(backups.open(), other, { keep, nowMs: Date.now() + 1_000, ...options }),
     /** Gives the second store what the first one remembers about the repository. */
-    async clone() {
+    clone: async () => {
       const { entries } = await backups.source.kv.range({ ...rangeOf('repository'), limit: 10 });
       await other.kv.commit({ put: entries });
     },

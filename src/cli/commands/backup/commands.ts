@@ -68,7 +68,7 @@ const create = defineCommand({
 
 const list = defineCommand({
   name: 'backup ls',
-  text: 'list the snapshots, oldest first; with --at or --series, the buckets in one of them; with a prefix, its objects',
+  text: 'list the snapshots, oldest first; with --at or --series, the buckets in one; with a prefix, its objects',
   arguments: [urlArgument, { name: 'objects', text: 's3://BUCKET or s3://BUCKET/PREFIX', optional: true }],
   options: ['backupKeyFile', ...choiceOptions, 'dir', 'json'],
   fromServerFile: ['backupKeyFile'],
@@ -123,11 +123,13 @@ const verify = defineCommand({
 
 const prune = defineCommand({
   name: 'backup prune',
-  text: "remove the snapshots that the store's retention does not keep; scheduled backups do this by themselves. --force works over a quota, if no other store uses the repository",
+  text:
+    "remove the snapshots that the store's retention does not keep, as the schedule does; --force works over a " +
+    'quota, if no other store uses the repository',
   arguments: [urlArgument],
   options: ['backupKeyFile', 'dryRun', 'force', 'dir', 'json'],
   question: ({ options }) =>
-    `${options.force ? 'With --force, this can destroy the backup of any other store that is using the repository. ' : ''}` +
+    `${options.force ? 'This can destroy the backup of another store that is using the repository. ' : ''}` +
     'Delete the snapshots that the retention does not keep?',
   async *atStake({ args: [url], options }, { connect }) {
     const { snapshots } = await connect(options.dir).listBackups(await locationOf(url, options));

@@ -117,8 +117,8 @@ function adviseOnPruning(cause: unknown): never {
   if (!isCopysetError(cause, 'disk.full')) throw cause;
   const command = 'copyset backup prune --force';
   const hint =
-    `if no other store uses this repository, \`${command}\` deletes without writing anything first. To free more, keep ` +
-    'fewer backups, or give some up with `backup rm`';
+    `if no other store uses this repository, \`${command}\` deletes without writing anything first. To free more, ` +
+    'keep fewer backups, or give some up with `backup rm`';
   throw new CopysetError('disk.full', cause.message, { cause, details: { hint, commands: [command] } });
 }
 

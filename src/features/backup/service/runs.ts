@@ -114,8 +114,8 @@ function seriesIssues({ settings, context }: Parts, { url, otherSeries = [], goo
     const removal = removalCommand(url, `--series ${shortId(old.id)}`, settings.backupKeyFile);
     const describe = (offer: Offer) =>
       `Series ${shortId(old.id)} of the backups is not this store's, so it never expires. Its last snapshot, of ` +
-      `${printTime(old.newestMs)}, is older than the whole retention. If nobody needs its data, run ${offer(removal)} ` +
-      `and ${offer('copyset backup prune')}.`;
+      `${printTime(old.newestMs)}, is older than the whole retention. If nobody needs its data, run ` +
+      `${offer(removal)} and ${offer('copyset backup prune')}.`;
     issues.push(issue('backup.old_series', {}, describe));
   }
   return issues;

@@ -65,7 +65,7 @@ export async function chooseSnapshot(
   const isAmbiguous = snapshots[0]?.series !== snapshots.at(-1)?.series;
   if (id === undefined && isAmbiguous) throw needsChoice(url, snapshots);
   if (id === undefined && series === undefined && isContested) {
-    const problem = `a clone of this store, or a newer state of its catalog, has added snapshots to its series in ${url}`;
+    const problem = `a clone of this store, or a newer state of its catalog, has added to its series in ${url}`;
     const hint = 'choose a snapshot with --at; `copyset backup ls` lists them';
     throw new CopysetError('precondition_failed', problem, { details: { hint } });
   }
@@ -97,7 +97,8 @@ const maxDescribedSeries = 10;
 function needsChoice(url: string, snapshots: readonly Snapshot[]): CopysetError {
   const newest = [...new Map(snapshots.map((each) => [each.series, each])).values()];
   const describe = ({ series = '', atMs, versions, storeId }: Snapshot) =>
-    `\`--series ${shortId(series)}\` (store ${storeId}, last backup ${printTime(atMs)} with ${counted(versions, 'version')})`;
+    `\`--series ${shortId(series)}\` (store ${storeId}, ` +
+    `last backup ${printTime(atMs)} with ${counted(versions, 'version')})`;
   const hint = `choose one with ${newest.slice(-maxDescribedSeries).map(describe).join(' or ')}`;
   return new CopysetError('precondition_failed', `${url} has ${newest.length} series of backups`, {
     details: { hint },
