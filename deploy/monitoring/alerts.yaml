@@ -787,7 +787,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The schedule does not prune, because another store has recently made a backup in the same repository."
-          description: "Give the other store a `backup-url` of its own. If this store has replaced it, wait for a day."
+          description: "Give the other store a backup-url of its own. If this store has replaced it, wait for a day."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#backupother_series
 
       - alert: CopysetBackupOldSeries

@@ -337,7 +337,7 @@ export const issueCodes = {
   ),
   'backup.other_series': warning(
     'The schedule does not prune, because another store has recently made a backup in the same repository.',
-    'Give the other store a `backup-url` of its own. If this store has replaced it, wait for a day.',
+    'Give the other store a backup-url of its own. If this store has replaced it, wait for a day.',
     { see: 'back-up.md#several-stores' },
   ),
   'backup.old_series': warning(

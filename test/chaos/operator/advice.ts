@@ -32,10 +32,8 @@ export async function pasteAdvice(world: World, random: Random): Promise<void> {
  * Leaves out the remedies that give up a site, the edge or data for good, and those with placeholders that the test
  * cannot fill in.
  */
-export function permittedRemedies({ deployment, plan }: World, { code, commands, message }: Issue): Remedy[] {
-  // After a restore of the catalog, `status` leaves it to the operator to judge that no data is missing.
-  const adopts = code === 'backup.failed' && message.includes('another copy of this store');
-  return (adopts ? [{ line: 'copyset backup create --adopt --force' }] : commands).filter(({ line }) => {
+export function permittedRemedies({ deployment, plan }: World, { code, commands }: Issue): Remedy[] {
+  return commands.filter(({ line }) => {
     if (!line.startsWith('copyset ') || /edge rm paris|target rm nas|[ /](?!PATH|NEW_PATH|DATE)[A-Z_]{3,}\b/.test(line))
       return false;
     if (code === 'backup.restore_unfinished' && !line.startsWith('copyset backup restore')) return false;
@@ -44,7 +42,7 @@ export function permittedRemedies({ deployment, plan }: World, { code, commands,
     // More disks would hide a leak of space, and a forced command would excuse losses.
     if (plan.longMinutes !== undefined && (newDisk.test(line) || line.includes('--force'))) return false;
     if (query.test(line) && code !== 'replication.unverified') return false;
-    const isForceKnown = /^copyset (fail|site take-over|backup create|bucket replicate \S+ --standby)/.test(line);
+    const isForceKnown = /^copyset (fail|site take-over|bucket replicate \S+ --standby)/.test(line);
     return !line.includes('--force') || (deployment.plan.mayForce && isForceKnown);
   });
 }

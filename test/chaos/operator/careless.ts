@@ -91,11 +91,12 @@ export const carelessTopics = {
     'hub namespaces': () => '--local alice',
   },
   backups: {
-    'backup create': (choose) => choose.maybe(`${choose.backupUrl()} ${choose.maybe('--adopt')}`),
+    'backup create': (choose) => choose.maybe(`${choose.backupUrl()} ${choose.maybe('--new-repository')}`),
     'backup restore': (choose) => `${choose.ownBackupUrl()} ${choose.oneOf('', choose.folder(), choose.folder())}`,
     'backup verify': none,
     'backup prune': (choose) => choose.maybe(choose.backupUrl()),
-    'backup rm': (choose) => choose.snapshot(),
+    'backup rm': async (choose) =>
+      `${choose.ownBackupUrl()} ${await choose.snapshot()} --backup-key-file ${choose.file('backup.key')}`,
     'backup create-key': (choose) => choose.file(choose.oneOf('backup.key', 'spare-backup.key')),
     'encryption create-master-key': (choose) => choose.file(choose.oneOf('master.key', 'spare-master.key')),
     'encryption create-key': () => 'payroll',

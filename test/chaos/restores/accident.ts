@@ -16,7 +16,7 @@ import type { Site } from '../deployment/deployment.ts';
 import { hasRestored, runLine } from '../operator/run-line.ts';
 import { maxRunDays } from '../time/calendar.ts';
 import type { World } from '../world.ts';
-import { backUp, listSnapshots } from './snapshots.ts';
+import { backUp, listBackups } from './snapshots.ts';
 
 /** `data0` is the first key after the prefix `data/`. */
 const sizes = { 'data/empty': 0, 'data/tiny': 50, 'data/changed': 9_000, 'data/large': 1_200_000, data0: 9_000 };
@@ -70,7 +70,7 @@ export class Accident {
   /** The operator or weeks of pruning may have removed the snapshot, and a fault may have damaged its data. */
   async hasSnapshot(): Promise<boolean> {
     if (this.bucket.world.history.damagedSnapshots.has(this.#snapshot)) return false;
-    return (await listSnapshots(this.bucket.node)).some(({ id }) => id === this.#snapshot);
+    return (await listBackups(this.bucket.node)).snapshots.some(({ id }) => id === this.#snapshot);
   }
 
   /** Returns the arguments of the command that restores the prefix. Only the whole bucket gets its old name. */

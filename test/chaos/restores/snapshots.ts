@@ -1,6 +1,6 @@
 /** Follows the snapshots of a site. Pruning must keep exactly what the guide says, and each one must be restorable. */
 import { dayMs, hourMs } from '../../../src/base/units.ts';
-import type { SnapshotStatus } from '../../../src/clients/admin/backup-service.ts';
+import type { SnapshotList, SnapshotStatus } from '../../../src/clients/admin/backup-service.ts';
 import { adminCall, command, eventually, readyNode, Unavailable } from '../checks/deferred.ts';
 import type { StoredObject } from '../checks/history.ts';
 import { insist, objectsOf, sessionAt } from '../checks/reader.ts';
@@ -16,8 +16,8 @@ import type { World } from '../world.ts';
 /** The snapshot has the state of some moment between these two true times. */
 export type Snapshot = { readonly id: string; readonly fromMs: number; readonly toMs: number };
 
-export async function listSnapshots(node: Node): Promise<readonly SnapshotStatus[]> {
-  return (await adminCall((call) => node.admin.listBackups({}, call))).snapshots;
+export function listBackups(node: Node): Promise<SnapshotList> {
+  return adminCall((call) => node.admin.listBackups({}, call));
 }
 
 export async function backUp(world: World, node: Node): Promise<Snapshot> {
@@ -41,16 +41,21 @@ export async function checkRestored(session: Session, objects: readonly StoredOb
   }
 }
 
-/** The default retention: all for two days, then the last ones of 14 days and of 8 weeks. */
+/** The default retention: all for two days, then the last ones of 14 days and of 8 weeks. Each series has its own. */
 function retained(snapshots: readonly SnapshotStatus[], nowMs: number): Set<SnapshotStatus> {
+  const groups = Map.groupBy(snapshots, ({ series }) => series);
+  return new Set(groups.values().flatMap((group) => retainedInSeries(group, nowMs)));
+}
+
+function retainedInSeries(snapshots: readonly SnapshotStatus[], nowMs: number): SnapshotStatus[] {
   const dayOf = ({ atMs }: SnapshotStatus) => Math.floor(atMs / dayMs);
   const mondayOf = (each: SnapshotStatus) => dayOf(each) - ((new Date(each.atMs).getUTCDay() + 6) % 7);
   const lastOfEach = (periodOf: typeof dayOf) => [...new Map(snapshots.map((each) => [periodOf(each), each])).values()];
-  return new Set([
+  return [
     ...snapshots.filter(({ atMs }) => nowMs - atMs < 2 * dayMs),
     ...lastOfEach(dayOf).slice(-14),
     ...lastOfEach(mondayOf).slice(-8),
-  ]);
+  ];
 }
 
 export class SnapshotWatch {
@@ -58,6 +63,7 @@ export class SnapshotWatch {
   readonly #site: Site;
   readonly #firstSeenMs = new Map<string, number>();
   #listed: readonly SnapshotStatus[] = [];
+  #ownSeries: string | undefined;
 
   constructor(world: World, site: Site) {
     this.#world = world;
@@ -70,7 +76,7 @@ export class SnapshotWatch {
 
   /** Reports the snapshots that were pruned too early since the last call. The operator must not have removed any. */
   async look(): Promise<void> {
-    const listed = await listSnapshots(await readyNode(this.#site));
+    const { snapshots: listed, ownSeries } = await listBackups(await readyNode(this.#site));
     const gone = this.#listed.filter(({ id }) => !listed.some((each) => each.id === id));
     const all = [...listed, ...gone].sort((left, right) => left.atMs - right.atMs);
     // Wrong dates count as days and weeks of their own, so only the first two days are certain then.
@@ -83,13 +89,17 @@ export class SnapshotWatch {
     }
     for (const { id } of listed) if (!this.#firstSeenMs.has(id)) this.#firstSeenMs.set(id, now());
     this.#listed = listed;
+    this.#ownSeries = ownSeries;
   }
 
+  /** A store expires only its own series, and only while no other one has a snapshot from the last day. */
   async untilPruned(): Promise<void> {
     if (this.#hadWrongClock) return;
     await eventually(this.#world, 'scheduled pruning', async () => {
       await this.look();
-      const [extra] = new Set(this.#listed).difference(retained(this.#listed, now() - hourMs));
+      const isOwn = ({ series }: SnapshotStatus) => series === this.#ownSeries;
+      if (this.#listed.some((each) => !isOwn(each) && now() - each.atMs < dayMs + hourMs)) return undefined;
+      const [extra] = new Set(this.#listed.filter(isOwn)).difference(retained(this.#listed, now() - hourMs));
       return extra && `${this.#site.name} keeps its snapshot of ${new Date(extra.atMs).toISOString()}.`;
     });
   }
@@ -105,7 +115,7 @@ export class SnapshotWatch {
     const bucket = localBucketOf(node.site);
     const objects = objectsOf(world, bucket);
     const firstMs = Math.min(...objects.map(({ write }) => write.returnedMs));
-    const listed = await listSnapshots(node);
+    const { snapshots: listed, ownSeries } = await listBackups(node);
     const kept = retained(listed, now() + hourMs);
     // The dates of a wrong clock say little about the content, but the snapshot must still be whole.
     const fromMsOf = ({ atMs }: SnapshotStatus) => (this.#hadWrongClock ? 0 : atMs);
@@ -113,9 +123,10 @@ export class SnapshotWatch {
       (each) => kept.has(each) && each.storeId === storeId && each.unreadable === 0 && each.atMs > firstMs,
     );
     for (const snapshot of choose(usable)) {
-      const { id } = snapshot;
+      const { id, series } = snapshot;
       const into = timestampedName('restored');
-      const at = by === 'id' ? id : new Date(snapshot.atMs + 1).toISOString();
+      const time = `${new Date(snapshot.atMs + 1).toISOString()}${series === ownSeries ? '' : ` --series ${series}`}`;
+      const at = by === 'id' ? id : time;
       const url = world.deployment.backupUrlOf(node.site);
       const line = `copyset backup restore ${url} s3://${bucket} --at ${at} --into ${into}`;
       const { code, out, err } = await runLine(world, node, line, 90_000);

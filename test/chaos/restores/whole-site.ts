@@ -7,7 +7,7 @@ import { addDisk, type Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { localBucketOf } from '../deployment/plan.ts';
 import type { World } from '../world.ts';
-import { checkRestored, type Snapshot } from './snapshots.ts';
+import { backUp, checkRestored, listBackups, type Snapshot } from './snapshots.ts';
 
 const inheritedOptions = ['master-key-file', 'backup-key-file', 'backup-url', 'tls-cert', 'tls-key'];
 
@@ -53,14 +53,14 @@ export async function restoreElsewhere(
       }
     }
     await checkMore?.(node);
-    await checkIsIndependent(world, node);
+    await checkIsIndependent(world, node, snapshot);
   } finally {
     await host.kill();
   }
 }
 
 /** Keys keep their limits, and the copy must not pass for the original. */
-async function checkIsIndependent(world: World, node: Node): Promise<void> {
+async function checkIsIndependent(world: World, node: Node, restored: Snapshot): Promise<void> {
   const { timeline, hostile } = world;
   if (isSuccess(await sessionAt(world, node, localBucketOf(node.site), hostile).s3('GET', '?list-type=2')))
     timeline.report('isolation', `In the restored site, ${hostile.name} can list the objects of all tenants.`);
@@ -72,9 +72,9 @@ async function checkIsIndependent(world: World, node: Node): Promise<void> {
   } = await adminCall((call) => node.admin.status({}, call));
   const duties = [group ?? [], replication, lifecycle, targets].flat();
   if (duties.length > 0) timeline.report('data', `The restored site has kept ${JSON.stringify(duties)}.`);
-  if ((await node.paste('copyset backup create', 30_000)).code === 0)
-    timeline.report(
-      'data',
-      `The restored site writes to the backups of ${node.site}, although it has not adopted them.`,
-    );
+  const { id } = await backUp(world, node);
+  const { snapshots } = await listBackups(node);
+  const seriesOf = (wanted: string) => snapshots.find((each) => each.id === wanted)?.series;
+  if (seriesOf(id) === seriesOf(restored.id))
+    timeline.report('data', `The restored site continues the series of backups of ${node.site}.`);
 }

@@ -108,7 +108,8 @@ test('lost objects return from a backup or from their source, and backups work a
   await followAdvice('backup.failed', directory, { before: () => rename(path('away'), url) });
   await followAdvice('backup.prune_failed', directory);
 
-  const pack = join(url, 'packs', (await readdir(join(url, 'packs')))[0] ?? '');
+  const packs = await readdir(join(url, 'packs'), { recursive: true });
+  const pack = join(url, 'packs', packs.find((name) => name.includes('/')) ?? '');
   await writeFile(pack, (await readFile(pack)).fill(0, 50_000, 50_100));
   await fail('verify');
   await followAdvice('backup.drill_failed', directory, { choose: ['create', 'verify'] });
@@ -128,6 +129,28 @@ test('lost objects return from a backup or from their source, and backups work a
   await followAdvice('backup.incomplete', directory, {
     before: () => followAdvice('data.lost', directory, { choose: 'sync', fill }),
   });
+});
+
+test("the schedule prunes again a day after another store's last backup", async () => {
+  const { path, url } = await backupFolder();
+  const settings = { backupUrl: url, backupKeyFile: path('key'), drillSchedule: 'off' };
+  await using trial = await TestSite.start('b', { ...settings, backupSchedule: 'off' });
+  await backup('create', '--dir', trial.directory);
+  await using site = await startWithObject({
+    ...settings,
+    backupKeepAllMs: 0,
+    backupKeepDaily: 1,
+    backupKeepWeekly: 1,
+  });
+  await untilReported('backup.other_series', site.directory);
+  const readOwn = async () => {
+    const { snapshots, ownSeries } = await site.admin.listBackups({});
+    return snapshots.filter(({ series }) => series === ownSeries).map(({ id }) => id);
+  };
+  const [first] = await readOwn();
+  await backup('create', '--dir', site.directory);
+  await remedyByHand('backup.other_series', site.directory, () => leap(dayMs));
+  await expect.poll(readOwn, { timeout: 60_000 }).not.toContain(first);
 });
 
 test('the master key file is repaired, and a missing key is put back', async () => {

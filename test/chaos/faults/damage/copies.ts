@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, type Random } from '../../../../src/base/random.ts';
 import { systemDisk } from '../../backends/backend.ts';
 import { ifPresent } from '../../checks/census.ts';
+import { attempt } from '../../checks/deferred.ts';
 import { insist, objectsOf, sessionAt } from '../../checks/reader.ts';
 import { sessionAtEdge, tenantOf } from '../../clients/edge.ts';
 import { put } from '../../clients/objects.ts';
@@ -13,6 +14,7 @@ import { followLog } from '../../deployment/logs.ts';
 import type { Node } from '../../deployment/node.ts';
 import { publishedBucket } from '../../deployment/plan.ts';
 import { runLine } from '../../operator/run-line.ts';
+import { listBackups } from '../../restores/snapshots.ts';
 import { now } from '../../timeline.ts';
 import type { World } from '../../world.ts';
 import { type Fault, isRunning, pickIfAny } from '../fault.ts';
@@ -39,6 +41,9 @@ const damagedBackup: Fault = {
     } = safe;
     const run = async (verb: string) => (await runLine(world, node, `copyset backup ${verb}`, patienceMs)).code;
     if ((await run('create')) !== 0) return undefined;
+    const { snapshots = [], ownSeries } = (await attempt(world, () => listBackups(node))) ?? {};
+    // A new backup repairs only the data that its own store has.
+    if (new Set(snapshots.map(({ storeId }) => storeId)).size !== 1 || ownSeries === undefined) return undefined;
     const [kind, harm = pick(random, allHarms)] = variant.split(', ') as [string, Harm?];
     const folder = world.deployment.backupUrlOf(site.name);
     if (kind === 'index') {
@@ -48,7 +53,7 @@ const damagedBackup: Fault = {
         host.boot();
       }
     } else {
-      const files = kind === 'packs' ? /^packs\/\w+$/ : /^(catalog|snapshots)\/.*\.1$/;
+      const files = kind === 'packs' ? /^packs\/\w+\/\w+$/ : /^(catalog|snapshots)\/.*\.1$/;
       await harmFiles(world, folder, { files, harm }, random);
       // A scheduled backup may have come in between, and replaced what was missing.
       const isFound = (await run('verify')) !== 0;
@@ -61,7 +66,7 @@ const damagedBackup: Fault = {
     const damaged = kind === 'packs' ? readdirSync(join(folder, 'snapshots')) : [];
     // With a URL and a key, the last command does not rely on the server's index.
     const key = world.deployment.shared('backup.key');
-    for (const verb of ['create', 'prune', 'verify', `verify ${folder} --backup-key-file ${key}`])
+    for (const verb of ['create', 'prune', 'verify', `verify ${folder} --series ${ownSeries} --backup-key-file ${key}`])
       await expectSuccess(world, node, `copyset backup ${verb}`);
     for (const file of damaged) world.history.damagedSnapshots.set(parse(file).name, now());
     return { text: `Site ${site.name} has made a new backup after the damage.` };

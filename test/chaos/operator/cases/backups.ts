@@ -24,6 +24,10 @@ function backupUrlOf({ world, node }: Desk): string {
   return world.deployment.backupUrlOf(node.site);
 }
 
+function keyFlag({ world }: Desk): string {
+  return `--backup-key-file ${world.deployment.shared('backup.key')}`;
+}
+
 async function backUp(desk: Desk): Promise<string> {
   const { result } = await desk.value<BackupProgress>('backup create');
   return required(result?.snapshot, 'a snapshot').id;
@@ -65,12 +69,7 @@ async function twoSnapshots(desk: Desk) {
 
 /** Another store reads the backups, so that neither a cache nor the original's blocks can hide a loss. */
 async function checkRestoreElsewhere(desk: Desk, url: string, fixture: Fixture, flags = ''): Promise<void> {
-  await checkRestore(
-    await startGuest(desk),
-    url,
-    fixture,
-    `--backup-key-file ${desk.world.deployment.shared('backup.key')} ${flags}`,
-  );
+  await checkRestore(await startGuest(desk), url, fixture, `${keyFlag(desk)} ${flags}`);
 }
 
 function keyCreation(command: string, use: (desk: Desk, file: string) => Promise<unknown>) {
@@ -138,10 +137,15 @@ export const backups: Topic = {
       'into the backups of another store': onlyInDrills(async (desk) => {
         const { guest, url, fixture, newer } = await twoSnapshots(desk);
         const second = await startBackedUp(desk, url);
-        for (const line of ['backup create', 'backup create --adopt', 'backup prune'])
-          await second.refused(line, /--force/);
-        await second.change('backup create --adopt --force');
-        await guest.refused('backup create', /--force/);
+        const theirs = await snapshotIds(guest);
+        await second.change('backup create');
+        await second.run('backup prune');
+        checkEqual((await snapshotIds(second)).slice(0, 2), theirs, "the other store's snapshots");
+        await second.untilStatus('the other series', ({ issues }) =>
+          issues.some(({ code }) => code === 'backup.other_series'),
+        );
+        await second.refused(`backup verify ${url} ${keyFlag(desk)}`, /--series/);
+        await checkRestore(guest, url, fixture);
         await checkRestore(second, url, fixture, `--at ${newer}`);
       }),
     },
@@ -222,22 +226,22 @@ export const backups: Topic = {
       'an older snapshot': dangerous(async (desk) => {
         const fixture = await newFixture(desk);
         const [older, newer] = [await backUp(desk), await backUp(desk)];
-        await desk.refused(`backup rm ${older}`, /--force/);
+        const line = `backup rm ${backupUrlOf(desk)} ${older} ${keyFlag(desk)}`;
+        await desk.refused(line, /--force/);
         check((await snapshotIds(desk)).includes(older), 'the snapshot stays without --force');
-        await desk.change(`backup rm ${older} --force`);
+        await desk.change(`${line} --force`);
         check(!(await snapshotIds(desk)).includes(older), 'the snapshot is gone');
         await checkRestoreElsewhere(desk, backupUrlOf(desk), fixture, `--at ${newer}`);
       }),
-      'the last snapshots': onlyInDrills(async (desk) => {
-        const { guest, older, newer } = await twoSnapshots(desk);
-        await guest.change(`backup rm ${newer} --force`);
-        const left = await guest.value<{ atMs: number }>('backup ls');
-        check(
-          ((await guest.status()).backups?.backup.lastGoodMs ?? 0) <= left.atMs,
-          '`status` shows the age of the remaining backup',
-        );
-        await guest.change(`backup rm ${older} --force`);
-        checkEqual((await guest.status()).backups?.backup.lastGoodMs, undefined, 'the last good backup');
+      'the whole series': onlyInDrills(async (desk) => {
+        const { guest, url, fixture } = await twoSnapshots(desk);
+        const { series } = await guest.value<{ series: string }>('backup ls');
+        await guest.change(`backup rm ${url} --series ${series} ${keyFlag(desk)} --force`);
+        checkEqual(await snapshotIds(guest), [], 'the snapshots');
+        await guest.refused('backup verify', /has disappeared/);
+        await backUp(guest);
+        await guest.run('backup prune');
+        await checkRestoreElsewhere(desk, url, fixture);
       }),
     },
     'encryption create-master-key': keyCreation('encryption create-master-key', async (desk, file) => {
