@@ -8,6 +8,11 @@ import type { HeaderPair } from '../sigv4/sign.ts';
 import type { S3Response } from '../wire/response.ts';
 
 const metadataPrefix = 'x-amz-meta-';
+/**
+ * MinIO takes this metadata as an order to unpack the object, under any names and with any dates. It is never sent,
+ * because the author of a copied object could then overwrite and backdate all others at the destination.
+ */
+const unpackHeader = `${metadataPrefix}snowball-auto-extract`;
 const encryptionHeader = 'x-amz-server-side-encryption';
 const kmsKeyHeader = `${encryptionHeader}-aws-kms-key-id`;
 const headerNames = {
@@ -27,7 +32,7 @@ function headerPairs(headers: S3ObjectHeaders = {}): HeaderPair[] {
   );
   const metadata = Object.entries(headers.metadata ?? {}).map(([name, text]) => [metadataPrefix + name, text] as const);
   return [...pairs, ...metadata]
-    .filter((pair): pair is HeaderPair => pair[1] !== undefined)
+    .filter((pair): pair is HeaderPair => pair[1] !== undefined && pair[0] !== unpackHeader)
     .map(([name, text]) => [name, headerValue(name, text)]);
 }
 
