@@ -15,14 +15,18 @@ const hints: Readonly<Partial<Record<ErrorCode, string>>> = {
   closed: unreachable,
 };
 
+const deleteDenied =
+  'backups work without deletes, but freeing their space needs that permission, which S3 calls s3:DeleteObject. ' +
+  'To protect them from thieves, use a bucket with versions instead; see docs/operating/back-up.md';
+
 /** Returns the same repository, with errors that name it and say what to do. */
 export function namingErrors(files: RepositoryFiles): RepositoryFiles {
-  const fail = (thrown: unknown): never => {
+  const fail = (thrown: unknown, ownHints: typeof hints = {}): never => {
     const error = toCopysetError(thrown);
     if (error.code === 'request.aborted') throw error;
     // Callers would take `not_found` for a missing backup or a missing bucket of the store.
     const code = error.code === 'not_found' ? 'disk.not_found' : error.code;
-    const hint = hints[code];
+    const hint = ownHints[code] ?? hints[code];
     throw new CopysetError(code, `The backup repository ${files.url} failed: ${error.message}`, {
       cause: error,
       details: hint === undefined ? {} : { hint },
@@ -39,7 +43,8 @@ export function namingErrors(files: RepositoryFiles): RepositoryFiles {
         fail(error);
       }
     },
-    delete: (name, options) => files.delete(name, options).catch(fail),
+    delete: (name, options) =>
+      files.delete(name, options).catch((error) => fail(error, { 'access.denied': deleteDenied })),
   };
 }
 
