@@ -58,6 +58,8 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'cli/move-from-minio.nightly.test.ts': [/^cat > (minio-key|photos-policy.json) /],
   'cli/cache-a-bucket.nightly.test.ts': [/^copyset bucket create models\n/, /^copyset (import|warmup) \S+llama-v7 /],
   'cli/commands/minio.nightly.test.ts': [/^find \/mnt\/minio-disk /],
+  'features/backup/minio.nightly.test.ts': [/^mc (mb --with-lock|admin user disable) vault/],
+  'features/backup/lost-site.nightly.test.ts': [/^copyset backup ls .*\n.* --series SERIES /],
   'features/hub/guide.nightly.test.ts': ['eval "$(copyset hub token hub --export)"'],
   'api/s3/stock-clients/events.nightly.test.ts': [/^echo "whsec_/, /^aws s3api put-bucket-notification-configuration /],
   'api/s3/stock-clients/lifecycle.nightly.test.ts': [
