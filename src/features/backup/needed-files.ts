@@ -1,6 +1,7 @@
 /** Finds the segments and blocks that snapshots need, so that a pruning keeps them. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type BlockName, decodeBlockName, encodeBlockName } from '../../base/block-name.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { allVersions, contentDecoder } from '../../store/catalog/records/version.ts';
 import type { Put } from '../../store/kv/kv.ts';
@@ -72,19 +73,19 @@ export class NeededFiles {
     return broken;
   }
 
-  async #markVersions({ unreadable }: StoredSnapshot, versions: AsyncIterable<Put>, reader: BlockReader) {
+  async #markVersions(snapshot: StoredSnapshot, versions: AsyncIterable<Put>, reader: BlockReader): Promise<void> {
     const { index, retired, clock } = this.#repository;
     // Without its manifest, the other blocks of a version would look like garbage. The pack may only be away.
-    const readManifest = async (name: BlockName) => {
+    const readManifest = async (name: BlockName, version: Uint8Array) => {
       const content = await reader.read(name);
-      if (content !== undefined || (unreadable > 0 && index.find(name).length === 0)) return content;
+      if (content !== undefined || (index.find(name).length === 0 && mayLack(snapshot, version))) return content;
       for (const { pack } of index.find(name)) if (!retired.has(pack.id)) this.damagedPacks.add(pack.id);
       throw new CopysetError('format.damaged', 'a manifest cannot be read');
     };
-    for await (const { value } of versions) {
+    for await (const { key, value } of versions) {
       this.keys.addVersion(value);
-      for await (const { name } of blocksOf(contentDecoder.decode(value), readManifest, { clock }))
-        if (!this.hasBlock(name)) await this.#need(name, reader);
+      const blocks = blocksOf(contentDecoder.decode(value), (name) => readManifest(name, key), { clock });
+      for await (const { name } of blocks) if (!this.hasBlock(name)) await this.#need(name, reader);
     }
   }
 
@@ -124,4 +125,9 @@ export class NeededFiles {
   [Symbol.dispose](): void {
     closeScratch(this.#database);
   }
+}
+
+/** Whether the store may have been unable to read the version. A snapshot lists only the first such versions. */
+function mayLack({ unreadable, unreadableKeys = [] }: StoredSnapshot, version: Uint8Array): boolean {
+  return unreadable > unreadableKeys.length || unreadableKeys.some((key) => equalBytes(key, version));
 }

@@ -14,7 +14,7 @@ import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { requireRepository } from './identity.ts';
-import { removeEndedIntents } from './intents.ts';
+import { readIntents, removeEndedIntents } from './intents.ts';
 import { NeededFiles } from './needed-files.ts';
 import { removalCommand } from './remove-snapshots.ts';
 import type { Pack } from './repository/block-index.ts';
@@ -22,7 +22,15 @@ import { idOfDocument } from './repository/documents.ts';
 import { packFile } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { chooseKept, type Retention } from './retention.ts';
-import { forgetSnapshots, isActive, otherSeries, type SeriesSummary, type StoreView, viewOfStore } from './series.ts';
+import {
+  forgetSnapshots,
+  isActive,
+  noteSnapshots,
+  otherSeries,
+  type SeriesSummary,
+  type StoreView,
+  viewOfStore,
+} from './series.ts';
 import { printTime, type Snapshot, shortId } from './snapshot.ts';
 import { overtaken, Sweep } from './sweep.ts';
 import { noteDamage } from './verify.ts';
@@ -69,7 +77,7 @@ export async function prune(repository: Repository, source: Source, options: Pru
     return { removed: [], freedBytes: 0, otherSeries: others };
   await packs.refresh(call);
   if (!force) repository.requireIntactLists();
-  if (!force) requireLastSnapshot(repository, view);
+  if (!force) await requireOwnSnapshots(repository, view, options);
   const hadSamePacks = packs.stillHas(view.record.packs) && retired.damaged.length === 0;
   const removed = await findExpired(view, source, options);
   using needed = new NeededFiles(repository);
@@ -110,12 +118,33 @@ async function inspect(repository: Repository, { kv }: Source, call: CallOptions
   return view;
 }
 
-/** The files may only be away, and their data would look like garbage. */
-function requireLastSnapshot({ files }: Repository, { record: { snapshot: last }, snapshots, damaged }: StoreView) {
-  if (last === undefined || [...snapshots.map(({ id }) => id), ...damaged.map(idOfDocument)].includes(last)) return;
-  const problem = `Nothing was pruned, because ${files.url} lacks this store's last snapshot, ${shortId(last)}`;
-  const hint = 'bring its files back, or run `copyset backup create`. If you have removed it to make room, add --force';
-  throw new CopysetError('precondition_failed', problem, { details: { hint, commands: ['copyset backup create'] } });
+/**
+ * Missing snapshots may only be away, and their data would look like garbage. The schedule leaves that to the operator,
+ * who knows about `backup rm`. If the last snapshot is missing, even the operator must force it.
+ */
+async function requireOwnSnapshots(repository: Repository, view: StoreView, { isScheduled, signal }: PruneOptions) {
+  const { record, noted, snapshots, damaged } = view;
+  const { url } = repository.files;
+  const present = new Set([...snapshots.map(({ id }) => id), ...damaged.map(idOfDocument)]);
+  const refusal = (what: string, hint: string, command: string) =>
+    new CopysetError('precondition_failed', `Nothing was pruned, because ${url} lacks ${what}`, {
+      details: { hint, commands: [command] },
+    });
+  if (record.snapshot !== undefined && !present.has(record.snapshot)) {
+    const hint =
+      'bring its files back, or run `copyset backup create`. If you have removed it to make room, add --force';
+    throw refusal(`this store's last snapshot, ${shortId(record.snapshot)}`, hint, 'copyset backup create');
+  }
+  if (!isScheduled) return;
+  // A backup that has failed between its note and its snapshot has left an intent.
+  for (const { id } of await readIntents(repository, { signal })) present.add(id);
+  const missing = [...noted].filter(([id, series]) => series === record.series && !present.has(id));
+  if (missing[0] === undefined) return;
+  const what = `${counted(missing.length, 'snapshot')} that this store has not expired, such as ${shortId(missing[0][0])}`;
+  const hint =
+    'unless you have removed them, find out what deletes files there, and bring them back. `copyset backup prune` ' +
+    'gives up their data';
+  throw refusal(what, hint, 'copyset backup prune');
 }
 
 async function findExpired({ own, record }: StoreView, { kv }: Source, { keep, nowMs, signal }: PruneOptions) {
@@ -147,9 +176,11 @@ async function expire(
   const published = new Set(access.snapshots.map(({ id }) => id));
   await access.commit();
   const pending = await removeEndedIntents(repository, { published, nowMs }, call);
-  for (const { id } of removed) await repository.documents.delete(`snapshots/${id}`, call);
-  const gone = [...access.noted.difference(published).difference(pending), ...[...removed].map(({ id }) => id)];
-  await forgetSnapshots(repository, kv, gone, call);
+  await forgetSnapshots(repository, kv, [...new Set(access.noted.keys()).difference(published.union(pending))], call);
+  // These notes stay until a later pruning finds the snapshots gone. One that returned would look like a clone's.
+  const expired = [...removed].map(({ id }) => id);
+  await noteSnapshots(repository, kv, expired, call);
+  for (const id of expired) await repository.documents.delete(`snapshots/${id}`, call);
 }
 
 /** The error is stored in the catalog, so its command names a limited number of snapshots. */
@@ -163,7 +194,7 @@ async function refuse(repository: Repository, source: Source, found: Findings, o
   const call = { signal: options.signal };
   // A snapshot also looks broken while another pruning moves or expires it, and must not be given up then.
   const existing = new Set(
-    (await repository.snapshots({ ...call, expected: view.noted })).snapshots.map(({ id }) => id),
+    (await repository.snapshots({ ...call, expected: view.noted.keys() })).snapshots.map(({ id }) => id),
   );
   if ((await repository.packs.refresh(call)) || broken.some(({ id }) => !existing.has(id))) throw overtaken(repository);
   if (!options.dryRun && !options.force && needed.damagedPacks.size > 0)

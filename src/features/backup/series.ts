@@ -8,13 +8,14 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import { dayMs } from '../../base/units.ts';
 import {
+  noteCodec,
   noteOf,
   notesIn,
   type RepositoryRecord,
   repositoryCodec,
   repositoryKey,
 } from '../../store/catalog/records/repository.ts';
-import { commitEach, readRecord, scanPages } from '../../store/catalog/stored.ts';
+import { commitEach, readRecord, scanRecords } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import type { Listing, Repository } from './repository.ts';
 import type { Snapshot } from './snapshot.ts';
@@ -22,7 +23,8 @@ import type { Snapshot } from './snapshot.ts';
 /** The snapshots of a repository, as one store sees them. */
 export type StoreView = Listing & {
   readonly record: Partial<RepositoryRecord>;
-  readonly noted: ReadonlySet<string>;
+  /** The ids of the noted snapshots. Those that the store has written and not expired map to their series. */
+  readonly noted: ReadonlyMap<string, string | undefined>;
   /** Whether a copy of the store has added to its series. No snapshot is its own then. */
   readonly isContested: boolean;
   /** The snapshots of the store's series, oldest first. */
@@ -38,27 +40,27 @@ export async function viewOfStore(repository: Repository, kv: Kv, options: CallO
   const record: StoreView['record'] = (await readRepositoryRecord(repository, kv, options)) ?? {};
   if (repository.isInVolume) {
     const listing = await repository.snapshots(options);
-    return { ...listing, record, noted: new Set(), isContested: false, own: listing.snapshots };
+    return { ...listing, record, noted: new Map(), isContested: false, own: listing.snapshots };
   }
   let noted = await readNotes(repository, kv, options);
-  const listing = await repository.snapshots({ ...options, expected: noted });
+  const listing = await repository.snapshots({ ...options, expected: noted.keys() });
   const inSeries = listing.snapshots.filter(({ series }) => series === record.series);
   const hasStranger = () => inSeries.some(({ id }) => !noted.has(id));
   // A running backup of this store may have added a snapshot since the notes were read.
-  if (hasStranger()) noted = noted.union(await readNotes(repository, kv, options));
+  if (hasStranger()) noted = new Map([...noted, ...(await readNotes(repository, kv, options))]);
   const isContested = hasStranger();
   return { ...listing, record, noted, isContested, own: isContested ? [] : inSeries };
 }
 
-async function readNotes({ files }: Repository, kv: Kv, options: CallOptions): Promise<Set<string>> {
+async function readNotes({ files }: Repository, kv: Kv, options: CallOptions): Promise<StoreView['noted']> {
   const range = notesIn(files.url);
-  const ids = new Set<string>();
-  for await (const page of scanPages(kv, range, options))
-    for (const { key } of page) ids.add(hex(key.subarray(range.from.byteLength)));
-  return ids;
+  const notes = new Map<string, string | undefined>();
+  for await (const { key, record } of scanRecords(kv, noteCodec, range, options))
+    notes.set(hex(key.subarray(range.from.byteLength)), record.keptIn);
+  return notes;
 }
 
-/** The snapshots must be of other series than the store's. */
+/** The snapshots must be of other series than the store's, or expired. */
 export async function noteSnapshots({ files }: Repository, kv: Kv, ids: readonly string[], options: CallOptions) {
   const changes = ids.map((id) => ({ put: [noteOf(files.url, id)], isEssential: true }));
   await commitEach(kv, changes, options);

@@ -49,8 +49,6 @@ export class Sweep {
   readonly #needed: NeededFiles;
   readonly #call: CallOptions;
   readonly #writesLists: boolean;
-  /** The packs that this sweep has written. They need not be read again. */
-  readonly #written = new Set<string>();
 
   constructor(repository: Repository, access: WriteAccess, needed: NeededFiles, { force, signal }: SweepOptions) {
     this.#repository = repository;
@@ -92,7 +90,6 @@ export class Sweep {
     } finally {
       await writer.settled();
     }
-    for (const id of writer.writtenPacks) this.#written.add(id);
     await this.remove(emptied);
   }
 
@@ -173,7 +170,7 @@ export class Sweep {
     for (const location of index.find(name)) {
       const { id } = location.pack;
       if (retired.has(id) || doomed.has(id)) continue;
-      if (this.#written.has(id) || (await reader.readAt(location)) !== undefined) return true;
+      if ((await reader.readAt(location)) !== undefined) return true;
     }
     return false;
   }

@@ -89,7 +89,7 @@ export async function takeWriteAccess(
     record,
     commit: ({ snapshot, revision, incarnation, packs } = record) =>
       replace({ ...record, snapshot, revision, incarnation, packs }),
-    note: (snapshot) => replace(record, [noteOf(url, snapshot)]),
+    note: (snapshot) => replace(record, [noteOf(url, snapshot, record.series)]),
   };
 }
 

@@ -1,9 +1,9 @@
 /** The local index says which blocks a backup can leave out, and which packs pruning can delete. */
 import { globSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
-import { expect, test } from 'vitest';
-import type { Repository } from '../../../src/features/backup/repository.ts';
-import { Backups, stateOf } from './in-memory.ts';
+import { expect, onTestFinished, test } from 'vitest';
+import { Repository } from '../../../src/features/backup/repository.ts';
+import { Backups, secret, stateOf } from './in-memory.ts';
 
 function damageIndex({ workDir }: Repository, statement: string): void {
   using database = new DatabaseSync(globSync(`${workDir}/index-*.db`).join());
@@ -39,4 +39,15 @@ test.each(['prune', 'backUp'] as const)('%s stops if the index is damaged while 
   isDamaging = false;
   await backups[job](repository);
   expect((await backups.restore(snapshot)).state).toEqual(await stateOf(backups.storage.store));
+});
+
+test('an index in which a pack has lost its id is rebuilt after a restart', async () => {
+  const backups = await Backups.start();
+  await backups.put('key');
+  await backups.backUp();
+  const { files, workDir, clock, random } = backups.repository;
+  damageIndex(backups.repository, 'UPDATE packs SET id = NULL');
+  const restarted = new Repository({ files, workDir, clock, random, secret });
+  onTestFinished(() => restarted.close());
+  expect((await backups.backUp(restarted)).increments).toBe(1);
 });

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
 import { prune } from '../../../src/features/backup/prune.ts';
-import type { RepositoryFiles } from '../../../src/features/backup/repository-files.ts';
+import type { ListedFile, RepositoryFiles } from '../../../src/features/backup/repository-files.ts';
 import { Backups, stateOf, withHook } from './in-memory.ts';
 
 const forced = { keep: { allForMs: 0, daily: 0, weekly: 0 }, nowMs: Number.MAX_SAFE_INTEGER, force: true };
@@ -50,6 +50,49 @@ test('a snapshot that the listings omit keeps its data', async () => {
   };
   await backups.prune(backups.open({ files: { ...files, list } }), first);
   expect((await backups.restore(first)).state).toEqual(state);
+});
+
+test('the schedule does not prune while a snapshot is away, but the operator can', async () => {
+  const { backups, first } = await withOldObject();
+  await backups.prune(backups.repository, first);
+  await backups.repository.documents.delete(`snapshots/${first.id}`, {});
+  const scheduled = () => prune(backups.repository, backups.source, { ...forced, force: false, isScheduled: true });
+  await expect(scheduled()).rejects.toThrow('lacks 1 snapshot that this store has not expired');
+  expect((await backups.prune()).freedBytes).toBeGreaterThan(20_000);
+  for (const _ of [1, 2]) await backups.backUp().then(scheduled);
+});
+
+test('a lost delete of a snapshot does not end the series', async () => {
+  const { backups, first } = await withOldObject();
+  const { files } = backups;
+  const losing: RepositoryFiles['delete'] = async (name, options) => {
+    if (!name.startsWith('snapshots')) await files.delete(name, options);
+  };
+  await backups.prune(backups.open({ files: { ...files, delete: losing } })).catch(() => undefined);
+  expect((await backups.backUp()).series).toBe(first.series);
+});
+
+test.each([
+  ['omits a pack', () => undefined],
+  ['gives a pack too small a size', (file: ListedFile) => ({ ...file, bytes: 1_000 })],
+])('a listing that %s loses nothing, even beside an unreadable object', async (_, distort) => {
+  const backups = await Backups.start();
+  await backups.put('lost', 5_000);
+  const { volume, files } = backups;
+  for (const { address } of await volume.list({ limit: 100 }))
+    await volume.delete(address, { token: await volume.deleteToken() });
+  await backups.put('key', 30_000);
+  const snapshot = await backups.backUp();
+  for (const { name } of await Array.fromAsync(files.list('packs', {}))) {
+    const list: RepositoryFiles['list'] = async function* (folder, options) {
+      for await (const file of files.list(folder, options)) {
+        const shown = file.name === name ? distort(file) : file;
+        if (shown !== undefined) yield shown;
+      }
+    };
+    await backups.prune(backups.open({ files: { ...files, list } })).catch(() => undefined);
+    expect((await backups.restore(snapshot)).report).toMatchObject({ restored: 1, damage: [{ key: 'lost' }] });
+  }
 });
 
 test('a damaged retired list stops all jobs until a forced pruning gives it up', async () => {

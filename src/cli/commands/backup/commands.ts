@@ -162,7 +162,7 @@ const remove = defineCommand({
     const removed = await (await loadOffline()).removeBackups(complete(await locationOf(url, options)), request);
     output.value(
       { removed },
-      () => `Removed ${counted(removed.length, 'snapshot')}. The next pruning frees the space.\n`,
+      () => `Removed ${counted(removed.length, 'snapshot')}. Now run \`copyset backup prune\`.\n`,
     );
     return exitCodes.ok;
   },

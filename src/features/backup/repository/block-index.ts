@@ -180,7 +180,7 @@ export class BlockIndex {
   }
 
   #remember(number: number, pack: Pack, sum: number): void {
-    if (this.#numbers.has(pack.id)) this.#isDamaged = true;
+    if (typeof pack.id !== 'string' || this.#numbers.has(pack.id)) this.#isDamaged = true;
     this.#packs.set(number, pack);
     this.#sums.set(number, sum);
     this.#numbers.set(pack.id, number);

@@ -63,8 +63,8 @@ export class Packs {
    */
   async refresh({ isQuick = false, ...options }: CallOptions & { readonly isQuick?: boolean }): Promise<boolean> {
     const { index, retired, pause } = this.#parts;
-    const before = `${index.packs.length} ${this.digest()}`;
     await index.clearIfDamaged(() => pause(options), { isQuick });
+    const before = `${index.packs.length} ${this.digest()}`;
     await retired.read(options);
     const known = new Map(index.packs.map(({ id, bytes }) => [id, bytes]));
     const added: ListedPack[] = [];
@@ -80,8 +80,10 @@ export class Packs {
     this.unreadable.clear();
     await mapBounded(added, indexReadsAtOnce, async ({ id, bytes }) => {
       const found = await this.readIndex(id, bytes, options);
-      if (found === undefined) this.unreadable.set(id, bytes);
-      else await index.add(id, bytes, found, () => pause(options));
+      if (found === undefined) return void this.unreadable.set(id, bytes);
+      // A pack that was cut off still has its first blocks.
+      const entries = found.entries.filter((entry) => found.start + entry.at + entry.bytes <= bytes);
+      await index.add(id, bytes, { start: found.start, entries }, () => pause(options));
     });
     return known.size > 0 || before !== `${index.packs.length} ${this.digest()}`;
   }
@@ -96,9 +98,7 @@ export class Packs {
   /** Reads the pack's own index. Resolves with undefined if it is damaged at both ends. */
   async readIndex(id: string, bytes: number, options: CallOptions): Promise<PackIndex | undefined> {
     const file = this.file(id, bytes);
-    const found = (await readIndex(file, 'first', options)) ?? (await readIndex(file, 'last', options));
-    // A pack that was cut off still has its first blocks.
-    return found && { ...found, entries: found.entries.filter((each) => found.start + each.at + each.bytes <= bytes) };
+    return (await readIndex(file, 'first', options)) ?? (await readIndex(file, 'last', options));
   }
 
   /** Returns the sizes of all known packs by their ids. */
@@ -238,7 +238,6 @@ export class BlockReader {
 /** Collects blocks into packs. A block is durable when `flush` has resolved. */
 export class PackWriter {
   writtenBytes = 0;
-  readonly writtenPacks: string[] = [];
   readonly #parts: PackParts;
   readonly #options: CallOptions;
   readonly #slots = new Semaphore('uploads of packs', uploadsAtOnce, Number.POSITIVE_INFINITY);
@@ -303,7 +302,6 @@ export class PackWriter {
       await this.#parts.files.put(packFile(id), pieces, this.#options);
       await this.#parts.index.add(id, totalBytes(pieces), index, () => this.#parts.pause(this.#options));
       this.writtenBytes += totalBytes(pieces);
-      this.writtenPacks.push(id);
       for (const piece of pieces) give(piece);
       for (const { name } of index.entries) this.#unwritten.delete(name);
     };

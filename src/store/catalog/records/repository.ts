@@ -25,11 +25,12 @@ export function repositoryKey(url: string): Uint8Array {
   return keyOf('repository', textKey(url));
 }
 
-export const noteCodec = defineRecord('note of a snapshot', 1, {});
+/** `keptIn` is the series of a snapshot that the store has written itself, until it expires the snapshot. */
+export const noteCodec = defineRecord('note of a snapshot', 1, { keptIn: optional(1, textField) });
 
 /** The record which says that the store has seen or written a snapshot. Its key ends with the snapshot's id. */
-export function noteOf(url: string, snapshot: string): Put {
-  return { key: keyOf('repository', textKey(url), terminator, idKey(snapshot)), value: noteCodec.encode({}) };
+export function noteOf(url: string, snapshot: string, keptIn?: string): Put {
+  return { key: keyOf('repository', textKey(url), terminator, idKey(snapshot)), value: noteCodec.encode({ keptIn }) };
 }
 
 export function notesIn(url: string): { readonly from: Uint8Array; readonly to: Uint8Array } {
