@@ -110,3 +110,16 @@ test("status offers to remove another store's series once it is older than the r
   await followAdvice('backup.old_series', site.directory, { choose: ['backup rm', 'backup prune'] });
   expect((await run('ls')).lines).toMatchObject([{ id: expect.stringContaining(own) }]);
 });
+
+test('the schedule does not use a retention that has just been shortened, but the operator can', async () => {
+  const { site, url, path, run, create } = await startWithBackups();
+  await create();
+  await run('prune');
+  await site.stop();
+  const short = { backupKeepAllMs: 0, backupKeepDaily: 0, backupKeepWeekly: 0, backupSchedule: '* * * * * *' };
+  await site.start({ ...short, backupUrl: url, backupKeyFile: path('key'), drillSchedule: 'off' });
+  const count = async () => (await site.admin.listBackups({})).snapshots.length;
+  await expect.poll(count).toBeGreaterThan(3);
+  await run('prune');
+  await expect.poll(count).toBe(1);
+});

@@ -77,6 +77,8 @@ test("a store neither restores nor expires its clone's snapshots, and begins a n
   await clone();
   expect((await backUpOther()).series).toBe(series);
   await expect(choose()).rejects.toThrow('a clone of this store');
+  await backups.prune();
+  await expect(choose()).rejects.toThrow("not this store's");
   const own = await backups.backUp();
   await backUpOther();
   expect([own.series === series, await choose(), (await backups.prune()).removed]).toEqual([false, own.id, []]);

@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { counted } from '../../../base/counted.ts';
 import { throwIfBug } from '../../../base/errors.ts';
+import { dayMs } from '../../../base/units.ts';
 import { type BackupStatus, describeKeys, isMasterKey, type RunStatus } from '../../../clients/admin/backup-service.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
 import {
@@ -96,12 +97,12 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
   return { backups, issues };
 }
 
-function seriesIssues({ settings, context }: Parts, { url, otherSeries = [], goodAtMs }: BackupRun): Issue[] {
+function seriesIssues({ settings, context }: Parts, { url, otherSeries = [], goodAtMs = 0 }: BackupRun): Issue[] {
   const nowMs = context.stamps.passedMs();
   const active = otherSeries.findLast((each) => isActive(each, nowMs));
-  const old = otherSeries.find(
-    (each) => !isActive(each, nowMs) && nowMs - each.newestMs > spanOf(retentionOf(settings)),
-  );
+  // The list is as old as the last backup, and the other store may have gone on since.
+  const maxAgeMs = Math.max(dayMs, spanOf(retentionOf(settings)));
+  const old = nowMs - goodAtMs < dayMs ? otherSeries.find(({ newestMs }) => goodAtMs - newestMs > maxAgeMs) : undefined;
   const issues: Issue[] = [];
   if (active !== undefined) {
     const message =
@@ -110,7 +111,7 @@ function seriesIssues({ settings, context }: Parts, { url, otherSeries = [], goo
       'one. Pruning continues a day after the last snapshot of that series.';
     issues.push(issue('backup.other_series', {}, message));
   }
-  if (old !== undefined && goodAtMs !== undefined) {
+  if (old !== undefined) {
     const removal = removalCommand(url, `--series ${shortId(old.id)}`, settings.backupKeyFile);
     const describe = (offer: Offer) =>
       `Series ${shortId(old.id)} of the backups is not this store's, so it never expires. Its last snapshot, of ` +

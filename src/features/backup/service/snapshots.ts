@@ -31,7 +31,7 @@ type ViewOptions = CallOptions & { readonly kv?: Kv | undefined };
 
 async function readView(repository: Repository, { kv, signal }: ViewOptions) {
   if (kv !== undefined) return await viewOfStore(repository, kv, { signal });
-  return { ...(await repository.snapshots({ signal })), own: [], isContested: false };
+  return { ...(await repository.snapshots({ signal })), own: [], isContested: false, record: undefined };
 }
 
 export async function listSnapshots(repository: Repository, options: ViewOptions): Promise<SnapshotList> {
@@ -57,13 +57,15 @@ export async function chooseSnapshot(
   options: ViewOptions,
 ): Promise<Chosen> {
   const { url } = repository.files;
-  const { snapshots: all, damaged, own, isContested } = await readView(repository, options);
+  const { snapshots: all, damaged, own, isContested, record } = await readView(repository, options);
   const fitsOwn = id === undefined && series === undefined && own.some((each) => each.atMs <= (atMs ?? Infinity));
   const snapshots = fitsOwn ? own : all.filter((each) => (each.series ?? '').startsWith(series ?? ''));
   if (all.length > 0 && snapshots.length === 0)
     throw new CopysetError('not_found', `${url} has no series ${series}; \`copyset backup ls\` lists the snapshots`);
   const isAmbiguous = snapshots[0]?.series !== snapshots.at(-1)?.series;
-  if (id === undefined && isAmbiguous) throw needsChoice(url, snapshots);
+  // A store that has just left its series to a clone has no snapshot of its own yet.
+  const isForeign = series === undefined && snapshots.some((each) => each.series !== (record?.series ?? each.series));
+  if (id === undefined && (isAmbiguous || isForeign)) throw needsChoice(url, snapshots);
   if (id === undefined && series === undefined && isContested) {
     const problem = `a clone of this store, or a newer state of its catalog, has added to its series in ${url}`;
     const hint = 'choose a snapshot with --at; `copyset backup ls` lists them';
@@ -99,8 +101,9 @@ function needsChoice(url: string, snapshots: readonly Snapshot[]): CopysetError 
   const describe = ({ series = '', atMs, versions, storeId }: Snapshot) =>
     `\`--series ${shortId(series)}\` (store ${storeId}, ` +
     `last backup ${printTime(atMs)} with ${counted(versions, 'version')})`;
+  const what = newest.length > 1 ? `${newest.length} series of backups` : "only a series that is not this store's";
   const hint = `choose one with ${newest.slice(-maxDescribedSeries).map(describe).join(' or ')}`;
-  return new CopysetError('precondition_failed', `${url} has ${newest.length} series of backups`, {
+  return new CopysetError('precondition_failed', `${url} has ${what}`, {
     details: { hint },
   });
 }
