@@ -217,10 +217,16 @@ describeClient('Backups', await pythonTool('awscli'), (found) => {
       if (command.includes('ls --versions')) await shell('copyset rm s3://models/llama/weights');
       if (command === 'copyset backup create') await turnOnBackups();
       if (command.startsWith('chown ')) return command.replace('chown copyset', 'chown "$(id -u)"');
-      if (command.includes('--dir /var/lib/copyset'))
+      if (command.startsWith('copyset backup rm ')) {
+        const [, oldest = ''] = /"id":"([^"]+)"/.exec(await shell('copyset backup ls')) ?? [];
+        return `${command.replace('3f9c01ab', oldest)} --force`;
+      }
+      if (command.includes('--backup-key-file copyset-backup.key'))
         return `cp /etc/copyset-backup.key . && ${command.replace('/var/lib/copyset', 'restored')}`;
+      if (command.endsWith(' --rollback')) await shell('copyset cp llama/weights s3://models/llama/step-1000/weights');
+      if (command.includes(' --at ')) return command.replace(/--at \S+/, '--at 0s --config /etc/copyset.yaml');
       const [, version = ''] = /"versionId":"([^"]+)"/.exec(printed) ?? []; // the delete marker is the newest
-      return command.replace('VERSION', version).replace(/--at \S+/, '--at 0s');
+      return command.replace('VERSION', version);
     });
   });
 });
