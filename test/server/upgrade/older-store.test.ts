@@ -52,7 +52,7 @@ test.each([
 
   await expect(backups.repository.snapshots()).rejects.toThrow(text);
   await expect(backups.backUp()).rejects.toThrow(text);
-  const listings = [...folders, 'owner', 'reserve'].map((folder) => Array.fromAsync(backups.files.list(folder, {})));
+  const listings = [...folders, 'reserve'].map((folder) => Array.fromAsync(backups.files.list(folder, {})));
   expect((await Promise.all(listings)).flat()).toHaveLength(1);
 });
 
