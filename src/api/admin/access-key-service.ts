@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import { areSameLimits } from '../../base/team.ts';
 import type { AccessKeyService, AccessKeyStatus } from '../../clients/admin/contract.ts';
 import type { LimitChange } from '../../clients/admin/teams.ts';
@@ -77,7 +78,7 @@ async function addToTeam(kv: Kv, record: AccessKeyRecord, change: LimitChange, o
   const limits = changedLimits(oldest?.limits, change);
   if (oldest !== undefined && !areSameLimits(limits, oldest.limits)) {
     const problem = `The keys named ${name} share their limits, and those differ from the given ones`;
-    const advice = `Leave them out, choose another name, or first run \`copyset key set ${oldest.accessKeyId}\``;
+    const advice = `Leave them out, choose another name, or first run \`copyset key set ${shellWord(oldest.accessKeyId)}\``;
     throw new CopysetError('precondition_failed', `${problem}. ${advice}`);
   }
   await addAccessKey(kv, { ...record, limits }, options);

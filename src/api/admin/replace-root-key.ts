@@ -1,7 +1,7 @@
 /** Begins to replace the root key, and says what is left to do. access/data-key.ts describes the steps. */
 
+import { isSecretKey, secretKeyRules } from '../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { secretKey } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { AccessKeyService } from '../../clients/admin/contract.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
@@ -61,8 +61,8 @@ function checkSecret(
   site: { readonly hasNodes: boolean; readonly isInGroup: boolean; readonly isConfigured: boolean },
 ) {
   // The catalog stores the data key encrypted with this secret, even if no server can ever be started with it.
-  if (secret !== undefined && secretKey.read(secret) === undefined)
-    throw new CopysetError('request.invalid', `secretAccessKey must have ${secretKey.form}, without spaces and "`, {
+  if (secret !== undefined && !isSecretKey(secret))
+    throw new CopysetError('request.invalid', `secretAccessKey must have ${secretKeyRules}`, {
       details: { field: 'secretAccessKey' },
     });
   if (secret !== undefined || !(site.isInGroup || site.isConfigured || site.hasNodes)) return;

@@ -11,7 +11,7 @@ export function linkToken(parts: Pick<ConsoleParts, 'secret' | 'random'>, link: 
 
 /** Returns undefined if the token is forged or has expired. */
 export function readLink(parts: Pick<ConsoleParts, 'secret' | 'clock'>, token: string): Link | undefined {
-  const [id = '', expiry, accessKeyId = ''] = unseal(parts, token, 'link')?.split(' ') ?? [];
+  const [id = '', expiry, ...words] = unseal(parts, token, 'link')?.split(' ') ?? [];
   const expiresAtMs = Number(expiry);
-  return parts.clock.wallMs() < expiresAtMs ? { id, accessKeyId, expiresAtMs } : undefined;
+  return parts.clock.wallMs() < expiresAtMs ? { id, accessKeyId: words.join(' '), expiresAtMs } : undefined;
 }

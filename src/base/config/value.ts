@@ -1,5 +1,6 @@
 /** The types of option values: how each is read from text and printed. */
 
+import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../access-key-syntax.ts';
 import { CopysetError } from '../errors.ts';
 import { ipRange } from '../ip-range.ts';
 
@@ -111,10 +112,10 @@ export const regionName: ValueType<string> = {
   print: String,
 };
 
-/** An access key id. It follows the same rules as in `root-key.json` (see docs/formats/data-directory.md). */
 export const accessKeyId: ValueType<string> = {
-  form: '3..128 characters of A-Z and 0-9',
-  read: (text) => (/^[A-Z0-9]{3,128}$/.test(text) ? text : undefined),
+  form: 'KEY_ID',
+  advice: `an id has ${accessKeyIdRules}`,
+  read: (text) => (isAccessKeyId(text) ? text : undefined),
   print: String,
 };
 
@@ -163,10 +164,10 @@ export function printCacheUrl(url: string): string {
   return url.replace(/:\/\/[^/]*@/, '://').replace(/\/?(\?.*)?$/s, '');
 }
 
-/** A secret access key, which consists of printable ASCII characters other than spaces and double quotes. */
 export const secretKey: ValueType<string> = {
   form: '8..128 characters',
-  read: (text) => (/^[!#-~]{8,128}$/.test(text) ? text : undefined),
+  advice: `a secret has ${secretKeyRules}`,
+  read: (text) => (isSecretKey(text) ? text : undefined),
   print: () => '(set)',
   hidden: true,
 };

@@ -46,7 +46,8 @@ async function send(url: URL, call: AdminRequest, { credentials, tls }: RemoteAd
   request.once('timeout', () =>
     request.destroy(new CopysetError('timeout', `no answer within ${connectTimeoutMs / 1000} seconds`)),
   );
-  request.on('error', (error) => reject(translate(error, url, isConnected))).end(body);
+  // If the body were a string, Node.js would encode the bytes of the headers as UTF-8 a second time.
+  request.on('error', (error) => reject(translate(error, url, isConnected))).end(Buffer.from(body));
   return promise;
 }
 

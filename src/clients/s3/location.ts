@@ -71,7 +71,7 @@ export async function readProfile(file: string): Promise<{ credentials: S3Creden
   for (const profile of (await readText(file)).split(/^[ \t]*\[/m)) {
     const [accessKeyId, secretAccessKey, sessionToken, region] = names.map(
       // Harmless pattern: It is anchored, and its computed parts are fixed words.
-      (name) => new RegExp(`^[ \\t]*${name}[ \\t]*=[ \\t]*(\\S+)`, 'm').exec(profile)?.[1],
+      (name) => new RegExp(`^[ \\t]*${name}[ \\t]*=[ \\t]*(\\S.*)`, 'm').exec(profile)?.[1]?.trimEnd(),
     );
     if (accessKeyId === undefined || secretAccessKey === undefined) continue;
     const credentials = { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) };

@@ -1,6 +1,7 @@
 /** Finds out who has sent a request. clients/hub/format/tokens.ts describes the tokens. */
 
 import type { HeaderFields } from '../../api/s3/request.ts';
+import { isWellFormedKeyId } from '../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { isGenuine, makeToken, payloadOf, type TokenPayload, tokenPrefix } from '../../clients/hub/format/tokens.ts';
@@ -56,7 +57,8 @@ function tokenOf({ headers, query }: Pick<Request, 'headers' | 'query'>): string
 /** Returns the id of the access key that the request names, without verifying it. */
 export function unverifiedKeyOf(request: Pick<Request, 'headers' | 'query'>): string | undefined {
   const token = tokenOf(request);
-  return token && /^[\w-]{1,128}$/.exec(payloadOf(token)?.accessKeyId ?? '')?.[0];
+  const id = token && payloadOf(token)?.accessKeyId;
+  return id && isWellFormedKeyId(id) ? id : undefined;
 }
 
 function refuseSession(error: unknown): never {

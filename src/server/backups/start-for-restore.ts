@@ -53,7 +53,7 @@ export async function startForRestore(request: Location & SnapshotChoice, values
 async function saveForNodes(directory: string, { accessKeyId, secretAccessKey }: AccessKey): Promise<string[]> {
   await makeDirectory(directory);
   await replaceFile(openOsDisk(directory), 'root-secret-key', utf8(`${secretAccessKey}\n`));
-  return ['--root-access-key-id', accessKeyId, '--root-secret-key-file', join(directory, 'root-secret-key')];
+  return [`--root-access-key-id=${accessKeyId}`, '--root-secret-key-file', join(directory, 'root-secret-key')];
 }
 
 /** A server would take over the volumes of another store, or join its site as a node. */

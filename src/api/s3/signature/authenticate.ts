@@ -1,8 +1,10 @@
 /** Verifies the signature of a request. A request may use only one method of authentication. */
 
+import { isWellFormedKeyId } from '../../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { fromUtf8 } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { canonicalRequest, scopeText, stringToSign } from '../../../clients/s3/sigv4/canonical.ts';
+import { canonicalRequest, percentDecode, scopeText, stringToSign } from '../../../clients/s3/sigv4/canonical.ts';
 import { type ChunkSeed, SigningKeyCache } from '../../../clients/s3/sigv4/signing-key.ts';
 import { anonymous, type Credentials, type Identity } from '../../../store/access/credentials.ts';
 import { CredentialFinder } from '../../../store/access/temporary-credentials.ts';
@@ -12,7 +14,14 @@ import { parseFormSignature, signPolicyV2 } from '../form/form-signature.ts';
 import { checkPolicy } from '../form/post-policy.ts';
 import type { SignedRequest } from '../request.ts';
 import { bucketOfHost, type HeaderFields, type RequestHead } from '../request.ts';
-import { HeaderSignatureParser, type ParsedSignature, type PayloadMode, parsePayloadMode } from './parse-signature.ts';
+import {
+  credentialText,
+  HeaderSignatureParser,
+  idInCredential,
+  type ParsedSignature,
+  type PayloadMode,
+  parsePayloadMode,
+} from './parse-signature.ts';
 import {
   isPresigned,
   isPresignedV2,
@@ -205,12 +214,14 @@ function checkSignedHeaders(headers: HeaderFields, signed: readonly string[]): v
  */
 export function unverifiedAccessKeyId({ target, headers }: RequestHead): string | undefined {
   const [header = ''] = headers.all('authorization');
-  const inHeader = /Credential=([^/,\s]{1,128})\//.exec(header)?.[1];
-  return (
-    inHeader ??
-    /[?&](?:X-Amz-Credential=([\w-]{1,128})(?:\/|%2F)|AWSAccessKeyId=([\w-]{1,128}))/i
-      .exec(target)
-      ?.slice(1)
-      .find((id) => id !== undefined)
-  );
+  const inHeader = /Credential=([^,]{1,256})/.exec(header)?.[1];
+  const id = inHeader === undefined ? idInQuery(target) : idInCredential(credentialText(inHeader));
+  return isWellFormedKeyId(id) ? id : undefined;
+}
+
+function idInQuery(target: string): string {
+  const [, name, value = ''] = /[?&](X-Amz-Credential|AWSAccessKeyId)=([^&]{1,640})/i.exec(target) ?? [];
+  if (name === undefined) return '';
+  const text = fromUtf8(percentDecode(value) ?? new Uint8Array()) ?? '';
+  return name.toLowerCase() === 'awsaccesskeyid' ? text : idInCredential(text);
 }

@@ -3,6 +3,7 @@
  */
 
 import { BoundedMap } from '../../../base/bounded-map.ts';
+import { fromUtf8 } from '../../../base/bytes.ts';
 import type { CopysetError } from '../../../base/errors.ts';
 import { amzDate, parseAmzDate, type Scope, signingAlgorithm } from '../../../clients/s3/sigv4/canonical.ts';
 import { s3Error } from '../errors.ts';
@@ -30,7 +31,7 @@ export function parseCredential(
   refuse: Refuse,
   expected = 's3',
 ): Pick<ParsedSignature, 'accessKeyId' | 'scope'> {
-  const match = /^([^/].{0,127})\/(\d{8})\/([A-Za-z0-9_-]{1,64})\/([^/]*)\/([^/]*)$/.exec(text);
+  const match = /^(.{1,128})\/(\d{8})\/([A-Za-z0-9_-]{1,64})\/([^/]*)\/([^/]*)$/.exec(text);
   if (match === null) throw refuse(`the Credential must be ID/YYYYMMDD/REGION/${expected}/aws4_request`);
   const [, accessKeyId, date, region, service, end] = match as unknown as [
     string,
@@ -43,6 +44,16 @@ export function parseCredential(
   if (service !== expected) throw refuse(`the service in the Credential must be ${expected}`);
   if (end !== 'aws4_request') throw refuse('the Credential must end in aws4_request');
   return { accessKeyId, scope: service === 's3' ? { date, region } : { date, region, service } };
+}
+
+/** Returns the id in a credential, without checking the rest. An id can contain slashes, so they count from the end. */
+export function idInCredential(credential: string): string {
+  return credential.split('/').slice(0, -4).join('/');
+}
+
+/** Decodes the credential of an Authorization header. Most clients send UTF-8, but those for Node.js send Latin-1. */
+export function credentialText(bytes: string): string {
+  return /[^ -~]/.test(bytes) ? (fromUtf8(Buffer.from(bytes, 'latin1')) ?? bytes) : bytes;
 }
 
 export function parseSignedHeaders(text: string, refuse: Refuse): readonly string[] {
@@ -148,7 +159,7 @@ function parseAuthorization(header: string, service: string | undefined): Author
   }
   const fields = parseFields(rest.join(' '));
   return {
-    ...parseCredential(fields.Credential, malformed, service),
+    ...parseCredential(credentialText(fields.Credential), malformed, service),
     signedHeaders: parseSignedHeaders(fields.SignedHeaders, malformed),
     signature: parseSignature(fields.Signature, malformed),
   };

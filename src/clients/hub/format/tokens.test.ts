@@ -5,6 +5,7 @@ const expiresAtMs = 4_000_000_000_000;
 
 test.for([
   { accessKeyId: 'ABC' },
+  { accessKeyId: 'jürgen z/😀' },
   { accessKeyId: 'Z'.repeat(128), expiresAtMs },
   { accessKeyId: 'ASIA0123456789ABCDEF', sessionToken: 'zz-a_z7a.bz', expiresAtMs },
 ])('llama.cpp would send the token of $accessKeyId', (payload) => {

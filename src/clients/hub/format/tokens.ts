@@ -64,7 +64,8 @@ function jsonToken(fields: Fields): string {
 }
 
 function plainToken([accessKeyId, sessionToken, , expiresAtMs, signature]: Fields): string {
-  const encode = (field: string) => field.replace(/[^A-Za-y0-9]/g, (character) => `z${hex(utf8(character))}`);
+  const encode = (field: string) =>
+    field.replace(/[^A-Za-y0-9]/gu, (character) => hex(utf8(character)).replace(/../g, 'z$&'));
   return tokenPrefix + [accessKeyId, sessionToken, String(expiresAtMs), signature].map(encode).join(separator);
 }
 
@@ -76,7 +77,8 @@ function readJsonToken(token: string) {
 }
 
 function readPlainToken(token: string) {
-  const decode = (field: string) => field.replace(/z([0-9a-f]{2})/g, (_, code) => Buffer.from(code, 'hex').toString());
+  const decode = (field: string) =>
+    field.replace(/(?:z[0-9a-f]{2})+/g, (codes) => Buffer.from(codes.replaceAll('z', ''), 'hex').toString());
   const [accessKeyId = '', sessionToken, expiry = ''] = token.slice(tokenPrefix.length).split(separator, 3).map(decode);
   return /^\d{1,16}$/.test(expiry) ? ([accessKeyId, sessionToken, '', Number(expiry)] as const) : undefined;
 }

@@ -62,7 +62,8 @@ export function signHeaders(request: SigningRequest, signing: HeaderSigning): Si
   ];
   const names = signedNames(headers);
   const seed = seedOf({ ...request, headers }, { names, payloadHash, date, scope, signer });
-  const credential = `Credential=${signer.accessKeyId}/${seed.scope}`;
+  // The value of a header is a string of bytes.
+  const credential = `Credential=${Buffer.from(signer.accessKeyId).toString('latin1')}/${seed.scope}`;
   const fields = [credential, `SignedHeaders=${names.join(';')}`, `Signature=${seed.signature}`];
   return { headers: [...headers, ['authorization', `${signingAlgorithm} ${fields.join(',')}`]], seed };
 }

@@ -211,12 +211,13 @@ async function findNewKeys(
   const keys = offered.filter(({ record: { accessKeyId } }) => !ownIds.has(accessKeyId) && !changed.has(accessKeyId));
   const taken = new Set(own.filter(({ accessKeyId }) => !offeredIds.has(accessKeyId)).map(({ name }) => name));
   const colliding = [...new Set(keys.map(({ record }) => record.name))].filter((name) => taken.has(name));
-  // The id of a role is its name, so two roles that were created separately can have the same id.
+  // The id of a role is its name, and an imported key keeps its id. So two that were created separately can share one.
   const ages = new Map(own.map(({ accessKeyId, createdAtMs }) => [accessKeyId, createdAtMs]));
   for (const { accessKeyId: id, createdAtMs } of offered.map(({ record }) => record))
-    if (isRoleId(id) && (ages.get(id) ?? createdAtMs) !== createdAtMs) {
-      const problem = `Both this site and the group have a role ${roleName(id)}`;
-      throw new CopysetError('site.refused', `${problem}. Delete it on one side with \`copyset role rm\``);
+    if ((ages.get(id) ?? createdAtMs) !== createdAtMs) {
+      const [what, command] = isRoleId(id) ? [`a role ${roleName(id)}`, 'role'] : [`an access key ${id}`, 'key'];
+      const advice = `Delete it on one side with \`copyset ${command} rm\``;
+      throw new CopysetError('site.refused', `Both this site and the group have ${what}. ${advice}`);
     }
   if (colliding.length === 0) return keys;
   throw new CopysetError(

@@ -3,8 +3,10 @@
  * volumes hold copies of that file. The root key protects the secrets of all access keys, so losing it with a single
  * disk would make all of them unusable.
  */
+
 import { resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { isAccessKeyId, isSecretKey } from '../../../base/access-key-syntax.ts';
 import { raceAbort } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
 import { deadline, systemClock } from '../../../base/clock.ts';
@@ -65,7 +67,7 @@ export async function keyOfDirectory(directory: string): Promise<AccessKey | und
 
 function parseKey(disk: Disk, name: string, bytes: Uint8Array): AccessKey {
   const { accessKeyId = '', secretAccessKey = '' } = parseCheckedJson<AccessKey>(bytes);
-  if (/^[A-Z0-9]{3,128}$/.test(accessKeyId) && /^.{8,128}$/.test(secretAccessKey))
+  if (isAccessKeyId(String(accessKeyId)) && isSecretKey(String(secretAccessKey)))
     return { accessKeyId, secretAccessKey };
   const advice =
     name === fileName

@@ -1,7 +1,9 @@
 /** Serves an upload from an HTML form. Its key and signature are in the body, so its fields are read first. */
 
+import { isWellFormedKeyId } from '../../../../base/access-key-syntax.ts';
 import { readForm } from '../../form/form.ts';
 import type { Reply } from '../../operation.ts';
+import { idInCredential } from '../../signature/parse-signature.ts';
 import type { RunningRequest } from '../running-request.ts';
 import { serveS3Request } from './s3.ts';
 
@@ -12,9 +14,7 @@ export async function serveForm(request: RunningRequest, bucket: string): Promis
   // The audit log gets these even if the form is refused.
   outcome.target = form.target;
   outcome.action = 's3:PutObject';
-  const unverified = /^[\w-]{1,128}/.exec(
-    form.fields.get('x-amz-credential') ?? form.fields.get('awsaccesskeyid') ?? '',
-  );
-  if (unverified !== null) outcome.accessKeyId = unverified[0];
+  const unverified = form.fields.get('awsaccesskeyid') ?? idInCredential(form.fields.get('x-amz-credential') ?? '');
+  if (isWellFormedKeyId(unverified)) outcome.accessKeyId = unverified;
   return await serveS3Request(request);
 }
