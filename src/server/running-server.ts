@@ -103,6 +103,8 @@ type OwnOptions = {
    * The number of copies (M), fixed at the first start. The default is 3, or the number of volumes if that is smaller.
    */
   readonly copies: number | undefined;
+  /** The buckets that are created at each start if they are missing. */
+  readonly buckets?: readonly string[];
   readonly blockBytes: number;
   /** The memory budget for bodies and blocks. */
   readonly memoryBytes: number;

@@ -7,6 +7,7 @@ import { readValue, secretKey } from '../base/config/value.ts';
 import { absoluteLocation } from '../base/config/volume-location.ts';
 import { isDamagedKey } from '../base/encryption/checked-text.ts';
 import { CopysetError } from '../base/errors.ts';
+import { checkBucketName, refuseReservedName } from '../store/object/names.ts';
 import { readSecret, readSecretText } from '../store/startup/secret-files.ts';
 import { checkKeySettings } from './connect-keys.ts';
 import { managedOptions } from './managed-options.ts';
@@ -18,6 +19,10 @@ export async function serverOptions(options: ServerValues): Promise<ServerOption
   const { tlsCert: ____, tlsKey: _____, tlsClientCa: ______, backupUrl, backupKeyFile, ...more } = others;
   const { adminTlsCert, adminTlsKey, siteKey: _siteKey, firstRootSecretKey: _firstSecret, ...rest } = more;
   await checkKeySettings(options);
+  for (const bucket of options.buckets) {
+    checkBucketName(bucket);
+    refuseReservedName(bucket);
+  }
   const managed = managedOptions(options);
   const signed = managed.siteTls && { tlsCert: managed.siteTls.path, tlsKey: managed.siteTls.path };
   const read = {

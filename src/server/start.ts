@@ -63,6 +63,7 @@ import { openAccount, rootKeySaver } from './account.ts';
 import { connectAdmission, reportSiteKey } from './connect-admission.ts';
 import { consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
+import { createBuckets } from './create-buckets.ts';
 import { LastingParts } from './lasting-parts.ts';
 import { availableMemory, type MemoryShares } from './memory-shares.ts';
 import { explainInStatus, explainWhileOpening, explainWhileWaiting } from './missing-catalog.ts';
@@ -79,6 +80,7 @@ import { serveS3, storeOf, threadsFor } from './serve-s3.ts';
 import { startDate } from './start-date.ts';
 import { urlOf } from './url.ts';
 import { version } from './version.ts';
+import { reportWellKnownKey } from './well-known-key.ts';
 
 /** With `--verify-reads window`, data that was verified is not verified again for this long. */
 const verifiedForMs = 10 * 60_000;
@@ -181,6 +183,7 @@ async function startInto(
   const backups = await startBackups(host, call);
   const events = await startEvents(host);
   const { mirror, ...hub } = await startHub(host, storeOf({ storage, sites }));
+  await createBuckets(host);
   const console = consoleAddressOf(options);
   const s3 = await serveS3({
     account: account.current,
@@ -210,6 +213,7 @@ async function startInto(
     startCatalogCopies(host, history),
     startTargets(host, sites.attachments),
     reportSiteKey(host),
+    reportWellKnownKey(host),
     reportRivals(host),
     startCheckpoints(host),
   ] as const;

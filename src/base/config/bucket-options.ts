@@ -1,11 +1,12 @@
 /** The part of the table of options (options.ts) for the settings of a bucket. */
 import { MiB } from '../units.ts';
-import { optional } from './option.ts';
-import { anyText, bytes, duration, integer, oneOf } from './value.ts';
+import { option, optional } from './option.ts';
+import { anyText, bytes, duration, integer, list, oneOf } from './value.ts';
 
 const day = 86_400_000;
 
 export const bucketOptions = {
+  buckets: option(list(anyText('BUCKET')), [], 'buckets that the server creates at each start if they are missing'),
   copies: optional(
     integer(1, 5),
     'copies of every block (M); by default as in the store, or for `plan` as many as are safe',

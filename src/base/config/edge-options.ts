@@ -4,7 +4,7 @@ import { optional } from './option.ts';
 import { address, anyText, bytes, list } from './value.ts';
 
 export const edgeOptions = {
-  buckets: optional(list(anyText('BUCKET')), 'the buckets that the edge may read'),
+  edgeBuckets: { ...optional(list(anyText('BUCKET')), 'the buckets that the edge may read'), flag: 'buckets' },
   token: optional(anyText('TOKEN'), 'what `copyset edge add` has printed; the edge remembers it'),
   budget: optional(bytes(8 * MiB, 2 ** 50), 'disk space for cached blocks, such as 500GiB; the edge remembers it'),
   upstream: optional(list(address), 'addresses of the upstream, if those in the token do not work from here'),

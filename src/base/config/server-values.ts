@@ -58,6 +58,7 @@ export const serverOptionNames = [
   'adminTlsKey',
   'volumes',
   'replicas',
+  'buckets',
   'blockBytes',
   'memoryBytes',
   'scrubPeriodMs',

@@ -69,6 +69,7 @@ export const scopes: Readonly<Record<keyof ServerValues, Scope>> = {
   adminTlsKey: 'machine',
   volumes: 'machine',
   replicas: 'store',
+  buckets: 'machine',
   blockBytes: 'site',
   memoryBytes: 'machine',
   scrubPeriodMs: 'site',

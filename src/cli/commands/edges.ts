@@ -29,8 +29,8 @@ const add = defineCommand({
   name: 'edge add',
   text: 'let a new edge read some buckets, and print its token and its access key',
   arguments: [edgeArgument],
-  options: ['buckets', 'dir', 'json'],
-  run: async ({ args: [name = ''], options: { buckets = [], dir } }, { connect, output }) => {
+  options: ['edgeBuckets', 'dir', 'json'],
+  run: async ({ args: [name = ''], options: { edgeBuckets: buckets = [], dir } }, { connect, output }) => {
     const edge = await connect(dir).addEdge({ name, buckets });
     const isLocal = edge.addresses.every((address) => /^(127\.|\[::1\]|localhost:)/.test(address));
     output.value(
@@ -92,8 +92,8 @@ const set = defineCommand({
   name: 'edge set',
   text: 'change the buckets that an edge may read',
   arguments: [edgeArgument],
-  options: ['buckets', 'force', 'dir', 'json'],
-  run: async ({ args: [name = ''], options: { buckets = [], force, dir } }, { connect, output }) => {
+  options: ['edgeBuckets', 'force', 'dir', 'json'],
+  run: async ({ args: [name = ''], options: { edgeBuckets: buckets = [], force, dir } }, { connect, output }) => {
     const edge = await connect(dir).setEdge({ name, buckets, ...(force && { force }) });
     output.value(edge, () => `Edge ${name} may read ${edge.buckets.join(', ')}.\n`);
     return exitCodes.ok;

@@ -18,6 +18,7 @@ import { checkDisks } from './disks.ts';
 import { checkHubUpstream } from './hub-upstream.ts';
 import { checkManagedEtcd } from './managed-etcd.ts';
 import { checkMemory } from './memory.ts';
+import { checkRootKey } from './root-key.ts';
 import { checkServer } from './server.ts';
 import { checkSite } from './site.ts';
 
@@ -45,6 +46,7 @@ export async function* diagnose(
     { name: 'cache', run: () => checkCache(options, status) },
     { name: 'mirror', run: () => checkHubUpstream(options) },
     { name: 'server', run: () => checkServer(options, status) },
+    { name: 'key', run: () => checkRootKey(options, status) },
     { name: 'site', run: async () => checkSite(options, status) },
   ];
   for (const { name, run } of checks) {

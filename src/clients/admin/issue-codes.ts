@@ -287,6 +287,11 @@ export const issueCodes = {
     'Stop all servers of the site, and then start them with the new root key.',
     { see: 'replace-secrets.md' },
   ),
+  'root_key.well_known': warning(
+    'The secret of the root key is well known, and other machines can reach the server.',
+    'Replace the root key.',
+    { see: 'replace-secrets.md' },
+  ),
   'root_key.unknown': problem(
     'The root key was changed without being announced, so other access keys are refused.',
     'Start the site with the previous root key. If that is lost, remove the refused keys and create them again.',

@@ -12,6 +12,7 @@ import { nameForRestore } from '../../clients/admin/backup-service.ts';
 import { fieldsFor } from '../../store/catalog/bucket-travel.ts';
 import { addBucket, changeBucket, findBucket, listBuckets } from '../../store/catalog/buckets.ts';
 import { withRulesDisabled } from '../../store/catalog/lifecycle/rules.ts';
+import { findPlaceholder, isPlaceholder, removePlaceholder } from '../../store/catalog/placeholders.ts';
 import { setQuota } from '../../store/catalog/quotas.ts';
 import {
   type BucketRecord,
@@ -55,12 +56,12 @@ export function removalOf(name: string): [string, string] {
 }
 
 /**
- * Resolves with false if the name is free, and with true if this very restore has created the bucket and has not ended.
- * Rejects with `precondition_failed` if any other bucket has the name.
+ * Resolves with false if the name is free or has a placeholder, and with true if this very restore has created the
+ * bucket and has not ended. Rejects with `precondition_failed` if any other bucket has the name.
  */
 export async function isResumed(kv: Kv, name: string, wanted: BucketRestore, options: CallOptions): Promise<boolean> {
   const found = await readBucket(kv, name, options);
-  if (found === undefined) return false;
+  if (found === undefined || (await isPlaceholder(kv, found, options))) return false;
   const begun = found.restore;
   if (begun === undefined) {
     const taken = (await listBuckets(kv, options)).map((bucket) => bucket.name);
@@ -128,6 +129,8 @@ export async function openBucket(
     original === undefined
       ? await savedCode(context, saved, options)
       : { classId: original.classId, copies: original.copies, writeQuorum: original.writeQuorum };
+  const placeholder = await findPlaceholder(kv, name, options);
+  if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
   await addBucket(kv, { ...newBucket(context, task), ...placement, restore }, options);
   return open('created');
 }

@@ -60,6 +60,7 @@ const travel = {
   ruleTeams: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   lockTerm: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   isRootOnly: { replica: false, edge: false, setAside: false, restore: true, renamedRestore: true },
+  isFromOption: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   sites: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   pendingQuotaBytes: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
   pausedUntilMs: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },

@@ -48,7 +48,7 @@ import type {
 export async function createBucket(
   context: ObjectContext,
   name: string,
-  request: CallOptions & NewBucket,
+  request: CallOptions & NewBucket & Pick<BucketRecord, 'isFromOption'>,
 ): Promise<BucketInfo> {
   checkBucketName(name);
   // Some clients create a bucket before each upload, and expect to hear that it exists.
@@ -58,7 +58,7 @@ export async function createBucket(
   const options = { ...context.bucketDefaults, copies, writeQuorum: defaultQuorum(copies), ...request.set, ...coded };
   checkOptions(context, options);
   const { modifiedAtMs: createdAtMs } = context.stamps.next();
-  const { lifecycle, tags, acl, ownership } = request;
+  const { lifecycle, tags, acl, ownership, isFromOption } = request;
   const bucket = {
     id: newId<BucketId>(context.random),
     name,
@@ -67,6 +67,7 @@ export async function createBucket(
     tags,
     acl,
     ownership,
+    isFromOption,
     ...options,
   };
   const record =

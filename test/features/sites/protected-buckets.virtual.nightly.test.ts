@@ -230,3 +230,18 @@ test('a site that returns attracts no clients before it has the buckets that wer
   await expect.poll(readiness, { ...patiently, interval: 20 }).toBe(200);
   expect(await Promise.all(names.map((name) => statusOf(east, 'HEAD', name)))).toEqual(names.map(() => 200));
 });
+
+test('buckets that both sites have created at their start get one home, which is the site with the data', async () => {
+  await using network = new VirtualNetwork();
+  const [eastern, western] = [{ buckets: 'empty,east,west' }, { buckets: 'empty,east,west,own' }];
+  const { east, west, protect } = await startPair(network, { options: eastern }, western);
+  await east.client.put('east', 'key', data);
+  await west.client.put('west', 'key', data);
+  await protect();
+  for (const node of [east, west]) {
+    const roles = () => Promise.all(['empty', 'east', 'west', 'own'].map((bucket) => rolesAt(node, bucket)));
+    await expect.poll(roles, patiently).toEqual([ofEast, ofEast, ofWest, ofWest]);
+    for (const bucket of ['east', 'west']) expect(await node.client.list(bucket)).toMatchObject([{ key: 'key' }]);
+    await expect.poll(() => issuesAt(node), patiently).toEqual([]);
+  }
+});

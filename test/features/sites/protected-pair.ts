@@ -8,12 +8,12 @@ import type { VirtualNetwork } from '../../virtual/stories/network.ts';
 export const patiently = { timeout: 40_000, interval: 250 };
 
 /** East is the group's home. The sites are not protected yet. */
-export async function startPair(network: VirtualNetwork, plan: Omit<SitePlan, 'name'> = {}) {
+export async function startPair(network: VirtualNetwork, plan: Omit<SitePlan, 'name'> = {}, westOptions: object = {}) {
   const third = await network.add('arbiter');
   const arbiter = launchSingleEtcd(third);
   const sites = await Promise.all([
     startSite(network, { name: 'east', arbiter, ...plan }),
-    startSite(network, { name: 'west', arbiter }),
+    startSite(network, { name: 'west', arbiter, options: westOptions }),
   ]);
   await joinGroup(...sites);
   const [east, west] = [sites[0].nodes[0], sites[1].nodes[0]];

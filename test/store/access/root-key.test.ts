@@ -82,3 +82,24 @@ test('status reports a root key that was changed without the command, and both r
     await site.client(await site.admin.createKey({ name: 'ann', policy })).listBuckets();
   });
 });
+
+test('status and doctor warn of a well-known root key at an open port, until it is replaced', async () => {
+  const settings = { rootAccessKeyId: 'ROOT', rootSecretKey: 'minioadmin', listen: '0.0.0.0:0' };
+  await using site = await TestSite.start('a', settings);
+  const variables = { COPYSET_ROOT_ACCESS_KEY_ID: 'ROOT', COPYSET_ROOT_SECRET_KEY: 'minioadmin' };
+  const doctor = async (listen: string) =>
+    (await runWithText(['doctor', '--dir', site.directory, '--listen', listen], variables)).out;
+  expect(await doctor('0.0.0.0:0')).toContain('well known');
+  await site.stop();
+  expect(await doctor('0.0.0.0:0')).toContain('well known');
+  expect(await doctor('127.0.0.1:0')).not.toContain('well known');
+  await site.start();
+  await remedyByHand(
+    'root_key.well_known',
+    () => site.admin.status({}),
+    async () => {
+      await replace(site, 'the-second-secret');
+      await restart(site, 'the-second-secret');
+    },
+  );
+});

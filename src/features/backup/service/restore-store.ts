@@ -18,6 +18,7 @@ import { isRefused, listAccessKeys } from '../../../store/catalog/access-keys.ts
 import { listBuckets } from '../../../store/catalog/buckets.ts';
 import { readStore } from '../../../store/catalog/format-level.ts';
 import { raiseTokens } from '../../../store/catalog/lock-tokens.ts';
+import { withoutPlaceholders } from '../../../store/catalog/placeholders.ts';
 import { accessKeyCodec } from '../../../store/catalog/records/access-key.ts';
 import { type StoreRestore, storeRestoreCodec, storeRestoreKey } from '../../../store/catalog/records/backup-run.ts';
 import { groupKey } from '../../../store/catalog/records/group.ts';
@@ -37,9 +38,10 @@ export async function readUnfinishedRestore(kv: Kv, options: CallOptions): Promi
   return restore?.isFinished === true ? undefined : restore;
 }
 
-/** Whether the store has buckets or access keys. */
+/** Whether the store has access keys, or other buckets than placeholders. */
 export async function hasData(kv: Kv, options: CallOptions): Promise<boolean> {
-  return (await listBuckets(kv, options)).length + (await listAccessKeys(kv, options)).length > 0;
+  const buckets = await withoutPlaceholders(kv, await listBuckets(kv, options), options);
+  return buckets.length + (await listAccessKeys(kv, options)).length > 0;
 }
 
 /** Rejects with `precondition_failed` if this store should not become a copy of the snapshot. */

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { MemorySite } from '../../../../test/support/memory-site.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { readDataKey } from '../../../store/access/data-key.ts';
-import { removeAccessKey } from '../../../store/catalog/access-keys.ts';
+import { addAccessKey, findAccessKey, removeAccessKey } from '../../../store/catalog/access-keys.ts';
 import { groupKey } from '../../../store/catalog/records/group.ts';
 
 const revisionsOf = (...sites: readonly MemorySite[]) =>
@@ -69,6 +69,10 @@ describe('nothing changes on either side', () => {
 
     await using b = await MemorySite.start('b', { rootKey: a.account.key });
     const colliding = await b.addKey('ann');
+    const twin = { ...(await findAccessKey(b.kv, colliding, {})).record, name: 'other', createdAtMs: 1 };
+    await addAccessKey(a.kv, twin);
+    await expectRefusal(a, b, invited, `have an access key ${colliding}`);
+    await removeAccessKey(a.kv, colliding);
     await expectRefusal(a, b, invited, 'these user names: ann');
     await removeAccessKey(b.kv, colliding);
     const stale = await b.addKey('bob', `arn:aws:iam::${b.account.accountId}:user/bob`);

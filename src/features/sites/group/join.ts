@@ -23,6 +23,7 @@ import { rootKeyIdOf } from '../../../store/access/data-key.ts';
 import { listAccessKeys } from '../../../store/catalog/access-keys.ts';
 import { listBuckets } from '../../../store/catalog/buckets.ts';
 import { readSiteSupport, readStore, requireSiteSupport } from '../../../store/catalog/format-level.ts';
+import { withoutPlaceholders } from '../../../store/catalog/placeholders.ts';
 import {
   groupCodec,
   groupKey,
@@ -131,8 +132,9 @@ async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: O
   if (terms.hashAlgorithm !== hashAlgorithm)
     throw refuse('The group names its blocks by another hash than this site. Join it with the program that it runs');
   const buckets = await listBuckets(kv, options);
+  const used = await withoutPlaceholders(kv, buckets, options);
   // A dropped copy is read-only, and its home can take it back.
-  const rivals = buckets.filter(({ name, sites }) => terms.bucketNames?.includes(name) && sites?.dropped === undefined);
+  const rivals = used.filter(({ name, sites }) => terms.bucketNames?.includes(name) && sites?.dropped === undefined);
   if (rivals.length > 0)
     throw refuse(
       `The group replicates ${nameBuckets(rivals.map(({ name }) => ({ bucket: name })))} to the site that this one ` +
@@ -142,7 +144,7 @@ async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: O
   const { key, accountId } = account.current;
   const hasRootKey = key.accessKeyId === terms.accessKeyId && rootKeyIdOf(key.secretAccessKey) === terms.rootKeyId;
   const isConfigured = account.saveRootKey === undefined;
-  if (!hasRootKey && (isConfigured || buckets.length > 0))
+  if (!hasRootKey && (isConfigured || used.length > 0))
     throw refuse(
       'This site has another root key than the group, and keeps it because ' +
         `${isConfigured ? 'it is in the configuration' : 'it has buckets'}. Write the secret of the root key of site ` +

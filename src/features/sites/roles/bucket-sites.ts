@@ -12,6 +12,7 @@ import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { isEmpty } from '../../../store/catalog/buckets.ts';
 import { requireNoRules } from '../../../store/catalog/checkpoints.ts';
 import { removesOnlyAtHome } from '../../../store/catalog/object-lock.ts';
+import { findPlaceholder, isPlaceholder, removePlaceholder } from '../../../store/catalog/placeholders.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { linkKey, linkReportKey } from '../../../store/catalog/records/link.ts';
@@ -87,7 +88,9 @@ export async function trySetRoles(
     );
   const offerToAll = (bucket: BucketRecord, onlyChecks: boolean) =>
     Promise.all(planned.replicas.map((site) => offerTo(site, bucket, onlyChecks)));
-  const checkOffers = () => offerToAll({ ...record, sites: planned }, true);
+  // In this check, `isFromOption` tells the other site that the bucket is still a placeholder.
+  const isFromOption = (await isPlaceholder(parts.context.kv, record, options)) || undefined;
+  const checkOffers = () => offerToAll({ ...record, isFromOption, sites: planned }, true);
   const losses = force === true ? [] : lossesOf(record, planned);
   if (losses.length > 0) {
     // The refusal names everything that `--force` would accept.
@@ -179,7 +182,7 @@ export type Offer = {
 /**
  * Creates the replica, or takes back a dropped copy. An independent copy of the same bucket may be in use, so it
  * becomes a replica again only if it is empty or with `force`. Its scan stops if it has versions of its own. Rejects
- * with `already_exists` if another bucket has the name.
+ * with `already_exists` if another bucket than a placeholder has the name.
  */
 export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallOptions): Promise<void> {
   const { bucket: offered, self, from, onlyChecks, force } = offer;
@@ -194,10 +197,20 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
   // If the roles list this site as a writer, the ticket belongs to an earlier copy, whose log is gone.
   const spentTicket = ticketOf(roles, self.name);
   const sites = { ...roles, self: self.name, selfNumber: self.number, spentTicket, isIncomplete: true };
+  const placeholder = await findPlaceholder(kv, name, options);
+  if (placeholder !== undefined && onlyChecks === true) {
+    if (await keepsPlaceholder(parts, offer, options)) throw nameTaken(name, self.name);
+    return await requireRoom(parts, self, options);
+  }
+  if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
+  // Each site chooses how it stores a bucket, so the replica keeps what an operator has set for the placeholder.
+  const { copies, writeQuorum, blockBytes, classId }: Partial<BucketRecord> & typeof bucketDefaults =
+    placeholder ?? bucketDefaults;
+  const created = { ...bucketDefaults, copies, writeQuorum, blockBytes, classId, name, id, createdAtMs };
   const key = bucketKey(name);
   const attempt = async () => {
     const stored = await readRecord(kv, bucketCodec, key, options);
-    const own: BucketRecord = stored?.record ?? { ...bucketDefaults, name, id, createdAtMs };
+    const own: BucketRecord = stored?.record ?? created;
     const isKnown = own.id === id && isReplicated(own) && own.sites.lineage === roles.lineage;
     if (!isKnown && isReplicated(own)) throw replicatedElsewhere(own);
     if (own.id !== id) throw nameTaken(name, self.name);
@@ -218,4 +231,13 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
   if (onlyChecks === true) return;
   await adoptNewerRoles(parts, bucket, roles, options);
   parts.onNewRoles();
+}
+
+/**
+ * Both sites of a protected pair offer their buckets at the same time. If each gave way to the other's placeholder,
+ * the name would get two homes. So the site with the lower number keeps its own.
+ */
+async function keepsPlaceholder(parts: SiteParts, { bucket, self, from }: Offer, options: CallOptions) {
+  if (bucket.isFromOption !== true || self.number > (bucket.sites?.selfNumber ?? 0)) return false;
+  return (await parts.readGroup(options))?.partner === from;
 }

@@ -3,9 +3,11 @@
  * replaced as a home, that it was restored from an old copy, or that it lacks a replica. A site that has just started
  * holds back writes until the other sites have had the chance to tell it such news.
  */
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import type { BackgroundJob, JobRules, Round } from '../../../base/jobs/runner.ts';
+import { isPlaceholder } from '../../../store/catalog/placeholders.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { isReplicated, type ReplicatedBucket, readersOf, sitesOf } from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
@@ -153,7 +155,8 @@ async function createReplica(
   const self = (await parts.readGroup(options))?.self;
   if (self === undefined || !roles.replicas.includes(self.name) || roles.isDeleting === true) return;
   const home = { peers: parts.peers, site: roles.home };
-  if (existing !== undefined && !(existing.sites && takesBack(roles, existing.sites))) {
+  const isTaken = existing !== undefined && !(existing.sites && takesBack(roles, existing.sites));
+  if (isTaken && !(await isPlaceholder(parts.context.kv, existing, options))) {
     // Without a report, the home would take this site for unreachable.
     const obstacle = existing.id === id ? independentCopy(name, self.name) : nameTaken(name, self.name);
     const problem = `${obstacle.message}.`;

@@ -140,6 +140,8 @@ const fields = {
   checkpointRules: optional(66, listField(recordField(checkpointRuleCodec))),
   /** For each kind of rules, the team that last stored one. */
   ruleTeams: optional(91, textMapField),
+  /** The option `buckets` has created the bucket. See ../placeholders.ts. */
+  isFromOption: optional(97, flagField),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;

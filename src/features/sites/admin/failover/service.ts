@@ -17,6 +17,7 @@ import {
   needsForce,
 } from '../../../../clients/admin/failover-service.ts';
 import { listBuckets } from '../../../../store/catalog/buckets.ts';
+import { withoutPlaceholders } from '../../../../store/catalog/placeholders.ts';
 import { isReplicated, sitesOf } from '../../../../store/catalog/replicated.ts';
 import { planFailback, planFailover, type Situation } from './plan.ts';
 import { type FailoverParts, perform } from './steps.ts';
@@ -90,7 +91,7 @@ function unconfirmedHomes({ group: { self }, buckets, answering }: Situation): F
 
 /** Returns a failed step for each bucket of which this site cannot get its copy, because another one has the name. */
 async function findClashes({ kv }: FailoverParts, { group: { self }, buckets }: Situation, options: CallOptions) {
-  const separate = (await listBuckets(kv, options)).filter(
+  const separate = (await withoutPlaceholders(kv, await listBuckets(kv, options), options)).filter(
     (each) => each.sites?.dropped === undefined && !isReplicated(each),
   );
   return buckets.flatMap(({ name, roles }) => {
