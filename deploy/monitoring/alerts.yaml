@@ -700,6 +700,15 @@ groups:
           description: "Stop all servers of the site, and then start them with the new root key."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#root_keynot_replaced
 
+      - alert: CopysetRootKeyWellKnown
+        expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="root_key.well_known"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The secret of the root key is well known, and other machines can reach the server."
+          description: "Replace the root key."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#root_keywell_known
+
       - alert: CopysetRootKeyUnknown
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="root_key.unknown"}) > 0
         for: 15m

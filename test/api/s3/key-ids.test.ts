@@ -27,6 +27,7 @@ test.for([
   const admin = (await server.admin.status()).admin as string;
   const variables = { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey };
   expect(await runCommand(['bucket', 'create', 'bucket', '--admin-url', admin], variables)).toMatchObject({ code: 0 });
+  expect(await runCommand(['ls', '--endpoint', endpoint], variables)).toMatchObject({ last: { name: 'bucket' } });
 
   const object = { Bucket: 'bucket', Key: 'key' };
   const useAll = async (credentials: typeof key) => {
