@@ -29,12 +29,20 @@ import {
 } from '../s3-location.ts';
 import { contextOf, endsAll } from '../transfer/run-transfers.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
-import { copySettings, deniedResults, type SettingResult } from './copy-settings.ts';
+import {
+  copyAfterLocks,
+  copySettings,
+  deniedResults,
+  enableObjectLock,
+  hasObjectLock,
+  type SettingResult,
+  type SettingsCopy,
+} from './copy-settings.ts';
 import { enableVersioning } from './copy-versioning.ts';
 import { type FindingKind, Findings } from './findings.ts';
-import type { Cache, ImportJob } from './import-job.ts';
+import type { Cache, ImportJob, Locks } from './import-job.ts';
 import { importObjects } from './import-objects.ts';
-import { openS3Source, versioningOf } from './s3-objects.ts';
+import { lockReader, openS3Source, versioningOf } from './s3-objects.ts';
 import { createListingFile } from './sorted-listing.ts';
 
 export const copyOptionNames = [
@@ -142,14 +150,43 @@ async function copyBucket(call: CopyCall, context: CommandContext, copy: BucketC
   const targetExists = await prepareBucket(target, to, dryRun);
   const isWhole = from.key === '' && to.key === '';
   const ends = { ...settingsCopy(call, copy), ...(keepsSettings && { keepsSettings, overwrite: false }) };
-  const settings = isWhole ? [...(await copySettings(ends))] : [];
+  const isLocked = await hasObjectLock(ends.from);
+  const settings = isWhole ? [...(await copySettings(ends, isLocked))] : [];
   const needsVersions = targetExists && (versioning === 'Enabled' || versioning === 'Suspended');
   const enabled = needsVersions ? await enableVersioning(ends, { wanted: versioning, isWhole }) : undefined;
   settings.push(...(enabled?.results ?? []));
+  const keepsVersions = versioning === 'Enabled' && !enabled?.isTemporary;
+  const { locks, result } = isLocked ? await prepareLocks(copy, ends, keepsVersions) : {};
+  if (result !== undefined) settings.push(result);
+  const lastSettings = async (isComplete: boolean) =>
+    isLocked && isWhole ? await copyAfterLocks(ends, isComplete && locks !== undefined) : [];
   const targetState = await stateOf(target, to, targetExists);
-  const exitCode = await copyObjects(call, context, { source, target, to, targetState, settings });
+  const exitCode = await copyObjects(call, context, { source, target, to, targetState, settings, locks, lastSettings });
   await enabled?.finish();
   return exitCode;
+}
+
+/** Turns object lock on in the target of a locked bucket. Without `locks`, the result says why that is impossible. */
+async function prepareLocks(
+  { source, from, to }: BucketCopy,
+  ends: SettingsCopy,
+  keepsVersions: boolean,
+): Promise<{ readonly locks?: Locks; readonly result?: SettingResult }> {
+  const setting = 'object lock';
+  const refuse = (why: string) =>
+    ({
+      result: { setting, result: 'not copied', reason: `the copies get no retention or legal holds: ${why}` },
+    }) as const;
+  if (!keepsVersions) return refuse('locks need versioning in the target, and an import without --current-only');
+  const read = lockReader(source, from);
+  const isOn = await hasObjectLock(ends.to);
+  if (isOn) return { locks: { read, isOnInTarget: true } };
+  if (isOn === undefined) return refuse('use a key that may read the object lock configuration of the target');
+  if (to.key !== '') return refuse(`turn object lock on in ${to.bucket} first, which affects the whole bucket`);
+  const refusal = await enableObjectLock(ends);
+  if (refusal !== undefined) return refuse(refusal);
+  const result = { setting, result: 'copied', reason: 'it cannot be turned off again' } as const;
+  return { locks: { read, isOnInTarget: !ends.dryRun }, result };
 }
 
 export type ObjectsCopy = {
@@ -158,6 +195,9 @@ export type ObjectsCopy = {
   readonly to: S3Location;
   readonly targetState: ImportJob['targetState'];
   readonly settings: readonly SettingResult[];
+  readonly locks?: Locks | undefined;
+  /** Copies the settings that follow the objects. `isComplete` says that no object has failed. */
+  readonly lastSettings?: (isComplete: boolean) => Promise<readonly SettingResult[]>;
   /** `lost` aborts if the lock of the cache is lost. */
   readonly cache?: Cache & { readonly lost: AbortSignal | undefined };
 };
@@ -184,7 +224,8 @@ export async function copyObjects(call: CopyCall, context: CommandContext, copy:
   await importObjects({ ...copy, target: copy.to, options, transfer, progress, findings }, listing);
   progress.clear();
   const ends = { from: copy.source.urlOf(''), to: printS3Location(copy.to), bytesReadTwice: findings.bytesReadTwice };
-  const settings = [...copy.settings, ...deniedResults([...copy.source.denied])];
+  const lastSettings = (await copy.lastSettings?.(progress.failed === 0)) ?? [];
+  const settings = [...copy.settings, ...lastSettings, ...deniedResults([...copy.source.denied])];
   if (copy.cache?.lost?.aborted) throw new CopysetError('conflict', 'the import has lost its lock; run it again');
   const fatal: readonly FindingKind[] = copy.cache ? differences : ['conflict', 'newer', 'otherTags'];
   const isMet = progress.failed === 0 && fatal.every((kind) => findings.count(kind) === 0);
@@ -250,7 +291,7 @@ export type Results = {
 
 export function report({ output }: CommandContext, ends: Ends, { progress, findings, settings }: Results): void {
   const { copied, copiedBytes, unchanged, failed } = progress.totals;
-  const value = { ...ends, ...progress.totals, ...findings.counts(), settings };
+  const value = { ...ends, ...progress.totals, ...findings.counts(), retainedUntil: findings.retainedUntil, settings };
   output.value({ state: failed === 0 ? 'done' : 'failed', ...value }, () => {
     const amount = `${printCount(copied)} ${ends.dryRun ? 'to copy' : 'copied'} (${printBytes(copiedBytes)})`;
     const failures = failed === 0 ? '' : `, ${printCount(failed)} failed`;

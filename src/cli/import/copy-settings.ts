@@ -6,6 +6,7 @@ import { isCopysetError } from '../../base/errors.ts';
 import type { S3BucketSetting, S3Client } from '../../clients/s3/client.ts';
 import { parseXml, type XmlNode } from '../../clients/s3/wire/xml.ts';
 import { isDenied, unlessDenied } from '../../clients/transfer/denied.ts';
+import { expiryRules } from './expiry-rules.ts';
 
 export type SettingResult = {
   readonly setting: string;
@@ -26,18 +27,20 @@ export type SettingsCopy = {
   readonly dryRun: boolean;
 };
 
-const copied = { tagging: 'tags', cors: 'CORS rules', policy: 'bucket policy', lifecycle: 'lifecycle rules' } as const;
+const copied = {
+  tagging: 'tags',
+  cors: 'CORS rules',
+  policy: 'bucket policy',
+  lifecycle: 'lifecycle rules',
+  'object-lock': 'default retention',
+} as const;
+type CopiedName = keyof typeof copied;
 
-const hasObjectLock = /<ObjectLockEnabled>/;
+const lockWithoutDefault =
+  '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>';
 
 /** Settings that are not copied. `has` matches a document in which the setting is in use. */
 const leftOut = [
-  {
-    setting: 'object-lock',
-    text: 'object lock',
-    has: hasObjectLock,
-    reason: 'the copies do not get the retention and the legal holds of their sources',
-  },
   {
     setting: 'notification',
     text: 'event notifications',
@@ -52,9 +55,12 @@ export const changedInTarget = 'changed in the target, and kept there (--overwri
 /**
  * Copies the settings of a bucket. A setting that was changed in the target since the last import is not overwritten.
  * To detect such changes, the import saves the copied documents on this machine. It also saves the documents that the
- * target does not support.
+ * target does not support. If the source has object lock, `copyAfterLocks` copies the remaining settings.
  */
-export async function copySettings(copy: SettingsCopy): Promise<readonly SettingResult[]> {
+export async function copySettings(
+  copy: SettingsCopy,
+  isLocked: boolean | undefined,
+): Promise<readonly SettingResult[]> {
   const results: (SettingResult | undefined)[] = [];
   const denied: string[] = [];
   const noteDenied = (setting: string) => (error: unknown) => {
@@ -62,14 +68,40 @@ export async function copySettings(copy: SettingsCopy): Promise<readonly Setting
     denied.push(setting);
     return undefined;
   };
-  for (const name of Object.keys(copied) as (keyof typeof copied)[])
+  for (const name of ['tagging', 'cors', 'policy'] as const)
     results.push(await copySetting(copy, name).catch(noteDenied(copied[name])));
+  if (!isLocked) results.push(...((await copyLifecycle(copy).catch(noteDenied(copied.lifecycle))) ?? []));
   results.push(await copyEncryption(copy).catch(noteDenied('default encryption')));
+  if (isLocked === undefined) denied.push('object lock');
   for (const { setting, text, has, reason } of leftOut) {
     const document = await readSetting(copy.from, setting).catch(noteDenied(text));
     if (has.test(document ?? '')) results.push({ setting: text, result: 'not copied', reason });
   }
   return [...results.filter((result) => result !== undefined), ...deniedResults(denied)];
+}
+
+/**
+ * Copies the settings that must wait until all copies have their locks. Lifecycle rules would delete versions that are
+ * locked at the source, and a default retention would lock versions that are not.
+ */
+export async function copyAfterLocks(copy: SettingsCopy, areLocked: boolean): Promise<readonly SettingResult[]> {
+  const obstacle = areLocked ? undefined : 'this waits until an import has copied all objects with their locks';
+  const retention = await copySetting(copy, 'object-lock', obstacle).then((result) => result ?? [], unlessDenied);
+  const lifecycle = await copyLifecycle(copy, obstacle).catch(unlessDenied);
+  return [retention ?? deniedResults([copied['object-lock']]), lifecycle ?? deniedResults([copied.lifecycle])].flat();
+}
+
+async function copyLifecycle(copy: SettingsCopy, obstacle?: string): Promise<readonly SettingResult[]> {
+  const { leftOut } = expiryRules(await readSetting(copy.from, 'lifecycle'));
+  const reason = `Copyset has no such actions: ${leftOut.join(', ')}`;
+  const actions: SettingResult = { setting: 'lifecycle actions', result: 'not copied', reason };
+  return [(await copySetting(copy, 'lifecycle', obstacle)) ?? [], leftOut.length === 0 ? [] : actions].flat();
+}
+
+/** Reads the part of a setting that is copied. Object lock without a default retention counts as no setting. */
+async function readCopied(end: End, name: CopiedName): Promise<string | undefined> {
+  const document = await readSetting(end, name);
+  return name === 'object-lock' && !document?.includes('<DefaultRetention>') ? undefined : document;
 }
 
 /** Combines all settings that the access key was not allowed to copy into a single result. */
@@ -80,11 +112,17 @@ export function deniedResults(settings: readonly string[]): readonly SettingResu
   ];
 }
 
-async function copySetting(copy: SettingsCopy, name: keyof typeof copied): Promise<SettingResult | undefined> {
+/** With an `obstacle`, the setting can only be removed. */
+async function copySetting(
+  copy: SettingsCopy,
+  name: CopiedName,
+  obstacle?: string,
+): Promise<SettingResult | undefined> {
   const { to, overwrite, dryRun } = copy;
   const setting = copied[name];
-  const wanted = renameBucketIn(await readSetting(copy.from, name), copy);
-  const present = await readSetting(to, name);
+  const original = await readCopied(copy.from, name);
+  const wanted = name === 'lifecycle' ? expiryRules(original).document : renameBucketIn(original, copy);
+  const present = await readCopied(to, name);
   const file = `${name}.${name === 'policy' ? 'json' : 'xml'}`;
   const before = await readRecord(copy, file);
   if (canonical(wanted) === canonical(present)) {
@@ -95,15 +133,16 @@ async function copySetting(copy: SettingsCopy, name: keyof typeof copied): Promi
     return { setting, result: 'not copied', reason: 'the sides differ, and either may be right; compare them' };
   if (canonical(present) !== canonical(before) && !overwrite)
     return { setting, result: 'not copied', reason: changedInTarget };
-  if (name === 'lifecycle' && wanted !== undefined && (await usesObjectLock(copy.from))) {
-    const reason = 'they could delete versions that object lock keeps at the source; lock the copies, then set them';
-    return { setting, result: 'not copied', reason };
-  }
+  if (obstacle !== undefined && wanted !== undefined) return { setting, result: 'not copied', reason: obstacle };
   if (dryRun) return { setting, result: 'copied' };
   try {
-    await to.client.putBucketSetting(to.bucket, name, wanted);
+    await to.client.putBucketSetting(
+      to.bucket,
+      name,
+      wanted ?? (name === 'object-lock' ? lockWithoutDefault : undefined),
+    );
     // The target may return the document in another form, for example with ids for its rules.
-    const stored = await readSetting(to, name);
+    const stored = await readCopied(to, name);
     await writeRecord(copy, file, stored ?? '');
     return canonical(stored) === canonical(present) ? undefined : { setting, result: 'copied' };
   } catch (error) {
@@ -113,9 +152,21 @@ async function copySetting(copy: SettingsCopy, name: keyof typeof copied): Promi
   }
 }
 
-/** A setting that the key may not read is reported by `copySettings`. */
-async function usesObjectLock(end: End): Promise<boolean> {
-  return hasObjectLock.test((await readSetting(end, 'object-lock').catch(unlessDenied)) ?? '');
+/** Returns undefined if the key may not read the setting. */
+export function hasObjectLock(end: End): Promise<boolean | undefined> {
+  return readSetting(end, 'object-lock').then((document) => /<ObjectLockEnabled>/.test(document ?? ''), unlessDenied);
+}
+
+/** Turns object lock on in the target, without a default retention. Returns the reason if the target refuses that. */
+export async function enableObjectLock({ to, dryRun }: SettingsCopy): Promise<string | undefined> {
+  try {
+    if (!dryRun) await to.client.putBucketSetting(to.bucket, 'object-lock', lockWithoutDefault);
+    return undefined;
+  } catch (error) {
+    const isRefused = isDenied(error) || isCopysetError(error, 'unsupported', 'request.invalid', 'conflict');
+    if (!isRefused || !isCopysetError(error)) throw error;
+    return error.message;
+  }
 }
 
 const sseS3 =

@@ -18,7 +18,11 @@ const copiedFile = 'versioning';
 const temporaryFile = 'versioning-is-temporary';
 
 type Source = { readonly wanted: 'Enabled' | 'Suspended'; readonly isWhole: boolean };
-type EnabledVersioning = { readonly results: readonly SettingResult[]; finish(): Promise<void> };
+type EnabledVersioning = {
+  readonly results: readonly SettingResult[];
+  readonly isTemporary: boolean;
+  finish(): Promise<void>;
+};
 
 /**
  * Enables versioning in the target. Call the returned `finish` after the objects are copied, to set the final state.
@@ -36,9 +40,9 @@ export async function enableVersioning(copy: SettingsCopy, { wanted, isWhole }: 
     present === 'never' || (isWhole && (copy.overwrite || present === (await readRecord(copy, copiedFile))));
   const final = mayChange ? wanted : present;
   const results = isWhole ? resultsOf({ present: actual ?? present, wanted, final }) : [];
-  if (copy.dryRun) return { results, finish: async () => undefined };
-
   const isTemporary = final === 'Suspended';
+  if (copy.dryRun) return { results, isTemporary, finish: async () => undefined };
+
   if (isTemporary !== wasTemporary) await writeRecord(copy, temporaryFile, isTemporary ? 'yes' : '');
   if (actual !== 'Enabled')
     await setVersioning(client, bucket, 'Enabled').catch(async (error: unknown) => {
@@ -52,7 +56,7 @@ export async function enableVersioning(copy: SettingsCopy, { wanted, isWhole }: 
     await setVersioning(client, bucket, 'Suspended');
     await writeRecord(copy, temporaryFile, '');
   };
-  return { results, finish };
+  return { results, isTemporary, finish };
 }
 
 /**

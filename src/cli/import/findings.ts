@@ -19,6 +19,10 @@ const texts = {
   foreign: 'not at the source, and kept because this import did not write them; move or delete them',
   openUpload: 'with an unfinished upload, which counts against the quota; abort it if no client is writing',
   retagged: 'got the tags that they have at the source',
+  compliance: 'with compliance retention, which nobody can shorten or remove afterwards',
+  governance: 'with governance retention',
+  legalHold: 'with a legal hold',
+  otherLock: 'with a stricter lock or another mode in the target, which was kept; change it there if it is wrong',
   addedMeanwhile: 'added at the source while this was running; run it again to copy them',
   changedMeanwhile: 'changed at the source while this was running; run it again to copy the changes',
   deletedMeanwhile: 'deleted at the source while this was running',
@@ -27,22 +31,31 @@ const texts = {
 export type FindingKind = keyof typeof texts;
 
 const maxExamples = 3;
+const ofVersions: readonly FindingKind[] = ['compliance', 'governance', 'legalHold', 'otherLock'];
 
 export class Findings {
   readonly #output: CommandContext['output'];
   readonly #examples = new Map<FindingKind, string[]>();
   readonly #counts = new Map<FindingKind, number>();
+  readonly #latestMs = new Map<FindingKind, number>();
   #bytesReadTwice = 0;
 
   constructor({ output }: Pick<CommandContext, 'output'>) {
     this.#output = output;
   }
 
-  add(kind: FindingKind, object: string): void {
+  /** `untilMs` is the end of a retention. */
+  add(kind: FindingKind, object: string, untilMs?: number): void {
+    if (untilMs !== undefined) this.#latestMs.set(kind, Math.max(untilMs, this.#latestMs.get(kind) ?? 0));
     this.#counts.set(kind, this.count(kind) + 1);
     const examples = this.#examples.get(kind) ?? [];
     if (examples.length < maxExamples) this.#examples.set(kind, [...examples, object]);
-    if (this.#output.lines) this.#output.value({ state: kind, object }, String);
+    if (this.#output.lines) this.#output.value({ state: kind, object, until: dateOf(untilMs) }, String);
+  }
+
+  /** When the last of the copied retentions ends. */
+  get retainedUntil(): string | undefined {
+    return this.#latestMs.size === 0 ? undefined : dateOf(Math.max(...this.#latestMs.values()));
   }
 
   get bytesReadTwice(): number {
@@ -70,9 +83,15 @@ export class Findings {
       .map(([kind, count]) => {
         const examples = (this.#examples.get(kind) ?? []).map(printLine).join(', ');
         const more = count > maxExamples ? ', …' : '';
-        return `  ${counted(count, 'object')} ${texts[kind]}: ${examples}${more}\n`;
+        const latest = this.#latestMs.has(kind) ? ` (the last ends ${dateOf(this.#latestMs.get(kind))})` : '';
+        const amount = counted(count, ofVersions.includes(kind) ? 'version' : 'object');
+        return `  ${amount} ${texts[kind]}${latest}: ${examples}${more}\n`;
       })
       .concat(this.#bytesReadTwice > 0 ? twice : [])
       .join('');
   }
+}
+
+function dateOf(atMs: number | undefined): string | undefined {
+  return atMs === undefined ? undefined : new Date(atMs).toISOString();
 }

@@ -1,5 +1,6 @@
 /** What all steps of an import share: its settings, and the comparison of one object with its copy. */
 import { mapBounded } from '../../base/async/promises.ts';
+import type { VersionLock } from '../../base/object-lock.ts';
 import type { S3Path } from '../../clients/s3/client.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
 import {
@@ -41,6 +42,15 @@ export type ImportJob = {
   readonly findings: Findings;
   /** Set for `--as-cache`. */
   readonly cache?: Cache;
+  /** Set if the copies get the locks of their sources. */
+  readonly locks?: Locks | undefined;
+};
+
+export type Locks = {
+  /** Reads the lock of a version at the source. */
+  readonly read: (name: string, version: SourceVersion) => Promise<VersionLock>;
+  /** Whether the target has object lock. Only in a dry run can that be false. */
+  readonly isOnInTarget: boolean;
 };
 
 export type Cache = {

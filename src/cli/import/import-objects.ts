@@ -12,6 +12,7 @@ import { unlessDenied } from '../../clients/transfer/denied.ts';
 import { isSourceChanged, originOf, type SourceVersion } from '../../clients/transfer/source.ts';
 import { withHint } from '../report-error.ts';
 import { printS3Location } from '../s3-location.ts';
+import { lockToCopy, noteLock, updateLocks } from './copy-locks.ts';
 import { type Deletion, deleteGone, findGone } from './delete-gone.ts';
 import {
   bytesOf,
@@ -90,9 +91,9 @@ async function importObject(job: RunningImport, listed: Listed, heldBack?: Copys
     const object = await compare(job, (await lastFiles.wasRemoved(name)) ? await listAgain(job, listed) : listed, {
       isLastFile: isLastFile(name),
     });
-    // The failure of a tag must not keep the content from being copied.
-    if (!job.cache)
-      await updateTags(job, object).catch((error: unknown) => {
+    // The failure of a tag or a lock must not keep newer versions from being copied.
+    for (const update of job.cache ? [] : [updateTags, updateLocks])
+      await update(job, object).catch((error: unknown) => {
         if (!isSourceChanged(error)) reportFailure(job, listed, error);
       });
     const result = versions.length === 0 ? 'done' : await updateContent(job, object, heldBack);
@@ -199,11 +200,15 @@ function textOf(tags: S3Tags): string {
  */
 async function copyMissing(
   job: ImportJob,
-  { name, path, held }: Comparison,
+  object: Comparison,
   missing: readonly SourceVersion[],
 ): Promise<{ readonly bytes: number; readonly resumedBytes: number; readonly etag: string }> {
   const { source, transfer, options, findings, cache } = job;
-  if (options.dryRun) transfer.onBytes(bytesOf(missing));
+  const { name, path, held } = object;
+  if (options.dryRun) {
+    transfer.onBytes(bytesOf(missing));
+    for (const version of missing) noteLock(job, object, await lockToCopy(job, name, version));
+  }
   let current = currentOf(held)?.etag;
   let resumedBytes = 0;
   for (const version of options.dryRun ? [] : missing) {
@@ -215,7 +220,8 @@ async function copyMissing(
     }
     const origin = originOf(version, path);
     const onSecondRead = (bytes: number) => findings.addSecondRead(bytes);
-    const copy = { source, name, version, target: path, origin, condition, isCache: cache !== undefined, onSecondRead };
+    const [lock, isCache] = [await lockToCopy(job, name, version), cache !== undefined];
+    const copy = { source, name, version, target: path, origin, condition, lock, isCache, onSecondRead };
     const copied = await store(job, copy).catch(async (error: unknown) => {
       if (!cache || !isCopysetError(error) || error.details.s3 !== 'QuotaExceeded') throw error;
       // `makeRoom` could not see the quota. The old copy goes only if that leaves enough room for the new one.
@@ -224,6 +230,7 @@ async function copyMissing(
       await transfer.client.delete(path, { ifMatch: old.etag });
       return await store(job, { ...copy, condition: { ifNoneMatch: '*' } });
     });
+    noteLock(job, object, lock);
     current = copied.etag;
     resumedBytes += copied.resumedBytes;
   }

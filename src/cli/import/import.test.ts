@@ -280,18 +280,54 @@ test('the objects of an encrypted bucket are stored encrypted, and the target ke
   expect(await target.head(at('b'))).toMatchObject({ encryption: 'aws:kms' });
 });
 
-test('lifecycle rules are not copied without the locks that hold them back', async () => {
+const lockedWith = (rule = '') =>
+  `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>${rule}</ObjectLockConfiguration>`;
+
+async function lockSource(): Promise<void> {
   await source.putBucketSetting(bucket, 'versioning', versioning);
-  const lock = '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>';
-  await source.putBucketSetting(bucket, 'object-lock', lock);
+  await source.putBucketSetting(bucket, 'object-lock', lockedWith());
+}
+
+test('lifecycle rules are not copied without the locks that hold them back', async () => {
+  await lockSource();
   const expiration = '<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>';
   const rule = `<Rule><Filter/><Status>Enabled</Status>${expiration}</Rule>`;
   await source.putBucketSetting(bucket, 'lifecycle', `<LifecycleConfiguration>${rule}</LifecycleConfiguration>`);
-  expect((await importBucket()).last.settings).toMatchObject([
-    { setting: 'lifecycle rules', result: 'not copied' },
+  expect((await importBucket('--current-only')).last.settings).toMatchObject([
     { setting: 'object lock', result: 'not copied' },
+    { setting: 'lifecycle rules', result: 'not copied' },
   ]);
   expect(await target.getBucketSetting(bucket, 'lifecycle')).toBeUndefined();
+  expect((await importBucket()).last.settings).toMatchObject([
+    { setting: 'object lock', result: 'copied' },
+    { setting: 'lifecycle rules', result: 'copied' },
+  ]);
+});
+
+test('an import into a prefix does not turn object lock on for the whole bucket', async () => {
+  await lockSource();
+  const { last } = await run(`s3://${bucket}`, `s3://${bucket}/part`);
+  expect(last.settings).toMatchObject([{ setting: 'object lock', result: 'not copied' }]);
+  expect(await target.getBucketSetting(bucket, 'object-lock')).toBeUndefined();
+});
+
+test('later imports extend locks and add holds, but weaken none', async () => {
+  const until = (year: number) => ({ retention: { mode: 'GOVERNANCE', untilMs: Date.UTC(year) } }) as const;
+  await lockSource();
+  for (const key of ['extended', 'stricter']) {
+    await source.put(at(key), utf8(key));
+    await source.addLock(at(key), until(2090));
+  }
+  await importBucket();
+  const [extended, stricter] = [2091, 2092].map((year) => ({ ...until(year), hasLegalHold: true }));
+  await source.addLock(at('extended'), extended ?? {});
+  await target.addLock(at('stricter'), stricter ?? {});
+  const last = { copied: 0, governance: 1, legalHold: 1, otherLock: 1 };
+  expect(await importBucket('--dry-run')).toMatchObject({ code: 0, last });
+  expect(await target.getLock(at('extended'))).toEqual(until(2090));
+  expect(await importBucket('--overwrite')).toMatchObject({ code: 0, last });
+  expect(await target.getLock(at('extended'))).toEqual(extended);
+  expect(await target.getLock(at('stricter'))).toEqual(stricter);
 });
 
 test('a dry run changes nothing', async () => {

@@ -84,6 +84,11 @@ export function openS3Source(
   };
 }
 
+export function lockReader(client: S3Client, { bucket, key }: S3Location) {
+  return (name: string, { versionId }: SourceVersion) =>
+    client.getLock({ bucket, key: prefixBelow(key) + name }, { versionId }).catch(rethrow);
+}
+
 /** Rethrows an error, as `sourceChanged` if the object was overwritten or deleted after it was listed. */
 function rethrow(error: unknown): never {
   if (!isCopysetError(error, 'not_found', 'precondition_failed')) throw error;

@@ -22,6 +22,7 @@ import type { CheckpointCalls, CheckpointRuleChange } from '../../base/checkpoin
 import type { ChecksumKind } from '../../base/checksum.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
+import type { VersionLock } from '../../base/object-lock.ts';
 import type { Random } from '../../base/random.ts';
 
 export type S3Path = { readonly bucket: string; readonly key: string };
@@ -56,6 +57,8 @@ export type S3Checksum = { readonly kind: ChecksumKind; readonly digest: Uint8Ar
 /** The checksum that each part of an upload will have. `isComposite` is false if CRCs are combined into one. */
 export type S3UploadChecksum = { readonly kind: ChecksumKind; readonly isComposite: boolean };
 type WithChecksum = { readonly checksum?: S3Checksum | undefined };
+/** The MD5 of the body in hex digits, which the endpoint verifies. */
+type WithMd5 = { readonly md5?: string | undefined };
 
 /** Preconditions. `ifNoneMatch: '*'` requires that the object does not exist. Some endpoints ignore preconditions. */
 export type S3Condition = {
@@ -66,9 +69,14 @@ export type S3Condition = {
 };
 /** Without `encryption`, the object gets the default of its bucket. */
 export type S3Encryption = Pick<S3ObjectInfo, 'encryption' | 'kmsKeyId'>;
-export type S3NewObject = S3Encryption & { readonly headers?: S3ObjectHeaders; readonly tags?: S3Tags };
+export type S3NewObject = S3Encryption & {
+  readonly headers?: S3ObjectHeaders;
+  readonly tags?: S3Tags;
+  /** A `put` with a lock also needs `md5` or `checksum`. */
+  readonly lock?: VersionLock | undefined;
+};
 export type S3CopyOptions = CallOptions & Omit<S3NewObject, 'tags'>;
-export type S3PutOptions = CallOptions & S3Condition & S3NewObject & WithChecksum;
+export type S3PutOptions = CallOptions & S3Condition & S3NewObject & WithChecksum & WithMd5;
 
 /** Without `versionId`, a call applies to the current version. */
 export type S3VersionOptions = CallOptions & { readonly versionId?: string };
@@ -197,6 +205,10 @@ export type S3Client = CheckpointCalls<S3SiteOptions> & {
   getTags(path: S3Path, options?: S3VersionOptions): Promise<S3Tags>;
   /** Replaces all tags. */
   putTags(path: S3Path, tags: S3Tags, options?: S3VersionOptions): Promise<void>;
+  /** Reads the retention and the legal hold. The bucket must have object lock. */
+  getLock(path: S3Path, options?: S3VersionOptions): Promise<VersionLock>;
+  /** Sets the retention and the legal hold that `lock` has. It removes neither. */
+  addLock(path: S3Path, lock: VersionLock, options?: S3VersionOptions): Promise<void>;
   /** Succeeds if the object does not exist. Deletes one version if `versionId` is given. */
   delete(path: S3Path, options?: S3DeleteOptions): Promise<void>;
   /** Deletes up to 1,000 objects, or one version of each if `versionId` is given. Returns the failures. */

@@ -1,6 +1,7 @@
 import type { S3Client, S3ClientOptions } from './client.ts';
 import { bucketOperations } from './operations/buckets.ts';
 import { checkpointOperations } from './operations/checkpoints.ts';
+import { lockOperations } from './operations/object-lock.ts';
 import { objectOperations } from './operations/objects.ts';
 import { uploadOperations } from './operations/uploads.ts';
 import { RequestSender } from './wire/request-sender.ts';
@@ -12,6 +13,7 @@ export function openS3Client(options: S3ClientOptions): S3Client {
     ...bucketOperations(sender),
     ...checkpointOperations(sender),
     ...objectOperations(sender),
+    ...lockOperations(sender),
     ...uploadOperations(sender),
     close: () => sender.close(),
   };

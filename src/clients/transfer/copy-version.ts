@@ -18,6 +18,7 @@ import {
   startChecksum,
 } from '../../base/checksum.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { VersionLock } from '../../base/object-lock.ts';
 import type { S3Checksum, S3Condition, S3Encryption, S3NewObject, S3Path, S3UploadPath } from '../s3/client.ts';
 import { checksumOf, isMd5, isSameChecksum, type ObjectPart } from './checksums.ts';
 import { type Origin, type SourceVersion, type VersionSource, withOrigin } from './source.ts';
@@ -41,6 +42,7 @@ export type VersionCopy = {
   readonly condition: S3Condition;
   /** Without this, the copy is encrypted as the target bucket says. */
   readonly encryptedAs?: S3Encryption;
+  readonly lock?: VersionLock | undefined;
   /** A cache never reads the source twice just to store its checksum. */
   readonly isCache?: boolean;
   readonly onSecondRead?: (bytes: number) => void;
@@ -51,7 +53,7 @@ export type Copied = { readonly etag: string; readonly resumedBytes: number };
 export async function copyVersion(copy: VersionCopy, context: TransferContext): Promise<Copied> {
   const { source, name, version } = copy;
   const { checksum, ...described } = await source.describe(name, version);
-  const object = { ...withOrigin(described, copy), ...copy.encryptedAs };
+  const object = { ...withOrigin(described, copy), ...copy.encryptedAs, lock: copy.lock };
   const whole = checksum?.parts === undefined ? checksum : undefined;
   const needsOneRequest = whole !== undefined && !isCombinable(whole.kind) && version.bytes <= maxPutBytes;
   const parts = needsOneRequest ? undefined : ((await source.partsOf(name, version)) ?? chooseParts(version, context));
@@ -83,9 +85,23 @@ async function putWhole(
     verifiedContent({ ...copy, checksum: object.checksum }, (md5) => {
       sent = md5;
     });
-  const etag = await client.put(target, { bytes: version.bytes, open }, { ...object, ...condition });
+  const put = (md5?: string) => client.put(target, { bytes: version.bytes, open }, { ...object, ...condition, md5 });
+  // A locked object must announce a digest. Its ETag usually is one, and otherwise the failed attempt yields the MD5.
+  const md5 = object.lock === undefined || object.checksum !== undefined ? undefined : await likelyMd5(copy);
+  const etag = await put(md5).catch((error: unknown) => {
+    if (md5 === undefined || sent === '' || sent === md5) throw error;
+    return put(sent);
+  });
   if (etag !== sent) throw changedOnTheWay(copy);
   return etag;
+}
+
+async function likelyMd5({ source, name, version, onSecondRead }: Content): Promise<string> {
+  if (isMd5(version.etag)) return version.etag;
+  const hash = createHash('md5');
+  for await (const piece of source.read(name, version, { from: 0, to: version.bytes })) hash.update(piece);
+  onSecondRead?.(version.bytes);
+  return hash.digest('hex');
 }
 
 export type Content = Pick<VersionCopy, 'source' | 'name' | 'version' | 'onSecondRead'>;

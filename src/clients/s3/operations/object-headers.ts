@@ -36,13 +36,18 @@ function headerPairs(headers: S3ObjectHeaders = {}): HeaderPair[] {
     .map(([name, text]) => [name, headerValue(name, text)]);
 }
 
-export function newObjectPairs({ headers, tags = {}, encryption, kmsKeyId }: S3NewObject): HeaderPair[] {
+export function newObjectPairs({ headers, tags = {}, encryption, kmsKeyId, lock }: S3NewObject): HeaderPair[] {
   const encode = (text: string) => uriEncode(text, { keepSlash: false });
   const tagging = Object.entries(tags).map((pair) => pair.map(encode).join('='));
   const pairs = headerPairs(headers);
   if (tagging.length > 0) pairs.push(['x-amz-tagging', tagging.join('&')]);
   if (encryption !== undefined) pairs.push([encryptionHeader, encryption]);
   if (kmsKeyId !== undefined) pairs.push([kmsKeyHeader, kmsKeyId]);
+  if (lock?.hasLegalHold) pairs.push(['x-amz-object-lock-legal-hold', 'ON']);
+  if (lock?.retention !== undefined) {
+    const until = new Date(lock.retention.untilMs).toISOString();
+    pairs.push(['x-amz-object-lock-mode', lock.retention.mode], ['x-amz-object-lock-retain-until-date', until]);
+  }
   return pairs;
 }
 

@@ -64,6 +64,7 @@ function pathOf({ bucket, key }: S3Path): S3Path {
 
 async function put(sender: RequestSender, path: S3Path, body: S3Body, options: S3PutOptions): Promise<string> {
   const headers = [...newObjectPairs(options), ...conditionPairs(options), ...checksumPairs(options.checksum)];
+  if (options.md5 !== undefined) headers.push(['content-md5', Buffer.from(options.md5, 'hex').toString('base64')]);
   return sender.send({ method: 'PUT', ...pathOf(path), headers, body }, readEtag, options);
 }
 
