@@ -185,7 +185,9 @@ async function storeStatus(parts: ServiceParts, surveys: Surveys, options: CallO
   const status = {
     hasSingleCopy: copies.includes(1) || measured.catalog.journals.length === 1 || members?.managed?.voters === 1,
     ...judgeSafety({
+      ...features.fields,
       ...facts,
+      bucketCount: buckets.length,
       featureDegradation: features.degradation,
       copies,
       sharesOneDisk: isOneDisk,

@@ -142,6 +142,7 @@ test.each([
   const { classes } = await report();
   await lose(storage, disks.slice(-2));
   const { summary } = judgeSafety({
+    bucketCount: 1,
     lost: { blocks: 0, objects: 0, examples: [] },
     underReplicatedBlocks: 0,
     volumes: [],

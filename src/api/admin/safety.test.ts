@@ -1,10 +1,12 @@
 import { expect, test } from 'vitest';
 import { status, volume } from '../../../test/support/admin-data.ts';
+import type { LinkStatus } from '../../clients/admin/replication-status.ts';
 import { judgeSafety, type SafetyFacts } from './safety.ts';
 
 const journal = { volume: 'a', path: '/a', state: 'ok', revision: 1, bytes: 1 } as const;
 const healthy: SafetyFacts = {
   classes: [],
+  bucketCount: 1,
   lost: { blocks: 0, objects: 0, examples: [] },
   underReplicatedBlocks: 0,
   volumes: [volume('a'), volume('b')],
@@ -28,6 +30,18 @@ const coded = (volumes: number) => ({
   incompleteBlocks: 0,
   summary: '',
 });
+const replicated = (change: Partial<LinkStatus> = {}): Partial<SafetyFacts> => {
+  const link = {
+    from: 'east',
+    to: 'west',
+    state: 'in-sync',
+    watermarkMs: 1,
+    pendingChanges: 0,
+    pendingBytes: 0,
+  } as const;
+  const roles = { home: 'east', sites: ['east', 'west'], epoch: 1, readsLatest: false, failsOverAutomatically: false };
+  return { copies: [1], replication: [{ bucket: 'models', ...roles, issues: [], links: [{ ...link, ...change }] }] };
+};
 
 test.each<[Partial<SafetyFacts>, string, string]>([
   [{}, 'safe', 'Your data is safe: every block has 3 copies.'],
@@ -35,6 +49,10 @@ test.each<[Partial<SafetyFacts>, string, string]>([
   [{ state: 'read-only' }, 'safe', 'but writes are rejected.'],
   [{ copies: [3, 1] }, 'safe', 'not safe from a disk failure: some buckets have only one copy.'],
   [{ catalog: status.catalog }, 'safe', 'not safe from a disk failure: the metadata has only one copy.'],
+  [replicated(), 'safe', 'and west has a copy of every bucket. In this site, the data has one copy.'],
+  [{ ...replicated(), bucketCount: 3 }, 'safe', 'west has a copy of 1 of 3 buckets.'],
+  [replicated({ state: 'unreachable' }), 'safe', 'not safe from a disk failure: it has only one copy.'],
+  [replicated({ state: 'catching-up', watermarkMs: undefined }), 'safe', 'it has only one copy.'],
   [{ underReplicatedBlocks: 1200 }, 'degraded', 'not fully protected: 1,200 blocks wait for repair.'],
   [{ volumes: oneOffline }, 'degraded', 'volume b is offline.'],
   [{ catalog: { ...status.catalog, journals: [{ ...journal, state: 'failed' }] } }, 'degraded', 'the metadata'],

@@ -4,6 +4,7 @@ import { counted } from '../../base/counted.ts';
 import { codeOfClass } from '../../base/erasure-code.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { Safety, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
+import { linksOf } from '../../clients/admin/replication-status.ts';
 import { describeLoss } from './problems.ts';
 import { offlineWithNode } from './site-status.ts';
 
@@ -18,7 +19,11 @@ export type SafetyFacts = Pick<
   | 'nodes'
   | 'database'
   | 'classes'
+  | 'group'
+  | 'replication'
+  | 'targets'
 > & {
+  readonly bucketCount: number;
   /** The number of copies that blocks get in each bucket with copies, or in a new bucket if there are no buckets. */
   readonly copies: readonly number[];
   /** Whether all volumes are on one disk. */
@@ -108,6 +113,29 @@ function describeRedundancy(facts: SafetyFacts): string {
   return [...(copies.length > 0 ? [`${amount} copies`] : []), ...codes].join(' or ');
 }
 
+/**
+ * Says which buckets have a copy elsewhere, as in `west has a copy of every bucket`. A copy counts once it has been
+ * complete, and only while it is reachable and follows the changes.
+ */
+function describeOtherSites({ group, replication = [], targets = [], bucketCount }: SafetyFacts): string | undefined {
+  const copies = [
+    ...linksOf(replication).map((link) => ({ ...link, name: link.to === group?.self ? link.from : link.to })),
+    ...targets.filter(({ prefix, uncopiedObjects }) => prefix === '' && uncopiedObjects === 0),
+  ].filter(({ state, watermarkMs }) => (state === 'in-sync' || state === 'catching-up') && watermarkMs !== undefined);
+  const [first, ...others] = new Set(copies.map(({ name }) => name));
+  if (first === undefined) return undefined;
+  const count = new Set(copies.map(({ bucket }) => bucket)).size;
+  const which = count >= bucketCount ? 'every bucket' : `${count} of ${counted(bucketCount, 'bucket')}`;
+  return `${others.length === 0 ? `${first} has` : 'other sites have'} a copy of ${which}`;
+}
+
+function describeSingleCopy(facts: SafetyFacts, subject: string): string {
+  const elsewhere = describeOtherSites(facts);
+  if (elsewhere === undefined)
+    return `Your data is intact, but not safe from a disk failure: ${subject} only one copy.`;
+  return `Your data is intact, and ${elsewhere}. In this site, ${subject === 'it has' ? 'the data has' : subject} one copy.`;
+}
+
 function describeSafe(facts: SafetyFacts): string {
   const { copies, volumes, catalog, sharesOneDisk, state, nodes, database } = facts;
   const fewest = Math.min(...copies);
@@ -115,12 +143,10 @@ function describeSafe(facts: SafetyFacts): string {
   if (fewest === 1) {
     const which =
       copies.every((each) => each === 1) && codedClasses(facts).length === 0 ? 'it has' : 'some buckets have';
-    return `Your data is intact, but not safe from a disk failure: ${which} only one copy.`;
+    return describeSingleCopy(facts, which);
   }
-  if (catalog.journals.length === 1)
-    return 'Your data is intact, but not safe from a disk failure: the metadata has only one copy.';
-  if (database?.managed?.voters === 1)
-    return 'Your data is intact, but not safe from a disk failure: the latest metadata has only one copy.';
+  if (catalog.journals.length === 1) return describeSingleCopy(facts, 'the metadata has');
+  if (database?.managed?.voters === 1) return describeSingleCopy(facts, 'the latest metadata has');
   if (facts.dependsOnOneNode === true)
     return 'Your data is intact, but not safe from a node failure: one node has too many fragments.';
   const start = `Your data is safe: every block has ${describeRedundancy(facts)}`;

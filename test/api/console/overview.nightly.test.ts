@@ -4,7 +4,7 @@ import { seededRandom } from '../../../src/base/random.ts';
 import { KiB } from '../../../src/base/units.ts';
 import { freePorts } from '../../../tools/engines/child.ts';
 import { startDevSite } from '../../support/dev-site.ts';
-import { TestSite } from '../../support/joined-sites.ts';
+import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';
 import { copiesOn, flipByte } from '../../support/segment-frames.ts';
 import { TcpProxy } from '../../support/tcp-proxy.ts';
 import { needsBrowser, noBrowser, useBrowser, type Visit } from './browser.ts';
@@ -59,6 +59,17 @@ describe.skipIf(noBrowser)(`the Overview${needsBrowser}`, () => {
     await site.stop();
     await says(visit, 'The state of your data is unknown', promisedMs);
     await visit.review('overview-unreachable');
+  });
+
+  test('counts the copy in another site', async () => {
+    await using sites = await startJoinedSites(['east', 'west'], { adminListen: '127.0.0.1:0' });
+    const { east, west } = sites;
+    await east.admin.createBucket({ bucket: 'runs' });
+    await east.admin.replicateBucket({ bucket: 'runs', sites: ['west'] });
+    await using visit = await browser.open(west.admin, west.server.credentials);
+    await says(visit, 'east has a copy of every bucket');
+    await visit.section('Other sites').getByText('In sync').waitFor();
+    if (process.env.CONSOLE_SCREENSHOTS) await visit.review('overview-replicated');
   });
 
   test('shows a read-only key no button, and a key for one prefix nothing about the store', async () => {
