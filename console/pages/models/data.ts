@@ -12,18 +12,19 @@ import {
   type StoredRepository,
 } from '../../../src/clients/hub/format/browse.ts';
 import type { Commit } from '../../../src/clients/hub/format/documents.ts';
-import { type RepositoryPlace, repositoryPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { type RepositoryPlace, repositoryPrefix, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
 import { type Cursor, headObject, type Listing, listObjects } from '../../api/objects.ts';
 import { isDenied } from '../../api/request.ts';
 import { isMissing, requirePermission, s3 } from '../../api/s3.ts';
 import { can, useSession } from '../../api/session.ts';
 
 /** Permissions are checked first, so that looking at the page does not fill the audit log. */
+async function ifReadable<Data>(bucket: string, key: string, read: () => Promise<Data>) {
+  if (!(await can({ action: 's3:GetObject', bucket, key }))) return undefined;
+  return read().catch((error: unknown) => (isMissing(error) || isDenied(error) ? undefined : Promise.reject(error)));
+}
+
 function readerOf(bucket: string, signal: AbortSignal): BucketReader {
-  const ifReadable = async <Data>(key: string, read: () => Promise<Data>) => {
-    if (!(await can({ action: 's3:GetObject', bucket, key }))) return undefined;
-    return read().catch((error: unknown) => (isMissing(error) || isDenied(error) ? undefined : Promise.reject(error)));
-  };
   return {
     async *list(prefix, isDeep) {
       if (!(await can({ action: 's3:ListBucket', bucket, prefix }))) return;
@@ -33,10 +34,11 @@ function readerOf(bucket: string, signal: AbortSignal): BucketReader {
         after = page.next;
       }
     },
-    readText: (key) => ifReadable(key, async () => (await s3('GET', { bucket, key, signal })).text()),
+    readText: (key) => ifReadable(bucket, key, async () => (await s3('GET', { bucket, key, signal })).text()),
     sitesWith: async (key) =>
-      (await ifReadable(key, () => headObject({ bucket, key }, signal)))?.headers['x-copyset-durable-in']?.split(',') ??
-      [],
+      (await ifReadable(bucket, key, () => headObject({ bucket, key }, signal)))?.headers[
+        'x-copyset-durable-in'
+      ]?.split(',') ?? [],
   };
 }
 
@@ -87,6 +89,20 @@ export function useSummary(bucket: string, place: RepositoryPlace) {
 
 /** One revision of a repository, as the parts of the page get it. */
 export type Revision = { readonly bucket: string; readonly repository: StoredRepository; readonly commit: Commit };
+
+/** Returns undefined if the commit or the bucket lacks the file, or if the user may not read it. */
+export async function readBeginning(
+  { bucket, repository, commit }: Revision,
+  path: string,
+  bytes: number,
+  signal: AbortSignal,
+) {
+  const file = commit.files.find((each) => each.path === path);
+  if (file === undefined) return undefined;
+  if (file.size === 0) return '';
+  const [key, headers] = [revisionPrefix(repository, commit.id) + path, { range: `bytes=0-${bytes - 1}` }];
+  return await ifReadable(bucket, key, async () => (await s3('GET', { bucket, key, headers, signal })).text());
+}
 
 export function usePresence({ bucket, repository, commit }: Revision) {
   const key = ['presence', repositoryPrefix(repository), commit.id];

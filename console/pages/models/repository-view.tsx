@@ -1,4 +1,4 @@
-/** One revision of a repository. The model card is an ordinary file here, because it may contain HTML. */
+/** One revision of a repository. */
 import { Anchor, Group, NativeSelect, Stack } from '@mantine/core';
 import { Boxes } from 'lucide-react';
 import { Link, useLocation } from 'wouter';
@@ -25,6 +25,7 @@ import { Notice } from '../../ui/notice.tsx';
 import { Page, Section } from '../../ui/page.tsx';
 import { Snippets } from '../../ui/snippets.tsx';
 import { exportLines, hrefOf } from './address.ts';
+import { Card } from './card.tsx';
 import { type Revision, useHub, usePresence } from './data.ts';
 import { Files } from './files.tsx';
 import { History } from './history.tsx';
@@ -66,6 +67,7 @@ export function RepositoryView(props: Props) {
           shown ? (
             <Stack key={shown.commit.id} gap="lg">
               <Summary {...shown} />
+              <Card {...shown} />
               <Usage {...shown} />
               <Files {...shown} />
               <Saving bucket={bucket} prefix={repositoryPrefix(shown.repository)} />

@@ -13,7 +13,7 @@ import { bucketOf } from './stored-state.ts';
 export type Line = { readonly key: string; readonly value: object };
 
 export const lines = {
-  file: (path: string, content: string): Line => ({
+  file: (path: string, content: string | Uint8Array): Line => ({
     key: 'file',
     value: { path, content: Buffer.from(content).toString('base64'), encoding: 'base64' },
   }),

@@ -33,7 +33,7 @@ export async function readDetails(call: HubCall, revision: Revision): Promise<De
   if (cached !== undefined) return parseDetails(cached);
   // A file that cannot be read must not keep clients from the other files of the revision.
   const texts = await Promise.all(files.map((each) => readBeginning(call, each).catch(throwIfBug)));
-  const { detailsOfFiles } = await import('./card.ts');
+  const { detailsOfFiles } = await import('../../../clients/hub/format/card.ts');
   const steps = new Steps();
   if (steps.isPauseDue()) await steps.pause(call);
   // Another request may have parsed the same texts meanwhile.

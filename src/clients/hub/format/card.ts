@@ -6,7 +6,7 @@
 import * as v from 'valibot';
 import { parseDocument, visit } from 'yaml';
 import { parseJsonWithin } from '../../../base/json.ts';
-import type { Details } from '../../../clients/hub/format/details.ts';
+import type { Details } from './details.ts';
 
 /** The parser holds the thread, so it gets at most this many tokens. */
 const maxTokens = 2000;
@@ -58,8 +58,14 @@ function textsOf(value: unknown): string[] {
   return [value].flat().filter((each): each is string => typeof each === 'string' && each !== '');
 }
 
+/** Separates the YAML at the top of README.md from the Markdown. */
+export function splitCard(readme: string): { readonly yaml: string | undefined; readonly body: string } {
+  const [head = '', yaml] = /^\s*---\r?\n(.*?\n)---[ \t]*\r?(?:\n|$)/s.exec(readme) ?? [];
+  return { yaml, body: readme.slice(head.length) };
+}
+
 function parseCard(readme: string): Details | undefined {
-  const yaml = /^\s*---\r?\n(.*?\n)---[ \t]*\r?(?:\n|$)/s.exec(readme)?.[1];
+  const { yaml } = splitCard(readme);
   if (yaml === undefined) return undefined;
   try {
     const document = parseDocument(shortened(yaml), { uniqueKeys: false, stringKeys: true, prettyErrors: false });
