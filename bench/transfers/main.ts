@@ -5,8 +5,8 @@
  *                              [--baseline DIR]... [--no-minio] [--no-wait] [--profile DIR] [--dir PATH] [--json]
  *                              [--write]
  *
- *   --only       up, up-no-md5, up-cli, up-coded, up-coded-no-md5, up-site, up-site-no-md5, up-encrypted,
- *                down, down-degraded, down-site, down-encrypted, down-fleet, down-fleet-first,
+ *   --only       up, up-no-md5, up-cli, up-coded, up-coded-no-md5, up-site, up-site-coded, up-site-no-md5,
+ *                up-encrypted, down, down-degraded, down-site, down-encrypted, down-fleet, down-fleet-first,
  *                put-1mib, put, get, put-busy, get-busy
  *   --mib        The size of a cell of large transfers. The default is 512.
  *   --seconds    The length of a cell of small requests. The default is 1.5.

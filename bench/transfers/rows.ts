@@ -133,16 +133,17 @@ const encrypted = { layout: 'single', isEncrypted: true } as const;
 const degraded = { layout: 'coded', work: downloads({ losesDisks: true }) } as const;
 
 export const rows: Readonly<Record<string, Row>> = {
-  up: { title: 'upload, one copy', layout: 'single', ...withMd5, goal: 1.2 },
+  up: { title: 'upload, one copy', layout: 'single', ...withMd5, goal: 1.4 },
   'up-no-md5': { title: 'upload, one copy, no MD5', layout: 'single', ...noMd5, goal: 1.6 },
   'up-cli': { title: 'upload, one copy, as the AWS CLI', layout: 'single', work: uploads('crc64nvme') },
-  'up-coded': { title: 'upload, 4+2', layout: 'coded', ...withMd5, goal: 1 },
+  'up-coded': { title: 'upload, 4+2', layout: 'coded', ...withMd5, goal: 1.1 },
   'up-coded-no-md5': { title: 'upload, 4+2, no MD5', layout: 'coded', ...noMd5, goal: 1.4 },
-  'up-site': { title: 'upload, three nodes', layout: 'site', ...withMd5, goal: 1 },
+  'up-site': { title: 'upload, three nodes', layout: 'site', ...withMd5, goal: 0.85 },
+  'up-site-coded': { title: 'upload, three nodes, 3+3', layout: 'site', erasure: '3+3', ...withMd5 },
   'up-site-no-md5': { title: 'upload, three nodes, no MD5', layout: 'site', ...noMd5, goal: 1.2 },
   'up-encrypted': { title: 'upload, encrypted', ...encrypted, ...withMd5 },
   down: { title: 'download', layout: 'single', work: downloads(), goal: 1.1 },
-  'down-degraded': { title: 'download, 4+2 without two disks', ...degraded, goal: 1 },
+  'down-degraded': { title: 'download, 4+2 without two disks', ...degraded, goal: 0.9 },
   'down-site': { title: 'download, three nodes', layout: 'site', work: downloads(), goal: 2 },
   'down-encrypted': { title: 'download, encrypted', ...encrypted, work: downloads() },
   'down-fleet': { title: 'download, member of a fleet', layout: 'fleet', work: downloads() },

@@ -28,6 +28,8 @@ export type Setup = {
   /** MinIO keeps its default, and computes the MD5 anyway. */
   readonly withoutMd5?: boolean;
   readonly isEncrypted?: boolean;
+  /** The erasure code of Copyset's bucket. */
+  readonly erasure?: string;
 };
 
 export type Store = {
@@ -55,7 +57,7 @@ type Version = {
 const patience = { withinMs: 60_000 };
 
 export async function startCopyset(setup: Setup, place: Place, version: Version): Promise<Store> {
-  const { layout, withoutMd5, isEncrypted } = setup;
+  const { layout, withoutMd5, isEncrypted, erasure = layout === 'coded' ? '4+2' : undefined } = setup;
   const disks = await createDisks(setup, place);
   const etcd = layout === 'site' ? await startEtcd(place) : undefined;
   const [secret, masterKey] = [join(place.folder, 'secret'), join(place.folder, 'master-key')];
@@ -82,7 +84,7 @@ export async function startCopyset(setup: Setup, place: Place, version: Version)
   };
   await untilVolumes('active', disks.flat().length);
   const admin = connectAdmin(join(place.folder, 'node0'));
-  await admin.createBucket({ bucket, md5Etags: !withoutMd5, ...(layout === 'coded' && { erasure: '4+2' }) });
+  await admin.createBucket({ bucket, md5Etags: !withoutMd5, ...(erasure !== undefined && { erasure }) });
   const endpoints = nodes.map(({ endpoint }) => endpoint);
   await prepareBucket(endpoints, setup);
   const edge = layout === 'fleet' ? await admin.addEdge({ name: 'gpu', buckets: [bucket] }) : undefined;

@@ -14,7 +14,7 @@ import { bufferLittle, holdReads } from './socket-handle.ts';
 import { KiB } from './units.ts';
 
 /** The small budget applies once the turn's allowance is used up, unless the connection has waited for a step. */
-const budgetMs = { full: 2, small: 0.25 };
+const budgetMs = { full: 1, small: 0.25 };
 /** This many bytes take about as long as the small budget, if they have the costliest framing. */
 const smallSliceBytes = 4 * KiB;
 
@@ -33,6 +33,8 @@ export class ReadBudget {
   #turn = -1;
   #usedMs = 0;
   #hadStep = false;
+  /** Whether the running request has used up a budget. Such requests share a turn's time, so that turns stay short. */
+  #isLong = false;
   #chargedAtMs = 0;
   #renewal: PromiseWithResolvers<void> | undefined;
   #releaseReads: (() => void) | undefined;
@@ -68,6 +70,7 @@ export class ReadBudget {
   /** Call this when the request has ended. Behind a proxy, the next one may be another team's. */
   forgetTeam(): void {
     this.#team = unidentified;
+    this.#isLong = false;
   }
 
   /**
@@ -95,7 +98,7 @@ export class ReadBudget {
   }
 
   get #isFull(): boolean {
-    return this.#hadStep || this.#time.hasAllowance(this.#team);
+    return this.#hadStep || this.#time.hasAllowance(this.#team, { isLong: this.#isLong });
   }
 
   #begin({ hadStep }: { readonly hadStep: boolean }): void {
@@ -105,6 +108,7 @@ export class ReadBudget {
   }
 
   #stop(): void {
+    this.#isLong = true;
     this.#renewal = Promise.withResolvers();
     this.#releaseReads = this.#socket && holdReads(this.#socket);
     // The team's small requests must not wait behind its uploads.

@@ -83,6 +83,22 @@ test("a team's short work gets past its connections that wait for their budgets"
   await uploads;
 });
 
+test('eight uploads together take about a millisecond in each turn', async () => {
+  const { clock } = startThread();
+  const budgets = Array.from({ length: 8 }, () => new ReadBudget(clock));
+  const readRecord = () => {
+    clock.nowMs += 0.1;
+  };
+  const turnsMs: number[] = [];
+  for (let turn = 0; turn < 50; turn++) {
+    const sinceMs = clock.nowMs;
+    for (const budget of budgets) while (budget.renewal === undefined) budget.spend(readRecord);
+    turnsMs.push(clock.nowMs - sinceMs);
+    await nextTurn();
+  }
+  expect([Math.min(...turnsMs.slice(5)) > 0.9, Math.max(...turnsMs.slice(5)) < 1.5]).toEqual([true, true]);
+});
+
 test('a job gets half of the time beside requests that never pause', async () => {
   const { clock, work, longestTurn } = startThread();
   await longestTurn(() => work(serverTeam, 500), 4);

@@ -69,6 +69,8 @@ class ThreadTime {
   #step: Step | undefined;
   #usedAllowanceMs = 0;
   #stepsEndAtMs = 0;
+  /** The time of the work that the last steps have allowed. It does not earn the next steps any time. */
+  #allowedMs = 0;
   /**
    * After a step of a heavy team, busy turns run without such steps for as long again. Node accepts only one connection
    * in a turn, so long steps in every turn would add up for a new client.
@@ -108,10 +110,10 @@ class ThreadTime {
 
   /**
    * This method and `chargeSince` serve the callbacks of sockets. Those have no current team, and are too frequent for
-   * `isPauseDue`, which would create a promise for each.
+   * `isPauseDue`, which would create a promise for each. Work that `isLong` gets only the small allowance.
    */
-  hasAllowance(team: string): boolean {
-    return this.#hasAllowance(this.#accountOf(team));
+  hasAllowance(team: string, { isLong = false } = {}): boolean {
+    return isLong ? this.#usedAllowanceMs < allowanceMs.heavy : this.#hasAllowance(this.#accountOf(team));
   }
 
   /** Charges work that has just ended, except for what was measured anyway. Returns the time for the next call. */
@@ -127,6 +129,7 @@ class ThreadTime {
   /** Call this in a step that only allows work, which then runs after the steps of this turn. */
   shortenSteps(ms: number): void {
     this.#stepsEndAtMs -= ms;
+    this.#allowedMs += ms;
     if (this.#step?.kind === 'long') this.#step.account.shortLeadMs -= ms;
   }
 
@@ -246,7 +249,9 @@ class ThreadTime {
       this.#turn += 1;
       this.#turnsSinceConnection += 1;
       this.#usedAllowanceMs = 0;
-      this.#stepsEndAtMs = this.#nowMs + Math.min(Math.max(stepMs, this.#nowMs - plannedAtMs), maxStepsMs);
+      const restMs = this.#nowMs - plannedAtMs - this.#allowedMs;
+      this.#allowedMs = 0;
+      this.#stepsEndAtMs = this.#nowMs + Math.min(Math.max(stepMs, restMs), maxStepsMs);
       if (this.#hasNewTeam || this.#nowMs - this.#agedAtMs >= halfLifeMs) this.#age();
       this.#isResting = this.#nowMs < this.#restEndsAtMs && this.#nowMs - plannedAtMs >= idleTurnMs;
       if (this.hasWaiters) this.#beginStep();
