@@ -176,7 +176,11 @@ async function expire(
   const published = new Set(access.snapshots.map(({ id }) => id));
   await access.commit();
   const pending = await removeEndedIntents(repository, { published, nowMs }, call);
-  await forgetSnapshots(repository, kv, [...new Set(access.noted.keys()).difference(published.union(pending))], call);
+  const gone: string[] = [];
+  // A paused backup may have written its snapshot since the listing, and another pruning may have removed its intent.
+  for (const id of new Set(access.noted.keys()).difference(published.union(pending)))
+    if ((await repository.documents.read(`snapshots/${id}`, call)).isMissing) gone.push(id);
+  await forgetSnapshots(repository, kv, gone, call);
   // These notes stay until a later pruning finds the snapshots gone. One that returned would look like a clone's.
   const expired = [...removed].map(({ id }) => id);
   await noteSnapshots(repository, kv, expired, call);
