@@ -51,6 +51,7 @@ export const faultLists = [
   'coded-layout',
   'comparison',
   'recovery',
+  'backups',
   'chaos',
 ] as const;
 
