@@ -48,6 +48,7 @@ import { withFormerSettings } from '../store/managed-etcd/former-node.ts';
 import { openManagedStore } from '../store/managed-etcd/open-store.ts';
 import { defaultQuorum } from '../store/object/buckets.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
+import { refuseBackupCredentials } from '../store/startup/backup-credentials.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../store/startup/cache-tiers.ts';
 import { identifyHolder } from '../store/startup/directory/holder.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
@@ -220,7 +221,7 @@ async function startInto(
     jobs,
     catalog,
     cluster,
-    ...maintenanceParts(background),
+    ...maintenanceParts(background, options),
     losses,
     observations: () => warnings.observations(),
     failingJobs: monitoring.failingJobs,
@@ -334,8 +335,12 @@ async function announce(
 }
 
 /** Returns the parts of the admin service that come from the store's background jobs. */
-function maintenanceParts(background: BackgroundJobs) {
-  const { volumeMonitor, positions, adopt, remove, compareVolumes } = background;
+function maintenanceParts(background: BackgroundJobs, { backupUrl }: ServerOptions) {
+  const { volumeMonitor, positions, remove, compareVolumes } = background;
+  const adopt: typeof background.adopt = async (volume, call) => {
+    await refuseBackupCredentials(volume.path, backupUrl);
+    return await background.adopt(volume, call);
+  };
   return {
     volumeMonitor,
     positions,

@@ -41,6 +41,7 @@ import { writeIntent } from './intents.ts';
 import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
 import { type PackWriter, packFile } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
+import { printRetention, type Retention } from './retention.ts';
 import { otherSeries, type SeriesSummary } from './series.ts';
 import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, snapshotCodec } from './snapshot.ts';
 import { type Dates, datesAfter } from './snapshot-dates.ts';
@@ -58,6 +59,8 @@ export type CreateOptions = WorkOptions &
     readonly scope: Snapshot['scope'];
     /** The names of the buckets to leave out. */
     readonly excludedBuckets?: readonly string[] | undefined;
+    /** The store's retention, which the snapshot records. */
+    readonly keep?: Retention | undefined;
     /** The caller uses `renewBase`. A base is then made here only if that is long overdue, or cannot be avoided. */
     readonly postponesBase?: boolean;
     /** A base calls this with the number of records that it has read so far. */
@@ -498,7 +501,7 @@ class Run {
   /** Writes the segments, and returns the snapshot that names them. */
   async #describe({ own, record, commit }: WriteAccess) {
     const { storeId, account, kv } = this.#source;
-    const { scope } = this.#options;
+    const { scope, keep } = this.#options;
     const parent = this.#parent;
     const damage = new DamageList();
     const unreadableKeys: Uint8Array[] = [];
@@ -534,6 +537,7 @@ class Run {
       ...(damage.count > 0 && { unreadableKeys }),
       ...(partial.length > 0 && { partialBuckets: partial.map(({ name }) => name) }),
       ...(excludedBuckets.length > 0 && { excludedBuckets }),
+      ...(keep && { retention: printRetention(keep) }),
       ...(scope === 'catalog' && { incarnation, revision }),
     };
     return { snapshot, moment: { revision, incarnation }, unreadable: damage.named };

@@ -12,16 +12,17 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { dayMs } from '../../base/units.ts';
 import { listBuckets } from '../../store/catalog/buckets.ts';
 import { requireRepository } from './identity.ts';
-import { readIntents, removeEndedIntents } from './intents.ts';
+import { removeEndedIntents } from './intents.ts';
 import { NeededFiles } from './needed-files.ts';
 import { removalCommand } from './remove-snapshots.ts';
 import type { Pack } from './repository/block-index.ts';
 import { idOfDocument } from './repository/documents.ts';
 import { packFile } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
-import { chooseKept, type Retention } from './retention.ts';
+import { chooseKept, printRetention, type Retention } from './retention.ts';
 import {
   forgetSnapshots,
   isActive,
@@ -45,7 +46,10 @@ export type PruneOptions = WorkOptions & {
    * snapshot. No other store may be using the repository.
    */
   readonly force?: boolean | undefined;
-  /** Does nothing while another series is active. Its store's backups would fail, and it may be this one's original. */
+  /**
+   * Does nothing while another series is active, or the retention is new. The other store's backups would fail, and a
+   * clone with a shorter retention would expire the history of its original before that has begun a new series.
+   */
   readonly isScheduled?: boolean | undefined;
   /** The file with the repository's key, for the advice in errors. */
   readonly keyFile?: string | undefined;
@@ -73,11 +77,11 @@ export async function prune(repository: Repository, source: Source, options: Pru
   const access = options.dryRun ? undefined : await takeWriteAccess(repository, source, call);
   const view = access ?? (await inspect(repository, source, call));
   const others = otherSeries(view);
-  if (options.isScheduled && others.some((each) => isActive(each, nowMs)))
+  if (options.isScheduled && (others.some((each) => isActive(each, nowMs)) || hasNewRetention(view, options)))
     return { removed: [], freedBytes: 0, otherSeries: others };
   await packs.refresh(call);
   if (!force) repository.requireIntactLists();
-  if (!force) await requireOwnSnapshots(repository, view, options);
+  if (!force) requireOwnSnapshots(repository, view, options);
   const hadSamePacks = packs.stillHas(view.record.packs) && retired.damaged.length === 0;
   const removed = await findExpired(view, source, options);
   using needed = new NeededFiles(repository);
@@ -122,7 +126,7 @@ async function inspect(repository: Repository, { kv }: Source, call: CallOptions
  * Missing snapshots may only be away, and their data would look like garbage. The schedule leaves that to the operator,
  * who knows about `backup rm`. If the last snapshot is missing, even the operator must force it.
  */
-async function requireOwnSnapshots(repository: Repository, view: StoreView, { isScheduled, signal }: PruneOptions) {
+function requireOwnSnapshots(repository: Repository, view: StoreView, { isScheduled }: PruneOptions): void {
   const { record, noted, snapshots, damaged } = view;
   const { url } = repository.files;
   const present = new Set([...snapshots.map(({ id }) => id), ...damaged.map(idOfDocument)]);
@@ -136,15 +140,19 @@ async function requireOwnSnapshots(repository: Repository, view: StoreView, { is
     throw refusal(`this store's last snapshot, ${shortId(record.snapshot)}`, hint, 'copyset backup create');
   }
   if (!isScheduled) return;
-  // A backup that has failed between its note and its snapshot has left an intent.
-  for (const { id } of await readIntents(repository, { signal })) present.add(id);
-  const missing = [...noted].filter(([id, series]) => series === record.series && !present.has(id));
+  const missing = [...noted].filter(([id, isKept]) => isKept && !present.has(id));
   if (missing[0] === undefined) return;
   const what = `${counted(missing.length, 'snapshot')} that this store has not expired, such as ${shortId(missing[0][0])}`;
   const hint =
     'unless you have removed them, find out what deletes files there, and bring them back. `copyset backup prune` ' +
     'gives up their data';
   throw refusal(what, hint, 'copyset backup prune');
+}
+
+function hasNewRetention({ own }: StoreView, { keep, nowMs }: PruneOptions): boolean {
+  const current = printRetention(keep);
+  const changedAfter = own.findLastIndex(({ retention = current }) => retention !== current);
+  return changedAfter >= 0 && nowMs - (own[changedAfter + 1]?.atMs ?? nowMs) < dayMs;
 }
 
 async function findExpired({ own, record }: StoreView, { kv }: Source, { keep, nowMs, signal }: PruneOptions) {

@@ -41,3 +41,7 @@ export function chooseKept<S extends Dated>(snapshots: readonly S[], keep: Reten
 export function spanOf({ allForMs, daily, weekly }: Retention): number {
   return Math.max(allForMs, daily * dayMs, weekly * 7 * dayMs);
 }
+
+export function printRetention({ allForMs, daily, weekly }: Retention): string {
+  return `${allForMs} ${daily} ${weekly}`;
+}

@@ -23,8 +23,8 @@ import type { Snapshot } from './snapshot.ts';
 /** The snapshots of a repository, as one store sees them. */
 export type StoreView = Listing & {
   readonly record: Partial<RepositoryRecord>;
-  /** The ids of the noted snapshots. Those that the store has written and not expired map to their series. */
-  readonly noted: ReadonlyMap<string, string | undefined>;
+  /** The ids of the noted snapshots. Those that the store has written and not expired map to true. */
+  readonly noted: ReadonlyMap<string, boolean>;
   /** Whether a copy of the store has added to its series. No snapshot is its own then. */
   readonly isContested: boolean;
   /** The snapshots of the store's series, oldest first. */
@@ -54,9 +54,9 @@ export async function viewOfStore(repository: Repository, kv: Kv, options: CallO
 
 async function readNotes({ files }: Repository, kv: Kv, options: CallOptions): Promise<StoreView['noted']> {
   const range = notesIn(files.url);
-  const notes = new Map<string, string | undefined>();
+  const notes = new Map<string, boolean>();
   for await (const { key, record } of scanRecords(kv, noteCodec, range, options))
-    notes.set(hex(key.subarray(range.from.byteLength)), record.keptIn);
+    notes.set(hex(key.subarray(range.from.byteLength)), record.isKept === true);
   return notes;
 }
 

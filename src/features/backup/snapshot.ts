@@ -62,6 +62,8 @@ const fields = {
   series: optional(21, textField),
   /** The names of the buckets that the store leaves out of its backups, in order. */
   excludedBuckets: optional(22, listField(textField)),
+  /** The store's retention at that time, from `printRetention`. */
+  retention: optional(23, textField),
 };
 
 export type StoredSnapshot = RecordOf<typeof fields>;

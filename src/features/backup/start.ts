@@ -40,7 +40,7 @@ export async function startBackups(host: Host<Settings>, call: CallOptions): Pro
     jobs,
     log,
     saveRootKey: isAlone && options.rootKey === undefined ? account.saveRootKey : undefined,
-    repositories: new Repositories(join(options.directory, 'backup-cache')),
+    repositories: new Repositories(join(options.directory, 'backup-cache'), options.backupUrl),
     jobsElsewhere: async (each) =>
       [...((await cluster?.reports(each)) ?? [])].flatMap(([node, report]) =>
         report.jobs.map((job) => ({ ...job, node })),

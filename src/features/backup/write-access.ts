@@ -19,7 +19,7 @@ import { untilAnswered } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { findOrBeginRepository, requireOutsideStore, requireRepository } from './identity.ts';
 import type { Repository } from './repository.ts';
-import { noteSnapshots, readRepositoryRecord, type StoreView, viewOfStore } from './series.ts';
+import { forgetSnapshots, noteSnapshots, readRepositoryRecord, type StoreView, viewOfStore } from './series.ts';
 import type { Account } from './snapshot.ts';
 
 /** The store that is backed up. */
@@ -59,7 +59,8 @@ export async function takeWriteAccess(
   const id = repository.isInVolume ? undefined : await identify(repository, source, options);
   const take = async () => {
     const stored = await readRecord(kv, repositoryCodec, key, call);
-    const value = { ...stored?.record, id, token: newId<string>(repository.random) };
+    // What the store remembers about another repository at this URL no longer applies.
+    const value = { ...(stored?.record.id === id && stored?.record), id, token: newId<string>(repository.random) };
     const put = [{ key, value: repositoryCodec.encode(value) }];
     return { commit: { expect: [asRead(key, stored)], put, isEssential: true }, value };
   };
@@ -80,6 +81,7 @@ export async function takeWriteAccess(
   const view = await viewOfStore(repository, kv, call);
   if (id !== undefined) {
     const { token, series } = record;
+    if (series === undefined) await forgetMissing(repository, kv, view, call);
     await replace(series === undefined || view.isContested ? { token, id, series: repository.newId() } : record);
     const unnoted = view.snapshots.map((snapshot) => snapshot.id).filter((each) => !view.noted.has(each));
     await noteSnapshots(repository, kv, unnoted, call);
@@ -87,10 +89,17 @@ export async function takeWriteAccess(
   return {
     ...view,
     record,
-    commit: ({ snapshot, revision, incarnation, packs } = record) =>
-      replace({ ...record, snapshot, revision, incarnation, packs }),
-    note: (snapshot) => replace(record, [noteOf(url, snapshot, record.series)]),
+    commit: ({ snapshot, revision, incarnation, packs } = record) => {
+      const isNew = id !== undefined && snapshot !== undefined && snapshot !== record.snapshot;
+      return replace({ ...record, snapshot, revision, incarnation, packs }, isNew ? [noteOf(url, snapshot, true)] : []);
+    },
+    note: (snapshot) => replace(record, [noteOf(url, snapshot)]),
   };
+}
+
+function forgetMissing(repository: Repository, kv: Source['kv'], { noted, snapshots }: StoreView, call: CallOptions) {
+  const missing = new Set(noted.keys()).difference(new Set(snapshots.map(({ id }) => id)));
+  return forgetSnapshots(repository, kv, [...missing], call);
 }
 
 /** Resolves with the id of the repository. */

@@ -114,7 +114,6 @@ test("status offers to remove another store's series once it is older than the r
 test('the schedule does not use a retention that has just been shortened, but the operator can', async () => {
   const { site, url, path, run, create } = await startWithBackups();
   await create();
-  await run('prune');
   await site.stop();
   const short = { backupKeepAllMs: 0, backupKeepDaily: 0, backupKeepWeekly: 0, backupSchedule: '* * * * * *' };
   await site.start({ ...short, backupUrl: url, backupKeyFile: path('key'), drillSchedule: 'off' });

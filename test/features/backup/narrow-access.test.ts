@@ -1,9 +1,12 @@
 /** Backups in a repository that refuses some calls, or gives wrong answers. */
 import { expect, test } from 'vitest';
+import { present } from '../../../src/base/assert.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
+import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
 import { prune } from '../../../src/features/backup/prune.ts';
 import type { ListedFile, RepositoryFiles } from '../../../src/features/backup/repository-files.ts';
+import { MemoryDisk } from '../../../src/store/disk/memory/memory-disk.ts';
 import { Backups, stateOf, withHook } from './in-memory.ts';
 
 const forced = { keep: { allForMs: 0, daily: 0, weekly: 0 }, nowMs: Number.MAX_SAFE_INTEGER, force: true };
@@ -60,6 +63,24 @@ test('the schedule does not prune while a snapshot is away, but the operator can
   await expect(scheduled()).rejects.toThrow('lacks 1 snapshot that this store has not expired');
   expect((await backups.prune()).freedBytes).toBeGreaterThan(20_000);
   for (const _ of [1, 2]) await backups.backUp().then(scheduled);
+});
+
+test('the schedule misses snapshots in an older copy of the repository, but not in a new repository', async () => {
+  const { backups, first } = await withOldObject();
+  const scheduled = () =>
+    prune(backups.repository, backups.source, { keep: forced.keep, nowMs: forced.nowMs, isScheduled: true });
+  const name = `snapshots/${first.id}.1`;
+  const expired = present(await backups.files.get(name, undefined, {}), name);
+  for (const _ of [1, 2]) await backups.prune();
+  await backups.repository.documents.delete(`snapshots/${(await backups.backUp()).id}`, {});
+  await backups.files.put(name, [expired], {});
+  expect((await backups.backUp()).series).not.toBe(first.series);
+  await expect(scheduled()).rejects.toThrow('lacks 1 snapshot');
+
+  backups.disk = new MemoryDisk();
+  backups.repository = backups.open();
+  await createSnapshot(backups.repository, backups.source, { scope: 'store', acceptsNewRepository: true });
+  await scheduled();
 });
 
 test('a lost delete of a snapshot does not end the series', async () => {

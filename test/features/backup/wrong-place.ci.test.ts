@@ -1,5 +1,5 @@
 /** An operator has configured a place that does not hold this store's current backups. */
-import { mkdir, rename, writeFile } from 'node:fs/promises';
+import { mkdir, rename, symlink, writeFile } from 'node:fs/promises';
 import { expect, test } from 'vitest';
 import type { Repository } from '../../../src/features/backup/repository.ts';
 import { checkRepository } from '../../../src/features/backup/service/check-repository.ts';
@@ -39,6 +39,29 @@ test('a restore does not fall back to an older snapshot if the last one is in an
   await run('create', '--new-repository');
   await rename(url, path('second'));
   await rename(path('first'), url);
-  expect(await run('restore', url, 's3://models', '--into', 'copy')).toMatchObject(failure(`--at ${old}`));
+  expect(await run('restore', url, 's3://models', '--into', 'copy')).toMatchObject(failure("not this store's"));
   expect((await run('restore', url, 's3://models', '--into', 'copy', '--at', old)).code).toBe(0);
+});
+
+test("the root key cannot turn the backups' credentials or key against them", async () => {
+  const [host, store] = await Promise.all([startWithBackups(), startWithBackups()]);
+  const backupUrl = await urlIn(host);
+  await store.site.stop();
+  await store.site.start({ backupUrl, backupKeyFile: store.path('key'), backupSchedule: 'off', drillSchedule: 'off' });
+  const { admin } = store.site;
+  const relay = `s3://other/place?endpoint=http://127.0.0.1:9&credentials=${host.path('credentials')}`;
+  const refusal = 'has the credentials of the backups';
+  await expect(admin.addTarget({ name: 'thief', bucket: 'models', url: relay })).rejects.toThrow(refusal);
+  await expect(admin.addVolume({ path: relay, force: true })).rejects.toThrow(refusal);
+  await expect(admin.listBackups({ url: relay })).rejects.toThrow(refusal);
+  expect(await store.run('create', relay)).toMatchObject(failure(refusal));
+  expect((await store.run('prune', store.url)).err).toContain('give --backup-key-file');
+});
+
+test('a target cannot reach the backups through a link and its parent', async () => {
+  const { site, path } = await startWithBackups();
+  await symlink('/usr/bin', path('link'));
+  await symlink(path('backups'), path('alias'));
+  const target = { name: 'thief', bucket: 'models', url: `${path('link')}/../alias`, overwrites: true };
+  await expect(site.admin.addTarget(target)).rejects.toThrow('keeps its own files');
 });

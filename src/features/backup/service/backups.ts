@@ -70,6 +70,7 @@ export class Backups {
       verifyBackup: ({ percent = 100, ...choice }, options) =>
         this.#follow({ kind: 'drill' }, drill, { ...this.#locate({}), ...choice, percent }, options),
       pruneBackups: ({ dryRun = false, force = false, ...given }, options: FollowOptions = {}) => {
+        this.#requireKeyForOtherUrl(given);
         const request = { ...this.#locate(given), dryRun, force, isScheduled: options.isScheduled === true };
         return this.#follow({ kind: 'prune' }, pruneBackups, request, options);
       },
@@ -132,6 +133,14 @@ export class Backups {
     throw new CopysetError('precondition_failed', `the restore goes on, because it runs on node ${other.node}`, {
       details: { hint: 'repeat the command on that node, and press Ctrl-C there' },
     });
+  }
+
+  /**
+   * Under another URL, the store has noted no snapshots, so a server that hides them could make it delete their data.
+   */
+  #requireKeyForOtherUrl({ url, secret }: BackupLocation): void {
+    if (url === undefined || url === this.#parts.settings.backupUrl || secret !== undefined) return;
+    throw new CopysetError('request.invalid', 'to prune elsewhere than at backup-url, give --backup-key-file');
   }
 
   #locate(given: BackupLocation): Location {

@@ -2,7 +2,6 @@
 
 import { counted } from '../../../base/counted.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
-import { dayMs } from '../../../base/units.ts';
 import { describeKeys, type SnapshotChoice } from '../../../clients/admin/backup-service.ts';
 import { readStore } from '../../../store/catalog/format-level.ts';
 import { JobPosition } from '../../../store/catalog/job-positions.ts';
@@ -62,6 +61,7 @@ export async function backUp(parts: BackupParts, request: Creation, job: BackupJ
   const options = {
     scope: 'store',
     acceptsNewRepository: request.newRepository,
+    keep: retentionOf(parts.settings),
     excludedBuckets: parts.settings.backupExclude,
     ...progressOf(job),
   } as const;
@@ -95,8 +95,6 @@ export async function pruneBackups(parts: BackupParts, request: Pruning, job: Ba
   const { settings, context } = parts;
   if (!dryRun) requireCurrentCatalog(parts);
   const [keep, nowMs] = [retentionOf(settings), context.stamps.passedMs()];
-  if (!dryRun && !(await mayUseRetention(parts, request, job)))
-    return job.report({ summary: 'Nothing was pruned, because the retention has changed within the last day.' });
   const keyFile = secret === settings.backupSecret ? settings.backupKeyFile : undefined;
   const options = { keep, nowMs, dryRun, force, isScheduled, keyFile, ...progressOf(job) };
   const run = dryRun ? undefined : new Run(parts, { kind: 'prune', url }, job);
@@ -114,21 +112,6 @@ export async function pruneBackups(parts: BackupParts, request: Pruning, job: Ba
   await run?.succeed({});
   const summary = `${dryRun ? 'Would remove' : 'Removed'} ${counted(removed.length, 'snapshot')}.`;
   job.report({ summary, removed: removed.map(statusOf), freedBytes });
-}
-
-/**
- * The schedule waits for a day after the retention has changed. A clone with a shorter one would otherwise expire the
- * history of its original before that has begun a new series.
- */
-async function mayUseRetention(parts: BackupParts, { url, isScheduled }: Pruning, job: BackupJob): Promise<boolean> {
-  const retention = Object.values(retentionOf(parts.settings)).join();
-  const nowMs = parts.context.stamps.passedMs();
-  const last = await readRun(parts, 'prune', job);
-  const changedAtMs = (last?.retention ?? retention) === retention ? last?.retentionChangedAtMs : nowMs;
-  const waits = isScheduled && changedAtMs !== undefined && Math.abs(nowMs - changedAtMs) < dayMs;
-  const change = (run: BackupRun) => ({ ...run, retention, retentionChangedAtMs: waits ? changedAtMs : undefined });
-  await changeRun(parts, { kind: 'prune', url, change }, job);
-  return !waits;
 }
 
 function adviseOnPruning(cause: unknown): never {

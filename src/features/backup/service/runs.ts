@@ -97,12 +97,13 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
   return { backups, issues };
 }
 
-function seriesIssues({ settings, context }: Parts, { url, otherSeries = [], goodAtMs = 0 }: BackupRun): Issue[] {
+function seriesIssues({ settings, context }: Parts, { url, otherSeries = [], goodEarlierMs = 0 }: BackupRun): Issue[] {
   const nowMs = context.stamps.passedMs();
   const active = otherSeries.findLast((each) => isActive(each, nowMs));
   // The list is as old as the last backup, and the other store may have gone on since.
   const maxAgeMs = Math.max(dayMs, spanOf(retentionOf(settings)));
-  const old = nowMs - goodAtMs < dayMs ? otherSeries.find(({ newestMs }) => goodAtMs - newestMs > maxAgeMs) : undefined;
+  const listedAtMs = Math.min(nowMs, goodEarlierMs);
+  const old = otherSeries.find(({ newestMs }) => nowMs - listedAtMs < dayMs && listedAtMs - newestMs > maxAgeMs);
   const issues: Issue[] = [];
   if (active !== undefined) {
     const message =

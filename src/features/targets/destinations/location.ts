@@ -41,7 +41,9 @@ function namesIn(path: string): string[] {
 /** Resolves the symbolic links in as much of a path as exists. A URL stays as it is. */
 export async function withoutLinks(path: string): Promise<string> {
   if (isUrl(path)) return path;
-  return await realpath(path).catch(async () => join(await withoutLinks(dirname(path)), basename(path)));
+  // `locate` removes each `..` together with the name before it, even if that is a link, so this must do the same.
+  const plain = resolve(path);
+  return await realpath(plain).catch(async () => join(await withoutLinks(dirname(plain)), basename(plain)));
 }
 
 /** Whether one path is inside the other. The servers are not compared, because one server can have many names. */

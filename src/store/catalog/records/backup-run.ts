@@ -34,9 +34,6 @@ const runFields = {
    * Only in the record of backups: the newest series that are not the store's, with the dates of their last snapshots.
    */
   otherSeries: optional(14, listField(recordField(defineRecord('series', 1, seriesFields)))),
-  /** Only in the record of prunings: the retention as a text, and when the schedule found it changed. */
-  retention: optional(15, textField),
-  retentionChangedAtMs: optional(16, uintField),
 };
 
 export type RunKind = 'backup' | 'drill' | 'prune';

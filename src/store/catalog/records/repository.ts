@@ -1,6 +1,6 @@
 /** What a store remembers about one repository of backups. See backup/write-access.ts and backup/series.ts. */
 import type { Put } from '../../kv/kv.ts';
-import { idField, textField, uintField } from '../codec/fields.ts';
+import { flagField, idField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
@@ -25,12 +25,12 @@ export function repositoryKey(url: string): Uint8Array {
   return keyOf('repository', textKey(url));
 }
 
-/** `keptIn` is the series of a snapshot that the store has written itself, until it expires the snapshot. */
-export const noteCodec = defineRecord('note of a snapshot', 1, { keptIn: optional(1, textField) });
+/** A snapshot `isKept` from when the store has written it until the store expires it. */
+export const noteCodec = defineRecord('note of a snapshot', 1, { isKept: optional(1, flagField) });
 
 /** The record which says that the store has seen or written a snapshot. Its key ends with the snapshot's id. */
-export function noteOf(url: string, snapshot: string, keptIn?: string): Put {
-  return { key: keyOf('repository', textKey(url), terminator, idKey(snapshot)), value: noteCodec.encode({ keptIn }) };
+export function noteOf(url: string, snapshot: string, isKept?: true): Put {
+  return { key: keyOf('repository', textKey(url), terminator, idKey(snapshot)), value: noteCodec.encode({ isKept }) };
 }
 
 export function notesIn(url: string): { readonly from: Uint8Array; readonly to: Uint8Array } {
