@@ -12,8 +12,10 @@ mkdir -p "$folder/machines/$name"
 cd "$folder/machines/$name"
 
 add_machine() {
+  # A machine that was killed has left the files that show how far it has started.
+  rm -f isolated kubelet.log
   setsid --fork "$scripts/machine.sh" "$folder" boot "$number" >boot.log 2>&1 </dev/null
-  until_true 30 test -e lib
+  until_true 30 test -e isolated
   ip link add "$name" master switch up type veth peer name eth0 netns "$(cat pid)"
   ip route replace "$(pods_of "$number")" via "$address"
   # Tests reach Services through the living machine with the lowest number.
@@ -126,6 +128,7 @@ END
 
 boot_machine() {
   isolate "$folder" boot "$number"
+  touch isolated
   mount_files
   connect
   start_containerd
