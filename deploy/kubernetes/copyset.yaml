@@ -1,5 +1,5 @@
 # One server with four volumes, for `kubectl apply -f`. Rendered from the Helm chart:
-#   helm template copyset deploy/helm/copyset --set mode=single,setup.enabled=false
+#   helm template copyset deploy/helm/copyset --no-hooks --set mode=single,setup.enabled=false
 ---
 # Source: copyset/templates/poddisruptionbudget.yaml
 apiVersion: policy/v1
@@ -29,26 +29,6 @@ metadata:
     app.kubernetes.io/instance: "copyset"
     app.kubernetes.io/version: "0.3.0"
     helm.sh/chart: copyset-0.3.0
-
----
-# Source: copyset/templates/configmap.yaml
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: copyset
-  labels:
-    app.kubernetes.io/name: copyset
-    app.kubernetes.io/instance: "copyset"
-    app.kubernetes.io/version: "0.3.0"
-    helm.sh/chart: copyset-0.3.0
-data:
-  copyset.yaml: |
-    volumes:
-      - /volumes/v1/copyset
-      - /volumes/v2/copyset
-      - /volumes/v3/copyset
-      - /volumes/v4/copyset
-    admin-listen: 127.0.0.1:9003
 
 ---
 # Source: copyset/templates/services.yaml
@@ -103,6 +83,8 @@ metadata:
     app.kubernetes.io/instance: "copyset"
     app.kubernetes.io/version: "0.3.0"
     helm.sh/chart: copyset-0.3.0
+  annotations:
+    copyset.io/endpoint: "http://copyset.default.svc:9000"
 spec:
   replicas: 1
   serviceName: copyset-pods
@@ -120,7 +102,14 @@ spec:
         app.kubernetes.io/version: 0.3.0
         helm.sh/chart: copyset-0.3.0
       annotations:
-        checksum/config: 022a1acf64007d2eb3b8acd07489396391733b7485b3cf58eb2a97c28bb3d810
+        # A ConfigMap would give new values to an old pod as soon as its container restarts.
+        copyset.io/config: |
+          volumes:
+            - /volumes/v1/copyset
+            - /volumes/v2/copyset
+            - /volumes/v3/copyset
+            - /volumes/v4/copyset
+          admin-listen: 127.0.0.1:9003
     spec:
       serviceAccountName: copyset
       automountServiceAccountToken: false
@@ -184,7 +173,8 @@ spec:
             - { name: volume-4, mountPath: /volumes/v4 }
       volumes:
         - name: config
-          configMap: { name: copyset }
+          downwardAPI:
+            items: [{ path: copyset.yaml, fieldRef: { fieldPath: "metadata.annotations['copyset.io/config']" } }]
         - name: tmp
           emptyDir: {}
         # With this token, the server fetches the public keys that verify the tokens of other pods.

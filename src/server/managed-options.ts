@@ -11,8 +11,8 @@ export function managedOptions(values: ServerValues): Pick<ServerOptions, 'catal
   const catalog = values.catalog ?? (values.nodePeers.length > 0 ? managedCatalog : undefined);
   const isManaged = catalog === managedCatalog;
   // A node keeps the site's authority when its catalog moves to an external database.
-  if (values.tls === 'site' && !isManaged && !existsSync(resolve(values.dir, 'site.json')))
-    refuse('`tls: site` needs a site that runs its own etcd. Run `copyset node init`, or set tls-cert and tls-key');
+  if (values.tls !== undefined && !isManaged && !existsSync(resolve(values.dir, 'site.json')))
+    refuse('`tls` needs a site that runs its own etcd. Run `copyset node init`, or set tls-cert and tls-key');
   return { catalog, peerSettings: isManaged ? peerSettingsOf(values) : undefined, siteTls: siteTlsOf(values) };
 }
 
@@ -42,7 +42,7 @@ function peerSettingsOf(values: ServerValues): PeerSettings | undefined {
 function siteTlsOf(values: ServerValues): SiteTls | undefined {
   const { tls, tlsNames, hostDomains, listen, adminListen, s3Url, consoleUrl } = values;
   if (tls === undefined) return tlsNames.length === 0 ? undefined : refuse('tls-names also needs `tls: site`');
-  if ((values.tlsCert ?? values.tlsKey) !== undefined) refuse('set either `tls: site`, or tls-cert and tls-key');
+  if ((values.tlsCert ?? values.tlsKey) !== undefined) refuse(`set either \`tls: ${tls}\`, or tls-cert and tls-key`);
   const ofUrls = [s3Url, consoleUrl].flatMap((url) => (url ? new URL(url).hostname.replace(/^\[|\]$/g, '') : []));
   const ofBuckets = hostDomains.flatMap((domain) => [domain, `*.${domain}`]);
   const names = [...tlsNames, ...ofUrls, ...ofBuckets, listen.host, adminListen.host];

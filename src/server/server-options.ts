@@ -25,13 +25,15 @@ export async function serverOptions(options: ServerValues): Promise<ServerOption
   }
   const managed = managedOptions(options);
   const signed = managed.siteTls && { tlsCert: managed.siteTls.path, tlsKey: managed.siteTls.path };
+  const tls = tlsOf({ ...options, ...signed });
+  const isOnlyForAdmin = options.tls === 'site-admin';
   const read = {
     rootKey: await rootKeyOf(options),
-    tls: tlsOf({ ...options, ...signed }),
+    tls: isOnlyForAdmin ? undefined : tls,
     siteSettings: inheritedValuesOf(options),
     signOn: await signOnOf(options),
     kubernetes: await ownClusterOf(options),
-    adminTls: adminTlsOf(adminTlsCert, adminTlsKey, options.tlsClientCa),
+    adminTls: adminTlsOf(adminTlsCert, adminTlsKey, options.tlsClientCa) ?? (isOnlyForAdmin ? tls : undefined),
     ...(await backupsOf(backupUrl, backupKeyFile)),
   };
   return { directory: resolve(dir), copies: replicas, ...rest, ...read, ...managed };

@@ -41,7 +41,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   ],
   'project/deploy/docker-image.release.nightly.test.ts': [/^docker /],
   'project/deploy/helm-chart.release.nightly.test.ts': [/^(helm|kubectl) /],
-  'project/deploy/kubernetes/runbooks.alone.nightly.test.ts': [/^(POD|CLAIM|LOST|VERSION)=/],
+  'project/deploy/kubernetes/runbooks.alone.nightly.test.ts': [/^(POD|CLAIM|LOST|SIZE|VERSION)=/],
   'features/edge/model.sampled.nightly.test.ts': [/^copyset edge /, /^copyset warmup .*copyset-edge$/],
   'store/managed-etcd/change-addresses.nightly.test.ts': [/^copyset node reconnect /],
   'store/managed-etcd/two-holders.nightly.test.ts': [/^copyset import .* --from-credentials FILE$/],

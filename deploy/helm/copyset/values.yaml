@@ -12,13 +12,14 @@ replicaCount: null
 buckets: {}
 #  models: {}
 #  runs: { copies: 3, quota: 20TiB, versioning: true }
-#  archive: { erasure: 4+2 }
+#  archive: { erasure: 3+3 } # for three pods; docs/operating/erasure-coding.md has the codes for more
 
 # Each access key is stored with the endpoint in the Secret NAME-key-KEY. The rights of a key or a role are the sum of
-# `read` and `write` (lists of buckets), `admin` (read-only or full) and `policy`.
+# `read` and `write` (lists of buckets), `admin` (read-only or full) and `policy`. With `useFleet: true`, the Secret
+# leads clients to the `fleet`.
 keys: {}
 #  trainer: { read: [models], write: [runs] }
-#  inference: { read: [models], useFleet: true }
+#  inference: { read: [models] }
 #  logs: { policy: { Statement: [{ Effect: Allow, Action: "s3:PutObject", Resource: "arn:aws:s3:::runs/logs/*" }] } }
 
 # A role is for `serviceAccounts` of this cluster, or for the `groups` and `subjects` of an OpenID provider, which is
@@ -27,9 +28,10 @@ keys: {}
 # See docs/operating/single-sign-on.md.
 roles: {}
 #  trainer: { write: [runs], serviceAccounts: ["ml:trainer"] }
-#  admins: { admin: full, groups: [storage-admins] }
+#  admins: { admin: full, groups: [storage-admins], issuer: "https://login.example.com", audiences: [copyset] }
 
 # The job and the pod of `helm test`. They may run commands in the store's pods, and write the Secrets of this release.
+# The pod that checks the values before each upgrade also gets `podAnnotations` and `resources`, and is always enabled.
 setup:
   enabled: true
   # The endpoint in the Secrets, if your certificate does not cover NAME.NAMESPACE.svc.
@@ -53,8 +55,8 @@ nameOverride: ""
 fullnameOverride: ""
 
 storage:
-  # Volumes in each pod. Each gets a PVC of its own, which should be a disk of its own. Set this before the first
-  # start: a StatefulSet cannot change its PVCs.
+  # Volumes in each pod. Each gets a PVC of its own, which should be a disk of its own. An upgrade refuses changes
+  # to `storage`; docs/operating/kubernetes-runbooks.md shows how to get larger disks.
   volumes: 4
   size: 100Gi
   storageClass: ""
@@ -106,7 +108,7 @@ networkPolicy:
   metricsFrom: []
 
 tls:
-  # Lets a managed site sign the certificates of the S3 API and the console itself.
+  # Lets a managed site sign the certificates of the S3 API and the console itself. The S3 API then refuses HTTP.
   site: false
   # Further names and addresses for those certificates. The names of the Services are included.
   names: []
@@ -144,7 +146,8 @@ siteService:
 # Without it, `kubectl port-forward` reaches the console. See docs/operating/console.md and remote-administration.md.
 adminService:
   enabled: false
-  # A Secret of the type kubernetes.io/tls. By default the certificate of `tls`.
+  # A Secret of the type kubernetes.io/tls. By default the certificate of `tls`. Without that, a managed site signs
+  # one, and the S3 API stays on HTTP.
   tlsSecret: ""
   type: ClusterIP
   port: 9003

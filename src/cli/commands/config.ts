@@ -1,5 +1,6 @@
-/** Shows the options and where each value comes from. */
+/** Checks the options, and shows where each value comes from. */
 
+import { readConfigFile } from '../../base/config/file.ts';
 import type { Option } from '../../base/config/option.ts';
 import { keyOf, type OptionName, options as table } from '../../base/config/options.ts';
 import { serverOptionNames } from '../../base/config/server-values.ts';
@@ -28,6 +29,18 @@ export const configShow = defineCommand({
       ...(options.origin ? [{ head: 'ORIGIN', cell: ({ origin = '' }: OptionRow) => origin }] : []),
     ];
     output.rows(rows, columns);
+    return exitCodes.ok;
+  },
+});
+
+export const configCheck = defineCommand({
+  name: 'config check',
+  text: 'check each key and value of a configuration file, on a machine that lacks the files that it names',
+  arguments: [{ name: 'file', text: 'the configuration file of `serve`' }],
+  options: ['json'],
+  run: async ({ args: [file = ''] }, { output }) => {
+    const { entries } = await readConfigFile(file, serverOptionNames);
+    output.value({ keys: [...entries.keys()].map(keyOf) }, () => `Each key and value of ${file} is valid.\n`);
     return exitCodes.ok;
   },
 });

@@ -32,14 +32,15 @@ export async function* diagnose(
 ): AsyncGenerator<Diagnosis> {
   const isManaged = options.catalog === managedCatalog;
   // A stopped node signs a new certificate when it starts.
-  const tls = options.siteTls !== undefined && status === undefined ? undefined : options.tls;
+  const toCheck = (tls: ServerOptions['tls']) =>
+    status === undefined && tls?.cert === options.siteTls?.path ? undefined : tls;
   const checks: readonly Check[] = [
     { name: 'clock', run: async () => checkClock() },
     { name: 'memory', run: () => checkMemory(options, status) },
     { name: 'modules', run: async () => checkModules() },
     { name: 'disks', run: () => checkDisks(options) },
-    { name: 'certificate', run: () => checkCertificate({ tls }) },
-    { name: 'certificate', run: () => checkCertificate({ tls: options.adminTls }) },
+    { name: 'certificate', run: () => checkCertificate({ tls: toCheck(options.tls) }) },
+    { name: 'certificate', run: () => checkCertificate({ tls: toCheck(options.adminTls) }) },
     { name: 'catalog', run: () => (isManaged ? checkManagedEtcd(options.directory) : checkCatalog(options, status)) },
     { name: 'catalog', run: async () => checkCatalogCopies(options, status) },
     { name: 'arbiter', run: () => checkArbiter(options) },

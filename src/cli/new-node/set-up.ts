@@ -119,7 +119,7 @@ function describe(
   { tls, tlsCert }: InheritedValues,
 ) {
   const host = ['0.0.0.0', '::'].includes(listen.host) ? parseAddress(address).host : listen.host;
-  const endpoint = urlOf({ host, port: listen.port }, (tls ?? tlsCert) === undefined ? 'http' : 'https');
+  const endpoint = urlOf({ host, port: listen.port }, tls === 'site' || tlsCert !== undefined ? 'https' : 'http');
   return { node: name, directory, address, endpoint };
 }
 

@@ -48,7 +48,9 @@ describeClient('Helm', programs, ({ bin }) => {
   });
 
   const byKind = async (...values: readonly string[]) =>
-    Object.fromEntries(parseAllDocuments(await render(...values)).map((each) => [each.get('kind'), each.toJS()]));
+    Object.fromEntries(
+      parseAllDocuments(await render('--no-hooks', ...values)).map((each) => [each.get('kind'), each.toJS()]),
+    );
 
   test('without values, there are three pods, and only they reach etcd', async () => {
     const { StatefulSet, NetworkPolicy } = await byKind();
@@ -181,7 +183,7 @@ describeClient('Helm', programs, ({ bin }) => {
     const path = 'deploy/kubernetes/copyset.yaml';
     const manifests = (await readFile(join(root, path), 'utf8')).replace(/^(#.*\n)+/, '');
     expect(manifests, `to update ${path}, run the command at its top`).toBe(
-      await render('--set', 'mode=single,setup.enabled=false'),
+      await render('--no-hooks', '--set', 'mode=single,setup.enabled=false'),
     );
   });
 
@@ -202,7 +204,7 @@ describeClient('Helm', programs, ({ bin }) => {
     ['a shared catalog without a root key', ['mode=external,catalog.existingSecret=x'], 'set rootKey.existingSecret'],
     ['an ingress without a name', ['ingress.enabled=true'], 'set ingress.hosts'],
     ['a Service for sites without its address', ['siteService.enabled=true'], 'set config.site-address'],
-    ['the admin API without TLS', ['adminService.enabled=true'], 'set adminService.tlsSecret'],
+    ['the admin API without TLS', ['mode=single,adminService.enabled=true'], 'set adminService.tlsSecret'],
     [
       'a scheduler for one server',
       ['mode=single', withAdmin, 'scheduler.enabled=true'],

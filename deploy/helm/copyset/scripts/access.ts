@@ -70,10 +70,12 @@ export async function applyKey(pod: Pod, name: string, wanted: Key): Promise<voi
 }
 
 /** Returns the certificates that clients must trust, or an empty text if those of the system are enough. */
-async function readAuthorities(pod: Pod, { useFleet }: Key): Promise<string> {
+async function readAuthorities(pod: Pod, { useFleet, isForAdminApi }: Key): Promise<string> {
+  const ofAuthority = 'cat /data/tls/authority.pem';
   const scripts = {
     none: 'true',
-    site: 'cat /data/tls/authority.pem',
+    site: ofAuthority,
+    'site-admin': isForAdminApi ? ofAuthority : 'true',
     secret: 'cd /etc/copyset/tls && if [ -e ca.crt ]; then cat ca.crt; fi',
   };
   const ofSite = await pod.run(['sh', '-c', scripts[release.tls]]);

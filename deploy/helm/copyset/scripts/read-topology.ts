@@ -7,7 +7,7 @@ type Machine = { metadata: { labels?: Record<string, string> } };
 const { MACHINE, ZONE_LABEL, RACK_LABEL } = process.env;
 const { labels = {} } = (await get<Machine>(`/api/v1/nodes/${MACHINE}`)).metadata;
 
-let configuration = await readFile('/chart/copyset.yaml', 'utf8');
+let configuration = await readFile('/config/copyset.yaml', 'utf8');
 for (const [option, label] of Object.entries({ zone: ZONE_LABEL, rack: RACK_LABEL })) {
   if (!label) continue;
   if (!labels[label]) throw new Error(`${MACHINE} has no label ${label}. Add it, or clear topology.${option}Label.`);

@@ -7,7 +7,7 @@ import { exec, find, get, type Outcome, pathOf } from './kubernetes.ts';
 export type Bucket = { copies?: number; erasure?: string; quota?: string; versioning?: boolean };
 export type Rights = { read?: string[]; write?: string[]; admin?: 'read-only' | 'full'; policy?: Policy };
 type Policy = { Statement: object[] };
-export type Key = Rights & { secretName: string; useFleet?: boolean };
+export type Key = Rights & { secretName: string; useFleet?: boolean; isForAdminApi?: boolean };
 export type Role = Rights & {
   serviceAccounts?: string[];
   copyClusterKeys?: boolean;
@@ -28,7 +28,7 @@ type Release = {
   pods: string[];
   endpoint: string;
   region: string;
-  tls: 'none' | 'site' | 'secret';
+  tls: 'none' | 'site' | 'site-admin' | 'secret';
   consoleClientId: string;
   /** The keys that no existing Secret provides. */
   generated: { secretName: string; siteKey: boolean; rootKey: boolean };

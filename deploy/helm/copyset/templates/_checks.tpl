@@ -50,7 +50,7 @@
 {{- if and .Values.tls.site .Values.tls.existingSecret -}}
 {{- fail "tls.site and tls.existingSecret both give the S3 API a certificate: clear one" -}}
 {{- end -}}
-{{- if and .Values.tls.names (not .Values.tls.site) -}}
+{{- if and .Values.tls.names (not (include "copyset.siteTls" .)) -}}
 {{- fail "tls.names are for certificates that the site signs: set tls.site" -}}
 {{- end -}}
 {{- range $value, $option := dict "masterKey" "master-key-file" "backupKey" "backup-key-file" -}}
@@ -67,8 +67,8 @@
 
 {{- define "copyset.checkServices" -}}
 {{- $adminSecret := or .Values.adminService.tlsSecret .Values.tls.existingSecret -}}
-{{- if and .Values.adminService.enabled (not (or $adminSecret .Values.tls.site)) -}}
-{{- fail "the admin API needs a certificate: set adminService.tlsSecret, tls.existingSecret or tls.site" -}}
+{{- if and .Values.adminService.enabled (not (or $adminSecret (include "copyset.siteTls" .))) -}}
+{{- fail "the admin API needs a certificate: set adminService.tlsSecret" -}}
 {{- end -}}
 {{- if and .Values.siteService.enabled (not (index .Values.config "site-address")) -}}
 {{- fail "other sites need the host and port at which they reach siteService: set config.site-address" -}}

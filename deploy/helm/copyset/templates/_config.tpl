@@ -12,8 +12,8 @@ volumes:
 tls-cert: /etc/copyset/tls/tls.crt
 tls-key: /etc/copyset/tls/tls.key
 {{- end }}
-{{- if .Values.tls.site }}
-tls: site
+{{- if include "copyset.siteTls" . }}
+tls: {{ include "copyset.siteTls" . }}
 tls-names:
   {{- range list (include "copyset.fullname" .) (print (include "copyset.fullname" .) "-admin") }}
   - {{ . }}

@@ -37,6 +37,15 @@
 {{- .Values.setup.endpoint | default $service -}}
 {{- end -}}
 
+{{- /* The option `tls`. A managed site signs a certificate for its admin Service if the values give it none. */ -}}
+{{- define "copyset.siteTls" -}}
+{{- if .Values.tls.site -}}
+site
+{{- else if and (eq .Values.mode "managed") .Values.adminService.enabled (not (or .Values.adminService.tlsSecret .Values.tls.existingSecret)) -}}
+site-admin
+{{- end -}}
+{{- end -}}
+
 {{- /* The Node.js of the image. */ -}}
 {{- define "copyset.node" -}}
 /usr/lib/copyset/node_modules/node/bin/node
@@ -96,6 +105,16 @@ requirement, because the site counts each pod as a node that fails on its own.
 {{- $_ := set $affinity "podAntiAffinity" (empty .Values.storage.urls | ternary $required $preferred) -}}
 {{- end -}}
 {{- with $affinity }}{{ toYaml . }}{{ end -}}
+{{- end -}}
+
+{{- define "copyset.claims" -}}
+{{- $storage := .Values.storage -}}
+{{- if not $storage.urls }}
+{{ include "copyset.claim" (dict "name" "data" "claim" $storage.data "accessModes" $storage.accessModes) }}
+{{- range $at := until (int $storage.volumes) }}
+{{ include "copyset.claim" (dict "name" (printf "volume-%d" (add1 $at)) "claim" $storage "accessModes" $storage.accessModes) }}
+{{- end }}
+{{- end }}
 {{- end -}}
 
 {{- define "copyset.claim" -}}

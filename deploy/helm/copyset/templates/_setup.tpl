@@ -9,7 +9,7 @@
 {{- $buckets := list -}}
 {{- range .Values.scheduler.buckets }}{{ $buckets = append $buckets (print "arn:aws:s3:::" .) }}{{ end -}}
 {{- $statement := dict "Effect" "Allow" "Action" (list "admin:locateObjects" "s3:ListBucket") "Resource" $buckets -}}
-{{- $_ := set $keys "scheduler" (dict "policy" (dict "Statement" (list $statement))) -}}
+{{- $_ := set $keys "scheduler" (dict "isForAdminApi" true "policy" (dict "Statement" (list $statement))) -}}
 {{- end -}}
 {{- range $name, $key := $keys -}}
 {{- $_ := set $key "secretName" (printf "%s-key-%s" (include "copyset.fullname" $) $name) -}}
@@ -30,7 +30,7 @@ pods:
   {{- end }}
 endpoint: {{ include "copyset.endpoint" . | quote }}
 region: {{ .Values.config.region | default "us-east-1" | quote }}
-tls: {{ if .Values.tls.site }}site{{ else if .Values.tls.existingSecret }}secret{{ else }}none{{ end }}
+tls: {{ include "copyset.siteTls" . | default (empty .Values.tls.existingSecret | ternary "none" "secret") }}
 consoleClientId: {{ get .Values.config "oidc-client-id" | quote }}
 generated:
   secretName: {{ include "copyset.keysSecret" . }}
@@ -59,13 +59,14 @@ fleet:
 - { name: NODE_EXTRA_CA_CERTS, value: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt }
 {{- end -}}
 
-{{- /* The specification of a pod that runs a file of scripts/. */ -}}
+{{- /* The specification of a pod that runs a file of scripts/. `name` is that of its account and its ConfigMap. */ -}}
 {{- define "copyset.scriptPod" -}}
 {{- $values := .root.Values -}}
+{{- $name := .name | default (include "copyset.setupName" .root) -}}
 restartPolicy: Never
 # The scripts can be killed at any step.
 terminationGracePeriodSeconds: 1
-serviceAccountName: {{ include "copyset.setupName" .root }}
+serviceAccountName: {{ $name }}
 enableServiceLinks: false
 securityContext: {{- toYaml $values.podSecurityContext | nindent 2 }}
 {{- range $field := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
@@ -89,7 +90,7 @@ containers:
       {{- end }}
 volumes:
   - name: chart
-    configMap: { name: {{ include "copyset.setupName" .root }} }
+    configMap: { name: {{ $name }} }
   {{- with .fleetTlsSecret }}
   - name: fleet-tls
     secret: { secretName: {{ . }}, optional: true, items: [{ key: ca.crt, path: ca.crt }] }

@@ -13,6 +13,8 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "copyset.labels" . | nindent 4 }}
+  annotations:
+    copyset.io/endpoint: {{ include "copyset.endpoint" . | quote }}
 spec:
   replicas: {{ include "copyset.replicas" . }}
   serviceName: {{ $name }}-pods
@@ -28,7 +30,8 @@ spec:
     metadata:
       labels: {{- merge (dict) (include "copyset.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
-        checksum/config: {{ include "copyset.config" . | sha256sum }}
+        # A ConfigMap would give new values to an old pod as soon as its container restarts.
+        copyset.io/config: | {{- include "copyset.config" . | trim | nindent 10 }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       {{- with .Values.imagePullSecrets }}
@@ -72,7 +75,8 @@ spec:
             {{- include "copyset.scriptEnv" . | nindent 12 }}
           resources: {{- include "copyset.resources" . | nindent 12 }}
           volumeMounts:
-            - { name: config, mountPath: /chart, readOnly: true }
+            - { name: config, mountPath: /config, readOnly: true }
+            - { name: chart, mountPath: /chart, readOnly: true }
             - { name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       {{- end }}
@@ -166,7 +170,7 @@ spec:
           volumeMounts:
             - { name: config, mountPath: /etc/copyset/copyset.yaml, subPath: copyset.yaml, readOnly: true }
             {{- if $isSite }}
-            - { name: config, mountPath: /chart, readOnly: true }
+            - { name: chart, mountPath: /chart, readOnly: true }
             {{- end }}
             - { name: tmp, mountPath: /tmp }
             - { name: api-access, mountPath: /etc/copyset/api-access, readOnly: true }
@@ -190,7 +194,12 @@ spec:
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - name: config
+          downwardAPI:
+            items: [{ path: copyset.yaml, fieldRef: { fieldPath: "metadata.annotations['copyset.io/config']" } }]
+        {{- if or $isSite $readsTopology }}
+        - name: chart
           configMap: { name: {{ $name }} }
+        {{- end }}
         - name: tmp
           emptyDir: {}
         # With this token, the server fetches the public keys that verify the tokens of other pods.
@@ -221,9 +230,5 @@ spec:
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   {{- if $hasClaims }}
-  volumeClaimTemplates:
-    {{- include "copyset.claim" (dict "name" "data" "claim" .Values.storage.data "accessModes" .Values.storage.accessModes) | nindent 4 }}
-    {{- range $at := until (int .Values.storage.volumes) }}
-    {{- include "copyset.claim" (dict "name" (printf "volume-%d" (add1 $at)) "claim" $.Values.storage "accessModes" $.Values.storage.accessModes) | nindent 4 }}
-    {{- end }}
+  volumeClaimTemplates: {{- include "copyset.claims" . | trim | nindent 4 }}
   {{- end }}

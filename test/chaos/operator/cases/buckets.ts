@@ -1,5 +1,6 @@
 /** The commands that create, change and delete buckets, and those that describe their contents. */
 
+import { writeFile } from 'node:fs/promises';
 import { supportedFormatLevel } from '../../../../src/base/format-level.ts';
 import type { ShardPlan } from '../../../../src/cli/scheduling/shard-plan.ts';
 import type { BucketStatus } from '../../../../src/clients/admin/contract.ts';
@@ -174,6 +175,13 @@ export const buckets: Topic = {
           'the directory',
         );
         check(!JSON.stringify(rows).includes(rootKey.secretAccessKey), 'the output hides the root key');
+      },
+    },
+    'config check': {
+      'a file that names a missing key file': async (desk) => {
+        const file = desk.newPath();
+        await writeFile(file, 'backup-key-file: /none\n');
+        checkEqual(await desk.rows(`config check ${file}`), [{ keys: ['backup-key-file'] }], 'the checked keys');
       },
     },
     'format show': { 'a new store': (desk) => checkLevels(desk, 'format show') },

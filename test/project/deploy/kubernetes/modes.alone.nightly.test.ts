@@ -106,7 +106,7 @@ describeOnKubernetes('The modes of the chart', (namespace) => {
   });
 
   test('manifests applied twice make one key, even if the job is killed, and follow changed values', async () => {
-    const render = `helm template plain ${chart} --skip-tests --set fullnameOverride=plain,mode=single`;
+    const render = `helm template plain ${chart} --no-hooks --set fullnameOverride=plain,mode=single`;
     const apply = (bucket: string) =>
       namespace.run('sh', '-c', `${render} --set 'keys.app.read={${bucket}}' | kubectl apply -f -`);
     const ofRelease = '--selector=app.kubernetes.io/instance=plain';

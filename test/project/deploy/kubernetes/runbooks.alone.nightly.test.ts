@@ -20,6 +20,7 @@ const values = {
   keys: { trainer: { write: ['models', 'runs'] }, inference: { read: ['models'], useFleet: true } },
   fleet: { enabled: true, budget: '2GiB', buckets: ['models'] },
 };
+const uids = 'jsonpath={.items[*].metadata.uid}';
 const waiting = { timeout: 180_000, interval: 2_000 };
 const sections = readFileSync(join(root, 'docs/operating/kubernetes-runbooks.md'), 'utf8').split(/^## /m);
 
@@ -130,7 +131,7 @@ describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
 
   test('the steps for a dead machine delete nothing if they are pasted with the names of a living one', async () => {
     const [names] = await victims();
-    const resources = () => namespace.kubectl('get', 'nodes,pvc,pods', '-o', 'jsonpath={.items[*].metadata.uid}');
+    const resources = () => namespace.kubectl('get', 'nodes,pvc,pods', '-o', uids);
     const before = await resources();
     const pasted = stepsOf('Replace a dead machine').slice(0, 2).join('').replaceAll(' --timeout=3m', '');
     const impatient = pasted.replaceAll('kubectl wait', 'kubectl wait --timeout=1s');
@@ -157,6 +158,21 @@ describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
     });
   });
 
+  test('Get larger disks', async ({ task }) => {
+    const variables = { SIZE: '200Gi', CHART: chart };
+    const podIds = () => namespace.kubectl('get', 'pods', '-l', 'statefulset.kubernetes.io/pod-name', '-o', uids);
+    const before = await podIds();
+    await namespace.kubectl('patch', 'storageclass/local', '-p', '{"allowVolumeExpansion":true}');
+    await asPlannedWork(task.name, async () => {
+      for (const number of [1, 2]) await step(task.name, number, variables);
+      await namespace.kubectl('rollout', 'status', 'statefulset/copyset');
+    });
+    expect(await podIds()).toBe(before);
+    const size = '.spec.resources.requests.storage';
+    expect(await namespace.field('statefulset/copyset', `.spec.volumeClaimTemplates[1]${size}`)).toBe('200Gi');
+    expect(await namespace.field('pvc/volume-4-copyset-2', size)).toBe('200Gi');
+  });
+
   test('Upgrade', async ({ task }) => {
     const [names] = await victims();
     await offerNextImage();
@@ -170,8 +186,8 @@ describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
   test('Roll back a failed upgrade', async ({ task }) => {
     const [names] = await victims();
     await asPlannedWork(task.name, async () => {
-      await step('Upgrade', 1, { ...names, CHART: chart, VERSION: 'missing' });
-      await expect.poll(() => namespace.kubectl('get', 'pod/copyset-2'), waiting).toContain('ImagePull');
+      await namespace.run('helm', 'upgrade', 'copyset', chart, '--reuse-values', '--set=config.backup-key-file=/none');
+      await expect.poll(() => namespace.kubectl('logs', 'copyset-2'), waiting).toContain('/none');
       await step('Upgrade', 3, names);
     });
   });

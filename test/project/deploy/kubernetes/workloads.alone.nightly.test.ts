@@ -11,6 +11,11 @@ import { describeOnKubernetes } from './namespace.ts';
 
 const waiting = { timeout: 120_000, interval: 2_000 };
 const schedulerImage = 'localhost/kube-scheduler:1';
+const store = {
+  buckets: { runs: {}, data: { copies: 1 } },
+  keys: { app: { read: ['data'] } },
+  resources: { requests: { cpu: '100m', memory: '1Gi' } },
+};
 const trainer = `
 import boto3
 s3 = boto3.client("s3")
@@ -37,14 +42,7 @@ describeOnKubernetes('workloads', (namespace) => {
     for (const loader of globSync('/lib{,64}/ld-linux*'))
       await cp(loader, join(content, loader), { dereference: true });
     await namespace.cluster.addImage(schedulerImage, content, ['kube-scheduler']);
-    const values = example('scheduling', 'scheduler');
-    await namespace.install('copyset', {
-      ...values,
-      ...example('single-sign-on', 'roles'),
-      scheduler: { ...values.scheduler, image: schedulerImage },
-      buckets: { runs: {}, data: { copies: 1 } },
-      resources: { requests: { cpu: '100m', memory: '1Gi' } },
-    });
+    await namespace.install('copyset', store);
     image = await namespace.field('pod/copyset-0', '.spec.containers[0].image');
   }, 600_000);
   // The scheduler's role bindings are not in the namespace.
@@ -66,18 +64,14 @@ describeOnKubernetes('workloads', (namespace) => {
     return namespace.kubectl('logs', account);
   }
 
-  test("boto3 gets the role of its pod's service account, and another account is refused", async ({ skip }) => {
-    const boto3 = await pythonTool('boto3');
-    if ('missing' in boto3) return skip(boto3.missing);
-    const [packages = ''] = globSync(join(boto3.python, '../../lib/*/site-packages'));
-    const authority = await namespace.kubectl('exec', 'copyset-0', '--', 'cat', '/data/tls/authority.pem');
-    await namespace.kubectl('create', 'configmap', 'copyset-ca', `--from-literal=ca.crt=${authority}`);
-    const trusted = await train('trainer', packages);
-    expect(trusted).toMatch(/^weights$/m);
-    expect(trusted).toContain('(AccessDenied) when calling the ListObjectsV2');
-    expect(await train('stranger', packages)).toContain('(AccessDenied) when calling the AssumeRoleWithWebIdentity');
-    // A stored copy of the cluster's keys would stop working when they are replaced.
-    expect(JSON.parse(await namespace.copyset('copyset-0', 'role', 'ls', '--json'))).not.toHaveProperty('jwks');
+  test("the scheduler's values leave the S3 endpoint and the Secrets of applications as they are", async () => {
+    const before = await namespace.readSecret('copyset-key-app');
+    const values = example('scheduling', 'scheduler');
+    const scheduler = { ...values.scheduler, image: schedulerImage };
+    const endpoint = await namespace.install('copyset', { ...store, ...values, scheduler });
+    await namespace.kubectl('rollout', 'status', 'statefulset/copyset');
+    expect(await namespace.run('curl', '-sS', endpoint)).toContain('<Code>AccessDenied</Code>');
+    expect(await namespace.readSecret('copyset-key-app')).toEqual(before);
   });
 
   test('the scheduler places each pod on the machine that has its data', async () => {
@@ -111,5 +105,20 @@ describeOnKubernetes('workloads', (namespace) => {
       const wasSlow = new RegExp(`^(?=.*is slow).*train/${at}`, 'm').test(await namespace.kubectl(...logs));
       expect(wasSlow ? await place(at) : first).toBe(await namespace.field(`pod/${holder?.name}`, '.spec.nodeName'));
     }
+  });
+
+  test("boto3 gets the role of its pod's service account, and another account is refused", async ({ skip }) => {
+    const boto3 = await pythonTool('boto3');
+    if ('missing' in boto3) return skip(boto3.missing);
+    const [packages = ''] = globSync(join(boto3.python, '../../lib/*/site-packages'));
+    await namespace.install('copyset', { ...store, ...example('single-sign-on', 'roles'), tls: { site: true } });
+    const authority = await namespace.kubectl('exec', 'copyset-0', '--', 'cat', '/data/tls/authority.pem');
+    await namespace.kubectl('create', 'configmap', 'copyset-ca', `--from-literal=ca.crt=${authority}`);
+    const trusted = await train('trainer', packages);
+    expect(trusted).toMatch(/^weights$/m);
+    expect(trusted).toContain('(AccessDenied) when calling the ListObjectsV2');
+    expect(await train('stranger', packages)).toContain('(AccessDenied) when calling the AssumeRoleWithWebIdentity');
+    // A stored copy of the cluster's keys would stop working when they are replaced.
+    expect(JSON.parse(await namespace.copyset('copyset-0', 'role', 'ls', '--json'))).not.toHaveProperty('jwks');
   });
 });
