@@ -476,6 +476,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'clients/balancer',
       'clients/s3/cache',
       'clients/terminal',
+      'store/access',
       'store/startup',
       'store/managed-etcd',
       'api/s3',

@@ -15,11 +15,13 @@ const minioWithKeyOfPage: S3Service = {
     ),
 };
 const programs = await programsOf('minio', [minio.condaPackage]);
+const client = await programsOf('minio-client', ['minio-client']);
+const both = 'missing' in programs ? programs : 'missing' in client ? client : { ...programs, mcFolder: client.bin };
 
-describeClient('MinIO', programs, ({ bin }) => {
-  test('every command of the page works, and both servers are equal at the end', async () => {
+describeClient('MinIO', both, ({ bin, mcFolder }) => {
+  test('every command of the page works, both servers are equal, and no key gains a right', async () => {
     const server = await startS3Service(minioWithKeyOfPage, bin);
     onTestFinished(() => server.stop());
-    await moveFromMinio(server.endpoint);
+    await moveFromMinio(server.endpoint, mcFolder);
   });
 });

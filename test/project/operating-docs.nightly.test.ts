@@ -55,7 +55,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'store/disks/replace-a-disk.virtual.nightly.test.ts': [/^copyset volume [a-z]+ \/mnt/],
   'cli/dlio.nightly.test.ts': [/^uv venv .* dlio\n/, /^export S3_ENDPOINT=/],
   'server/upgrade/under-load.nightly.test.ts': [/^npm run test:all -- test\/server\/upgrade/],
-  'cli/move-from-minio.nightly.test.ts': [/^cat > (minio-key|photos-policy.json) /],
+  'cli/move-from-minio.nightly.test.ts': [/^cat > minio-key /, /^mc admin cluster iam export /, /^copyset key import /],
   'cli/cache-a-bucket.nightly.test.ts': [/^copyset bucket create models\n/, /^copyset (import|warmup) \S+llama-v7 /],
   'cli/commands/minio.nightly.test.ts': [/^find \/mnt\/minio-disk /],
   'features/backup/minio.nightly.test.ts': [/^mc (mb --with-lock|admin user disable) vault/],

@@ -12,7 +12,9 @@ import type { S3Client } from '../../src/clients/s3/client.ts';
 import { openS3Client } from '../../src/clients/s3/open-s3-client.ts';
 import { output } from '../api/s3/stock-clients/support/presence.ts';
 import { contentOf } from './bucket-content.ts';
+import { S3Client as PlainClient } from './client.ts';
 import { startDev } from './dev-process.ts';
+import { compareRights, createKeys, fillBuckets } from './minio-keys.ts';
 
 const page = new URL('../../docs/operating/move-from-minio.md', import.meta.url);
 const launcher = fileURLToPath(new URL('../../bin/copyset.mjs', import.meta.url));
@@ -23,7 +25,8 @@ const models = (key: string) => ({ bucket: 'models', key });
 /** The key of the page. */
 export const minioKey = { accessKeyId: 'minio-admin', secretAccessKey: 'minio-secret' };
 
-export async function moveFromMinio(minioEndpoint: string): Promise<void> {
+/** `mcFolder` has the program `mc`. */
+export async function moveFromMinio(minioEndpoint: string, mcFolder: string): Promise<void> {
   const folder = await mkdtemp(join(tmpdir(), 'copyset-move-'));
   const dev = await startDev(join(folder, 'copyset-data'));
   await mkdir(join(folder, 'bin'));
@@ -33,8 +36,18 @@ export async function moveFromMinio(minioEndpoint: string): Promise<void> {
   const copyset = clientOf(dev.ready.endpoint, dev.ready);
   try {
     const commands = await commandsOf(minioEndpoint);
-    const run = (word: string) => runNext(commands, word, folder);
+    const MC_HOST_minio = minioEndpoint.replace('://', `://${minioKey.accessKeyId}:${minioKey.secretAccessKey}@`);
+    const environment = { PATH: `${folder}/bin:${mcFolder}:${process.env.PATH}`, HOME: folder, MC_HOST_minio };
+    const shell = (script: string) => output('bash', ['-c', 'cd && exec bash -euc "$0"', script], environment);
+    const run = (word: string, adapt = (script: string) => script) => {
+      expect(commands[0]).toContain(word);
+      return shell(adapt(commands.shift() ?? ''));
+    };
     await fill(minio);
+    await lock(shell);
+    using owner = new PlainClient({ endpoint: minioEndpoint, ...minioKey });
+    await fillBuckets(owner);
+    await createKeys(shell, minioKey.accessKeyId);
     expect(await run('--dry-run')).toContain('"copied":2');
     expect(await copyset.listBuckets()).toEqual([]);
     await run('import');
@@ -42,7 +55,14 @@ export async function moveFromMinio(minioEndpoint: string): Promise<void> {
     await change(minio);
     await run('--delete');
     await expectEqual(minio, copyset);
-    expect(await run('key create')).toContain('photo-app');
+    await expectLocked(copyset);
+    const expectingProblems = (script: string) => script.replace(/^copyset .*/m, '$& || [ $? = 3 ]');
+    expect(await run('iam export', expectingProblems)).toContain('"imported":false');
+    const { keys } = JSON.parse(await run('key import', expectingProblems)) as { keys: Record<string, string>[] };
+    const stopped = keys.filter(({ result }) => result !== 'active').map(({ accessKeyId }) => accessKeyId);
+    expect(stopped.toSorted()).toEqual(['admin', 'former', 'gone', 'off-app', 'picky']);
+    // Even if the operator enables them without a look, these keys must gain nothing.
+    await shell('for key in admin picky; do copyset key set $key --enable; done');
     // This command needs the disks of MinIO, so test/cli/commands/minio.nightly.test.ts runs it.
     expect(commands.shift()).toContain('xl.meta');
     await copyset.put(photos('cat'), Buffer.from('written after the switch'));
@@ -52,6 +72,7 @@ export async function moveFromMinio(minioEndpoint: string): Promise<void> {
     await run('sync s3://photos');
     expect(await readFile(join(folder, 'photos/cat'), 'utf8')).toBe('written after the switch');
     expect(commands).toEqual([]);
+    await compareRights({ minio: minioEndpoint, copyset: dev.ready.endpoint });
   } finally {
     for (const client of [minio, copyset]) client.close();
     await dev.end();
@@ -101,10 +122,17 @@ async function expectEqual(minio: S3Client, copyset: S3Client): Promise<void> {
     expect(await contentOf(copyset, bucket)).toEqual(await contentOf(minio, bucket));
 }
 
-/** Runs the next commands of the page, which must contain `word`. Returns their output. */
-async function runNext(commands: string[], word: string, folder: string): Promise<string> {
-  const script = commands.shift() ?? '';
-  expect(script).toContain(word);
-  const environment = { PATH: `${folder}/bin:${process.env.PATH}`, HOME: folder };
-  return output('bash', ['-c', 'cd "$0" && exec bash -euc "$1"', folder, script], environment);
+/** Creates a bucket with a locked object, and with a lifecycle rule. */
+async function lock(shell: (script: string) => Promise<string>): Promise<void> {
+  await shell(`mc mb --with-lock minio/records
+    echo signed | mc pipe minio/records/contract
+    mc retention set compliance 1d minio/records/contract
+    mc ilm rule add --expire-days 30 minio/records`);
+}
+
+async function expectLocked(copyset: S3Client): Promise<void> {
+  expect(await copyset.getBucketSetting('records', 'lifecycle')).toContain('<Days>30</Days>');
+  const [version] = (await Array.fromAsync(copyset.listVersions('records', {}))).flatMap(({ objects }) => objects);
+  const deleting = copyset.delete({ bucket: 'records', key: 'contract' }, { versionId: version?.versionId ?? '' });
+  await expect(deleting).rejects.toThrow(/lock|retention/i);
 }

@@ -1,13 +1,14 @@
 /** The admin operations on access keys. Policies are validated here, so that every stored policy can be parsed. */
 
+import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import { areSameLimits } from '../../base/team.ts';
-import type { AccessKeyService, AccessKeyStatus } from '../../clients/admin/contract.ts';
+import type { AccessKeyService, AccessKeyStatus, NewAccessKey } from '../../clients/admin/contract.ts';
 import type { LimitChange } from '../../clients/admin/teams.ts';
-import { SecretBox, userArn } from '../../store/access/credentials.ts';
+import { type AccessKey, SecretBox, userArn } from '../../store/access/credentials.ts';
 import { parseKeyPolicy } from '../../store/access/policy.ts';
 import {
   addAccessKey,
@@ -42,17 +43,19 @@ export function accessKeyService(parts: Parts): AccessKeyService {
     return { accessKeyId, name, arn, state, isDisabledOnlyHere, createdAtMs, policy, parent, limits };
   };
   return {
-    createKey: async ({ name, policy, parent, ...change }, options = {}) => {
+    createKey: async (input, options = {}) => {
+      const { name, policy, parent } = input;
       checkName(name);
       refuseRole(parent);
-      refuseLimitsOfChild(parent, change);
+      refuseLimitsOfChild(parent, input);
       parseKeyPolicy(policy);
-      const { accessKeyId, secretAccessKey } = newAccessKey(random);
+      const { accessKeyId, secretAccessKey } = givenKey(input, account().key) ?? newAccessKey(random);
       const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });
       const encryptedSecret = box.encrypt(accessKeyId, secretAccessKey, random);
       const { modifiedAtMs: createdAtMs } = stamps.next();
-      const record = { accessKeyId, name, createdAtMs, encryptedSecret, policy, parent };
-      return { ...statusOf(await addToTeam(kv, record, change, options)), secretAccessKey };
+      const isDisabled = input.enabled === false || undefined;
+      const record = { accessKeyId, name, createdAtMs, encryptedSecret, policy, parent, isDisabled };
+      return { ...statusOf(await addToTeam(kv, record, input, options)), secretAccessKey };
     },
     listKeys: async (_, options) =>
       (await listAccessKeys(kv, options)).filter(({ accessKeyId }) => !isRoleId(accessKeyId)).map(statusOf),
@@ -69,6 +72,17 @@ export function accessKeyService(parts: Parts): AccessKeyService {
       return (await removeAccessKey(kv, accessKeyId, options)).map(statusOf);
     },
   };
+}
+
+function givenKey({ accessKeyId, secretAccessKey }: NewAccessKey, root: AccessKey): AccessKey | undefined {
+  if (accessKeyId === undefined && secretAccessKey === undefined) return undefined;
+  if (accessKeyId === undefined || !isAccessKeyId(accessKeyId))
+    throw new CopysetError('request.invalid', `accessKeyId must have ${accessKeyIdRules}`);
+  if (secretAccessKey === undefined || !isSecretKey(secretAccessKey))
+    throw new CopysetError('request.invalid', `secretAccessKey must have ${secretKeyRules}`);
+  if (accessKeyId === root.accessKeyId)
+    throw new CopysetError('already_exists', `${accessKeyId} is the id of the root key; give one of them another id`);
+  return { accessKeyId, secretAccessKey };
 }
 
 /** A key without a parent gets the limits of the other keys of its name. Resolves with the stored record. */

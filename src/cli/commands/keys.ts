@@ -51,6 +51,16 @@ const create = defineCommand({
   },
 });
 
+const importFromMinio = defineCommand({
+  name: 'key import',
+  text: "show the keys that stand for MinIO's users and service accounts, and create them if you confirm",
+  arguments: [{ name: 'file', text: 'the ZIP file from `mc admin cluster iam export`' }],
+  options: ['minioRoot', 'dryRun', 'yes', 'dir', 'json'],
+  question: () => 'Import these keys?',
+  previews: () => true,
+  run: async (call, context) => (await import('../key-import/import-keys.ts')).importKeys(call, context),
+});
+
 const list = defineCommand({
   name: 'key ls',
   text: 'list the access keys; --json includes their policies',
@@ -168,4 +178,4 @@ function withoutWrapper(text: string): string {
   }
 }
 
-export const keyCommands: readonly Command[] = [create, list, set, remove, replaceRoot];
+export const keyCommands: readonly Command[] = [create, importFromMinio, list, set, remove, replaceRoot];

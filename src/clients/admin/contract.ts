@@ -314,7 +314,15 @@ export type AccessKeyStatus = {
   readonly limits?: TeamLimits | undefined;
 };
 
-export type NewAccessKey = LimitChange & { readonly name: string; readonly policy: string; readonly parent?: string };
+export type NewAccessKey = LimitChange & {
+  readonly name: string;
+  readonly policy: string;
+  readonly parent?: string;
+  /** The id and the secret of a key that comes from another store. By default, both are random. */
+  readonly accessKeyId?: string;
+  readonly secretAccessKey?: string;
+  readonly enabled?: boolean;
+};
 
 export type AccessKeyService = {
   /** Creates an access key. Its secret is returned only now. */

@@ -350,8 +350,17 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   createKey: {
     ...change,
     summary: 'Create an access key',
-    input: { name: text, policy, parent: maybeText, ...limits },
-    needsAdministrator: limitFields,
+    input: {
+      name: text,
+      policy,
+      parent: maybeText,
+      accessKeyId: maybeText,
+      secretAccessKey: maybeText,
+      enabled: flag,
+      ...limits,
+    },
+    // Roles and policies name keys by their ids, so whoever chooses an id could get the rights of a deleted key.
+    needsAdministrator: [...limitFields, 'accessKeyId', 'secretAccessKey'],
   },
   listKeys: { ...read, summary: 'List the access keys with their policies, but without secrets', input: {} },
   setKey: {

@@ -40,7 +40,7 @@ export function findMisfit(actions: readonly string[], scope: Scope, bucket: str
   return `does not apply to the conditions of its statement, because its requests never have the key ${unfit[0]?.key}`;
 }
 
-function isOnObjects(action: string): boolean {
+export function isOnObjects(action: string): boolean {
   return /Object(?!Lock)|MultipartUpload(Parts)?$|BypassGovernance/.test(action);
 }
 

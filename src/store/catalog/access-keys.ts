@@ -26,8 +26,11 @@ export async function addAccessKey(kv: Kv, record: AccessKeyRecord, options: Cal
       if (ancestors.length >= maxChainLength)
         throw new CopysetError('request.invalid', `At most ${maxChainLength} keys can be created under one another`);
       const key = accessKeyKey(record.accessKeyId);
-      if (isRoleId(record.accessKeyId) && (await readRecord(kv, accessKeyCodec, key, options)) !== undefined)
-        throw new CopysetError('already_exists', `Role ${roleName(record.accessKeyId)} exists already`);
+      if ((await readRecord(kv, accessKeyCodec, key, options)) !== undefined) {
+        const { accessKeyId: id } = record;
+        const subject = isRoleId(id) ? `Role ${roleName(id)}` : `Access key ${id}`;
+        throw new CopysetError('already_exists', `${subject} exists already`);
+      }
       const put = [{ key, value: accessKeyCodec.encode(record) }];
       return { commit: { expect: [absent(key), ...ancestors.map(unchanged)], put }, value: undefined };
     },

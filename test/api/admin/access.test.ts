@@ -69,6 +69,8 @@ describe('a restricted key', () => {
     expect(child.parent).toBe(key.accessKeyId);
     for (const admin of [store.connect(key), store.connect(child)]) {
       await expect(admin.inviteSite({ name: 'evil', as: 'a' })).rejects.toMatchObject(denied);
+      const chosen = { name: 'bob', policy: everything, accessKeyId: 'chosen', secretAccessKey: 'chosen-secret' };
+      await expect(admin.createKey(chosen)).rejects.toMatchObject(denied);
       await expect(admin.addVolume({ path: store.folder })).rejects.toMatchObject(denied);
       await expect(admin.listBackups({ url: store.folder })).rejects.toMatchObject(denied);
     }

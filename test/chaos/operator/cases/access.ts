@@ -1,8 +1,9 @@
 /** The commands for access keys and roles. Their effect must reach every node of every site. */
 
-import { writeFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import type { RoleStatus } from '../../../../src/clients/admin/role-service.ts';
 import { findText } from '../../../support/client.ts';
+import { writeIamExport } from '../../../support/iam-export.ts';
 import type { Key } from '../../clients/endpoints.ts';
 import { policyOf } from '../../deployment/accounts.ts';
 import { adminPort, rootKey } from '../../deployment/deployment.ts';
@@ -132,6 +133,18 @@ export const access: Topic = {
       }),
       'a reader of the admin API': atHome(async (home) => {
         await checkAccess(home, await home.value(`key create ${uniqueName()} --admin read-only`), []);
+      }),
+    },
+    'key import': {
+      'a user of MinIO': atHome(async (home) => {
+        const [file, accessKeyId, secretKey] = [home.newPath(), uniqueName(), newContent(20).toString('hex')];
+        await writeIamExport(file, {
+          policies: { one: JSON.parse(await readFile(await policyFor(home, 'one'), 'utf8')) as object },
+          users: { [accessKeyId]: { secretKey, status: 'enabled' } },
+          user_mappings: { [accessKeyId]: { policy: 'one' } },
+        });
+        await home.change(`key import ${file} --yes`);
+        await checkAccess(home, { accessKeyId, secretAccessKey: secretKey }, ['one']);
       }),
     },
     'key ls': {
