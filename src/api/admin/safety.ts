@@ -133,7 +133,8 @@ function describeSingleCopy(facts: SafetyFacts, subject: string): string {
   const elsewhere = describeOtherSites(facts);
   if (elsewhere === undefined)
     return `Your data is intact, but not safe from a disk failure: ${subject} only one copy.`;
-  return `Your data is intact, and ${elsewhere}. In this site, ${subject === 'it has' ? 'the data has' : subject} one copy.`;
+  const here = subject === 'it has' ? 'the data has' : subject;
+  return `Your data is intact, and ${elsewhere}. In this site, ${here} one copy.`;
 }
 
 function describeSafe(facts: SafetyFacts): string {

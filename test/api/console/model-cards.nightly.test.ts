@@ -34,16 +34,19 @@ base_model: { a: b }
 ---
 <script>alert(1)</script><style>body { display: none }</style><base href="https://foreign.example/">
 <link rel="stylesheet" href="https://foreign.example/a.css"><meta http-equiv="refresh" content="0;url=/access">
-<iframe src="https://foreign.example/"></iframe><object data="/"></object><embed src="/"><video src="/a" poster="/b"></video>
+<iframe src="https://foreign.example/"></iframe><object data="/"></object><embed src="/">
+<video src="/a" poster="/b"></video>
 <svg onload="alert(1)"><image href="https://foreign.example/"/></svg><math><mi href="javascript:alert(1)">x</mi></math>
 <form action="/"><input name="secret" autofocus onfocus="alert(1)"><button>Sign in</button></form>
-<p id="root" class="card" style="position: fixed; background: url(https://foreign.example/)" onclick="alert(1)">styled</p>
+<p id="root" class="card"
+style="position: fixed; background: url(https://foreign.example/)" onclick="alert(1)">styled</p>
 <img src="x" onerror="alert(1)" srcset="https://foreign.example/a.png"><img src="/s3?target=/hub/a.png">
 <a href="javascript:alert(1)">1</a><a href=" jav&#x09;ascript:alert(1)">2</a><a href="//foreign.example">3</a>
 <a href="/access?action=create">4</a><a href="data:text/html,x">5</a><a href="../../other/config.json">6</a>
 <noscript><p title="</noscript><img src=x onerror=alert(1)>"></noscript><hr>text</hr></p></div></div>
 
-[7](javascript:alert(1)) ![a](https://foreign.example/a.png) ![b](//foreign.example/b.png) ![c](data:image/png;base64,AA)
+[7](javascript:alert(1)) ![a](https://foreign.example/a.png) ![b](//foreign.example/b.png)
+![c](data:image/png;base64,AA)
 
 The end.
 `;
