@@ -81,8 +81,9 @@ export async function takeWriteAccess(
   const view = await viewOfStore(repository, kv, call);
   if (id !== undefined) {
     const { token, series } = record;
-    if (series === undefined) await forgetMissing(repository, kv, view, call);
     await replace(series === undefined || view.isContested ? { token, id, series: repository.newId() } : record);
+    // The token has just been checked, so none of these notes is that of a later job.
+    if (series === undefined) await forgetMissing(repository, kv, view, call);
     const unnoted = view.snapshots.map((snapshot) => snapshot.id).filter((each) => !view.noted.has(each));
     await noteSnapshots(repository, kv, unnoted, call);
   }
