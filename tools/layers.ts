@@ -348,6 +348,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/access',
       'store/object',
       'store/maintenance',
+      'store/startup',
       'api/admin',
     ],
     purpose: [
@@ -368,6 +369,7 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/kv',
       'store/catalog',
       'store/object',
+      'store/startup',
       'api/admin',
     ],
     purpose: [

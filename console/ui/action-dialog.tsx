@@ -76,14 +76,7 @@ export function ActionDialog({
             />
           )}
           {refusal && <Losses refusal={refusal} onChange={setRefusal} />}
-          {command !== undefined && (
-            <Stack gap={4}>
-              <Text size="xs" c="dimmed">
-                The same on the command line
-              </Text>
-              <Command>{refusal ? `${command} --force` : command}</Command>
-            </Stack>
-          )}
+          {command !== undefined && <SameCommand line={refusal ? `${command} --force` : command} />}
           {!(action.error instanceof NeedsForce) && <ErrorNotice error={action.error} />}
           <Group justify="flex-end" gap="xs">
             <Button variant="default" onClick={onClose}>
@@ -139,5 +132,16 @@ export function Dialog({
     >
       {children}
     </Modal>
+  );
+}
+
+function SameCommand({ line }: { readonly line: string }) {
+  return (
+    <Stack gap={4}>
+      <Text size="xs" c="dimmed">
+        The same on the command line
+      </Text>
+      <Command>{line}</Command>
+    </Stack>
   );
 }

@@ -15,7 +15,7 @@ import { idOfDocument } from './repository/documents.ts';
 import { anotherKey, type Repository } from './repository.ts';
 
 /** Rejects with `access.denied` if the repository has another key. The name of a damaged file still says enough. */
-async function hasId(repository: Repository, id: string, options: CallOptions): Promise<boolean> {
+export async function hasId(repository: Repository, id: string, options: CallOptions): Promise<boolean> {
   const { isMissing, isForeign } = await repository.documents.read(`repository/${id}`, options);
   if (isForeign) throw anotherKey(repository);
   return !isMissing;

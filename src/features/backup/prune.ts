@@ -142,7 +142,8 @@ function requireOwnSnapshots(repository: Repository, view: StoreView, { isSchedu
   if (!isScheduled) return;
   const missing = [...noted].filter(([id, isKept]) => isKept && !present.has(id));
   if (missing[0] === undefined) return;
-  const what = `${counted(missing.length, 'snapshot')} that this store has not expired, such as ${shortId(missing[0][0])}`;
+  const example = shortId(missing[0][0]);
+  const what = `${counted(missing.length, 'snapshot')} that this store has not expired, such as ${example}`;
   const hint =
     'unless you have removed them, find out what deletes files there, and bring them back. `copyset backup prune` ' +
     'gives up their data';

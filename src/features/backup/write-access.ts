@@ -17,7 +17,7 @@ import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { untilAnswered } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import { findOrBeginRepository, requireOutsideStore, requireRepository } from './identity.ts';
+import { findOrBeginRepository, hasId, requireOutsideStore, requireRepository } from './identity.ts';
 import type { Repository } from './repository.ts';
 import { forgetSnapshots, noteSnapshots, readRepositoryRecord, type StoreView, viewOfStore } from './series.ts';
 import type { Account } from './snapshot.ts';
@@ -56,15 +56,18 @@ export async function takeWriteAccess(
   const call = { signal: options.signal };
   const { url } = repository.files;
   const key = repositoryKey(url);
-  const id = repository.isInVolume ? undefined : await identify(repository, source, options);
+  const found = repository.isInVolume ? undefined : await identify(repository, source, options);
   const take = async () => {
     const stored = await readRecord(kv, repositoryCodec, key, call);
+    // Another job may have bound the store meanwhile, and to the other one of two marks.
+    const id = options.acceptsNewRepository ? found : (stored?.record.id ?? found);
     // What the store remembers about another repository at this URL no longer applies.
     const value = { ...(stored?.record.id === id && stored?.record), id, token: newId<string>(repository.random) };
     const put = [{ key, value: repositoryCodec.encode(value) }];
     return { commit: { expect: [asRead(key, stored)], put, isEssential: true }, value };
   };
   let record: RepositoryRecord = await transact(kv, take, call);
+  const { id } = record;
   const replace = async (next: RepositoryRecord, more: readonly Put[] = []) => {
     const expect = [{ kind: 'value', key, value: repositoryCodec.encode(record) } as const];
     const value = repositoryCodec.encode(next);
@@ -106,7 +109,10 @@ function forgetMissing(repository: Repository, kv: Source['kv'], { noted, snapsh
 /** Resolves with the id of the repository. */
 async function identify(repository: Repository, { kv }: Source, options: WriteAccessOptions): Promise<string> {
   const call = { signal: options.signal };
-  const known = options.acceptsNewRepository ? undefined : (await readRepositoryRecord(repository, kv, call))?.id;
+  const remembered = (await readRepositoryRecord(repository, kv, call))?.id;
+  const isGivenUp =
+    options.acceptsNewRepository && remembered !== undefined && !(await hasId(repository, remembered, call));
+  const known = isGivenUp ? undefined : remembered;
   if (known !== undefined) await requireRepository(repository, known, call);
   const id = known ?? (await findOrBeginRepository(repository, call));
   await requireOutsideStore(repository, id, kv, call);
