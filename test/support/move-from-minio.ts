@@ -59,7 +59,7 @@ export async function moveFromMinio(minioEndpoint: string, mcFolder: string): Pr
     const expectingProblems = (script: string) => script.replace(/^copyset .*/m, '$& || [ $? = 3 ]');
     expect(await run('iam export', expectingProblems)).toContain('"imported":false');
     const { keys } = JSON.parse(await run('key import', expectingProblems)) as { keys: Record<string, string>[] };
-    const stopped = keys.filter(({ result }) => result !== 'active').map(({ accessKeyId }) => accessKeyId);
+    const stopped = keys.filter(({ result }) => result !== 'active').map(({ accessKeyId }) => String(accessKeyId));
     expect(stopped.toSorted()).toEqual(['admin', 'former', 'gone', 'off-app', 'picky']);
     // Even if the operator enables them without a look, these keys must gain nothing.
     await shell('for key in admin picky; do copyset key set $key --enable; done');

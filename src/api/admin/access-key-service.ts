@@ -92,7 +92,8 @@ async function addToTeam(kv: Kv, record: AccessKeyRecord, change: LimitChange, o
   const limits = changedLimits(oldest?.limits, change);
   if (oldest !== undefined && !areSameLimits(limits, oldest.limits)) {
     const problem = `The keys named ${name} share their limits, and those differ from the given ones`;
-    const advice = `Leave them out, choose another name, or first run \`copyset key set ${shellWord(oldest.accessKeyId)}\``;
+    const command = `copyset key set ${shellWord(oldest.accessKeyId)}`;
+    const advice = `Leave them out, choose another name, or first run \`${command}\``;
     throw new CopysetError('precondition_failed', `${problem}. ${advice}`);
   }
   await addAccessKey(kv, { ...record, limits }, options);

@@ -41,16 +41,20 @@ export type ServiceAccount = v.InferOutput<typeof serviceAccount>;
 
 export async function readExport(path: string): Promise<IamExport> {
   try {
-    if ((await stat(path)).size > maxBytes) throw new Error(`it is larger than ${maxBytes / MiB} MiB`);
+    if ((await stat(path)).size > maxBytes) throw invalid(`it is larger than ${maxBytes / MiB} MiB`);
     const archive = await readFile(path);
     const files = Object.keys(exportSchema.entries).map((name) => [name, readJson(archive, `iam-assets/${name}.json`)]);
     const result = v.safeParse(exportSchema, Object.fromEntries(files));
     if (result.success) return result.output;
-    throw new Error(`${v.getDotPath(result.issues[0])} has an unknown form`);
+    throw invalid(`${v.getDotPath(result.issues[0])} has an unknown form`);
   } catch (cause) {
     const advice = 'Give the ZIP file that `mc admin cluster iam export ALIAS` writes';
     throw new CopysetError('request.invalid', `cannot read ${path}: ${reasonOf(cause)}. ${advice}`);
   }
+}
+
+function invalid(problem: string): CopysetError {
+  return new CopysetError('request.invalid', problem);
 }
 
 function readJson(archive: Buffer, name: string): unknown {
@@ -58,7 +62,7 @@ function readJson(archive: Buffer, name: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    throw new Error(`${name} is not valid JSON`);
+    throw invalid(`${name} is not valid JSON`);
   }
 }
 
@@ -68,7 +72,7 @@ function readJson(archive: Buffer, name: string): unknown {
  */
 function unzip(archive: Buffer, name: string): Buffer {
   const end = archive.lastIndexOf('PK\x05\x06');
-  if (end < 0) throw new Error('it is not a complete ZIP file');
+  if (end < 0) throw invalid('it is not a complete ZIP file');
   let at = archive.readUInt32LE(end + 16);
   for (let left = archive.readUInt16LE(end + 10); left > 0; left--) {
     const nameEnd = at + 46 + archive.readUInt16LE(at + 28);
@@ -78,10 +82,10 @@ function unzip(archive: Buffer, name: string): Buffer {
       const stored = archive.subarray(start, start + archive.readUInt32LE(at + 20));
       const isCompressed = archive.readUInt16LE(at + 10) !== 0;
       const file = isCompressed ? inflateRawSync(stored, { maxOutputLength: maxBytes }) : stored;
-      if (crc32(file) !== archive.readUInt32LE(at + 16)) throw new Error(`${name} is damaged`);
+      if (crc32(file) !== archive.readUInt32LE(at + 16)) throw invalid(`${name} is damaged`);
       return file;
     }
     at = nameEnd + archive.readUInt16LE(at + 30) + archive.readUInt16LE(at + 32);
   }
-  throw new Error(`it lacks ${name}`);
+  throw invalid(`it lacks ${name}`);
 }

@@ -14,14 +14,16 @@ type StatefulSet = { metadata: { annotations?: Record<string, string> }; spec: {
 /** templates/check.yaml writes this. */
 type Wanted = { name: string; endpoint: string; claims: Claim[] };
 
+/** The exit code with which the command refuses its input. */
+const usageError = 2;
+
 /** The program is that of the new image, so it knows the options of the new version. */
 function checkConfig(): string[] {
   const { status, stderr } = spawnSync('copyset', ['config', 'check', '/chart/config', '--json'], { encoding: 'utf8' });
   if (status === 0) return [];
-  if (!stderr?.startsWith('{')) return [`\`copyset config check\` did not run to its end. Try again. ${stderr ?? ''}`];
+  if (status !== usageError) return [`\`copyset config check\` did not run to its end. Try again. ${stderr ?? ''}`];
   const { message } = (JSON.parse(stderr) as { error: { message: string } }).error;
-  // The reader has not seen the file, so its line numbers would not help.
-  return [`Correct the value \`config\`: ${message.replace(/ at \/chart\/config:\d+/g, '')}`];
+  return [`Correct the value \`config\`: ${message}`];
 }
 
 /** Kubernetes stores a size in its own spelling, for example 1024Gi as 1Ti. */

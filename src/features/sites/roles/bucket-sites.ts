@@ -89,14 +89,13 @@ export async function trySetRoles(
   const offerToAll = (bucket: BucketRecord, onlyChecks: boolean) =>
     Promise.all(planned.replicas.map((site) => offerTo(site, bucket, onlyChecks)));
   // In this check, `isFromOption` tells the other site that the bucket is still a placeholder.
-  const isFromOption = (await isPlaceholder(parts.context.kv, record, options)) || undefined;
+  const isFromOption = (await isPlaceholder(context.kv, record, options)) || undefined;
   const checkOffers = () => offerToAll({ ...record, isFromOption, sites: planned }, true);
   const losses = force === true ? [] : lossesOf(record, planned);
   if (losses.length > 0) {
     // The refusal names everything that `--force` would accept.
     const refusals = await checkOffers().then(() => [], sentencesOfRefusal);
-    const risks = await standbyRisks(parts, record, planned, options);
-    throw needsForce([...losses, ...risks, ...refusals]);
+    throw needsForce([...losses, ...(await standbyRisks(parts, record, planned, options)), ...refusals]);
   }
   await checkOffers();
   if (isDryRun === true) return;

@@ -27,8 +27,8 @@ describeOnKubernetes('Changes to a running release', (namespace) => {
   });
 
   test.each([
-    ['config.memory-byte=4GiB', 'unknown key `memory-byte`; did you mean `memory-bytes`?'],
-    ['config.memory-bytes=4Gigs', "`memory-bytes` is '4Gigs'; expected"],
+    ['config.memory-byte=4GiB', 'did you mean `memory-bytes`?'],
+    ['config.memory-bytes=4Gigs', "is '4Gigs'; expected"],
     ['storage.size=200Gi', 'kubernetes-runbooks.md#get-larger-disks'],
   ])('%s is refused before anything changes', async (value, message) => {
     const state = () => namespace.kubectl('get', 'service/copyset', 'configmap/copyset-setup', '-o', 'yaml');
