@@ -25,3 +25,15 @@ function isOneLine(text: string, minBytes: number): boolean {
   const bytes = Buffer.byteLength(text);
   return bytes >= minBytes && bytes <= 128 && text === text.trim() && !/[\p{Cc}\p{Cs}\p{Zl}\p{Zp}]/u.test(text);
 }
+
+/** The defaults of S3 servers, the examples in their guides, and the most common passwords, with any final digits. */
+const wellKnownSecret =
+  /^(minio)?(admin|root|user|test|access|secret|supersecret|verysecret|changeme)?(key|pass|password|passwd)?\d*$/;
+const amazonExample = 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY';
+
+/** Whether attackers would try this secret first. */
+export function isWellKnown(accessKeyId: string, secret: string): boolean {
+  const plain = secret.toLowerCase().replaceAll(/[-_!@ ]/g, '');
+  // The id is no secret, because every signed URL shows it. A long number may well be random.
+  return secret === accessKeyId || secret === amazonExample || (wellKnownSecret.test(plain) && !/\d{11}/.test(plain));
+}

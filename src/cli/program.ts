@@ -23,7 +23,7 @@ import { checkpointKeep } from './commands/checkpoint-keep.ts';
 import { checkpointRule } from './commands/checkpoint-rule.ts';
 import { checkpointLatest, checkpointLs } from './commands/checkpoints.ts';
 import { clockConfirm } from './commands/clock.ts';
-import { configCheck, configShow } from './commands/config.ts';
+import { configShow, configVerify } from './commands/config.ts';
 import { conflicts } from './commands/conflicts.ts';
 import { consoleCommand } from './commands/console.ts';
 import { dev } from './commands/dev.ts';
@@ -61,7 +61,7 @@ export const commands: readonly Command[] = [
   dev,
   serve,
   configShow,
-  configCheck,
+  configVerify,
   doctor,
   status,
   consoleCommand,

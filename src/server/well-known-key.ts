@@ -1,5 +1,6 @@
 /** Warns if the secret of the root key is one that attackers try first, and other machines can use it. */
 import type { Feature, Host, Report } from '../api/admin/feature.ts';
+import { isWellKnown } from '../base/access-key-syntax.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { address } from '../base/config/value.ts';
 import { throwIfBug } from '../base/errors.ts';
@@ -9,17 +10,6 @@ import type { AccessKey } from '../store/access/credentials.ts';
 import { groupKey } from '../store/catalog/records/group.ts';
 import type { ServerOptions } from './running-server.ts';
 
-/** The defaults of S3 servers, the examples in their guides, and the most common passwords, with any final digits. */
-const wellKnownSecret =
-  /^(minio)?(admin|root|user|test|access|secret|supersecret|verysecret|changeme)?(key|pass|password|passwd)?\d*$/;
-const amazonExample = 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY';
-
-function isWellKnown({ accessKeyId, secretAccessKey: secret }: AccessKey): boolean {
-  const plain = secret.toLowerCase().replaceAll(/[-_!@ ]/g, '');
-  // The id is no secret, because every signed URL shows it. A long number may well be random.
-  return secret === accessKeyId || secret === amazonExample || (wellKnownSecret.test(plain) && !/\d{11}/.test(plain));
-}
-
 type Listeners = Pick<ServerOptions, 'listen' | 'adminListen' | 'nodeListen' | 'nodeAddress' | 'trustedProxies'>;
 
 /** `nodeHost` is the host that a node has chosen for itself. It is undefined for a store on one machine. */
@@ -27,7 +17,7 @@ type Ports = { readonly nodeHost: string | undefined; readonly siteHost?: string
 
 /** The port of the metrics does not count, because the key opens nothing there. */
 export function wellKnownKeyIssue(key: AccessKey, options: Listeners, ports: Ports): Issue | undefined {
-  if (!isWellKnown(key)) return undefined;
+  if (!isWellKnown(key.accessKeyId, key.secretAccessKey)) return undefined;
   const { listen, adminListen, nodeListen, nodeAddress, trustedProxies = [] } = options;
   const hosts = {
     'the S3 API': listen.host,
@@ -47,7 +37,7 @@ export function wellKnownKeyIssue(key: AccessKey, options: Listeners, ports: Por
 export function reportWellKnownKey({ options, account, cluster, storage }: Host<ServerOptions>): Feature {
   const ownReport = async (call: CallOptions): Promise<Report> => {
     const { key } = account.current;
-    if (!isWellKnown(key)) return { fields: {} };
+    if (!isWellKnown(key.accessKeyId, key.secretAccessKey)) return { fields: {} };
     // Only a site in a group opens its port for other sites. This report must work while the catalog fails.
     const group = options.siteListen && (await storage.context.kv.get(groupKey, call).catch(throwIfBug));
     const nodeHost = cluster && (address.read(cluster.address ?? '')?.host ?? options.listen.host);

@@ -101,6 +101,16 @@ describeClient('MinIO', programs, ({ bin, client }) => {
     expect(await box.run(...importOf(bucket))).toMatchObject({ code: 0, last });
     expect(await locksIn(box.client, bucket)).toEqual(await locksIn(minio, bucket));
 
+    // A copy gets the target's default unless the source has given that up, too.
+    await mc('retention clear --default m/locked');
+    await minio.put(at('scratch'), Buffer.from('scratch'));
+    expect((await box.run(...importOf(bucket), '--dry-run')).last).toMatchObject({ copied: 1, compliance: 0 });
+    await mc('retention set --default compliance 30d m/locked');
+    expect((await box.run(...importOf(bucket), '--dry-run')).last).toMatchObject({ copied: 1, compliance: 1 });
+    await mc('retention clear --default m/locked');
+    await box.run(...importOf(bucket));
+    expect(await locksIn(box.client, bucket)).toEqual(await locksIn(minio, bucket));
+
     await mc('mb --with-lock m/returned');
     expect((await box.run('export', 's3://locked', 's3://returned', ...endsOf('to'))).code).toBe(0);
     expect(await locksIn(minio, 'returned')).toEqual(await locksIn(minio, bucket));
@@ -122,6 +132,9 @@ describeClient('MinIO', programs, ({ bin, client }) => {
         '</NoncurrentVersionTransition>' +
         '<NoncurrentVersionExpiration><NoncurrentDays>7</NoncurrentDays></NoncurrentVersionExpiration>',
       all: '<Expiration><Days>5</Days><ExpiredObjectAllVersions>true</ExpiredObjectAllVersions></Expiration>',
+      many:
+        '<NoncurrentVersionExpiration><NoncurrentDays>7</NoncurrentDays>' +
+        '<NewerNoncurrentVersions>200</NewerNoncurrentVersions></NoncurrentVersionExpiration>',
       markers: '<DelMarkerExpiration><Days>4</Days></DelMarkerExpiration>',
     };
     const elements = Object.entries(rules).map(
@@ -136,6 +149,7 @@ describeClient('MinIO', programs, ({ bin, client }) => {
     const reason =
       'Copyset has no such actions: Transition to COLD in rule both, Transition to COLD in rule moves, ' +
       'NoncurrentVersionTransition to COLD in rule old, ExpiredObjectAllVersions in rule all, ' +
+      'NoncurrentVersionExpiration that keeps more than 100 versions in rule many, ' +
       'DelMarkerExpiration in rule markers';
     const leftOut = { setting: 'lifecycle actions', result: 'not copied', reason };
     expect((await box.run(...importOf('aging'))).last.settings).toEqual([

@@ -79,11 +79,11 @@ test('a service account gets no rights from an unknown user, or from another key
     [root]: 'refused',
     'of-bob': 'disabled',
     'of-root': 'active',
-    'of-nobody': 'disabled',
+    'of-nobody': 'refused',
     'of-openid': 'disabled',
     'of-clash': 'refused',
   });
-  for (const id of ['of-nobody', 'of-openid']) await runCommand(command('set', id, '--enable'));
+  await runCommand(command('set', 'of-openid', '--enable'));
   const ids = Object.keys(svcaccts);
   expect(await Promise.all(ids.map(works))).toEqual(ids.map((id) => id === 'of-root'));
 });
@@ -93,6 +93,13 @@ test('the Deny of a group counts, whatever its name is', async () => {
   const group_mappings = { constructor: { policy: 'none' } };
   const args = await importing({ users: { cat: user }, user_mappings: { cat: all }, groups, group_mappings });
   expect([await resultsOf(args), await works('cat')]).toEqual([{ cat: 'active' }, false]);
+});
+
+test('the preview warns of a well-known secret', async () => {
+  const { out } = await runWithText(
+    await importing({ users: { minio: { ...user, secretKey: 'minio123' }, eve: user } }),
+  );
+  expect(out.match(/Warning: \w+/g)).toEqual(['Warning: minio']);
 });
 
 test('a key whose name is taken stays disabled', async () => {

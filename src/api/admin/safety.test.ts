@@ -51,6 +51,7 @@ test.each<[Partial<SafetyFacts>, string, string]>([
   [{ catalog: status.catalog }, 'safe', 'not safe from a disk failure: the metadata has only one copy.'],
   [replicated(), 'safe', 'and west has a copy of every bucket. In this site, the data has one copy.'],
   [{ ...replicated(), bucketCount: 3 }, 'safe', 'west has a copy of 1 of 3 buckets.'],
+  [replicated({ state: 'catching-up' }), 'safe', 'west is still copying every bucket.'],
   [replicated({ state: 'unreachable' }), 'safe', 'not safe from a disk failure: it has only one copy.'],
   [replicated({ state: 'catching-up', watermarkMs: undefined }), 'safe', 'it has only one copy.'],
   [{ underReplicatedBlocks: 1200 }, 'degraded', 'not fully protected: 1,200 blocks wait for repair.'],

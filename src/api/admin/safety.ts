@@ -21,7 +21,6 @@ export type SafetyFacts = Pick<
   | 'classes'
   | 'group'
   | 'replication'
-  | 'targets'
 > & {
   readonly bucketCount: number;
   /** The number of copies that blocks get in each bucket with copies, or in a new bucket if there are no buckets. */
@@ -117,16 +116,17 @@ function describeRedundancy(facts: SafetyFacts): string {
  * Says which buckets have a copy elsewhere, as in `west has a copy of every bucket`. A copy counts once it has been
  * complete, and only while it is reachable and follows the changes.
  */
-function describeOtherSites({ group, replication = [], targets = [], bucketCount }: SafetyFacts): string | undefined {
-  const copies = [
-    ...linksOf(replication).map((link) => ({ ...link, name: link.to === group?.self ? link.from : link.to })),
-    ...targets.filter(({ prefix, uncopiedObjects }) => prefix === '' && uncopiedObjects === 0),
-  ].filter(({ state, watermarkMs }) => (state === 'in-sync' || state === 'catching-up') && watermarkMs !== undefined);
+function describeOtherSites({ group, replication = [], bucketCount }: SafetyFacts): string | undefined {
+  const copies = linksOf(replication)
+    .map((link) => ({ ...link, name: link.to === group?.self ? link.from : link.to }))
+    .filter(({ state, watermarkMs }) => (state === 'in-sync' || state === 'catching-up') && watermarkMs !== undefined);
   const [first, ...others] = new Set(copies.map(({ name }) => name));
   if (first === undefined) return undefined;
   const count = new Set(copies.map(({ bucket }) => bucket)).size;
   const which = count >= bucketCount ? 'every bucket' : `${count} of ${counted(bucketCount, 'bucket')}`;
-  return `${others.length === 0 ? `${first} has` : 'other sites have'} a copy of ${which}`;
+  const [subject, has, is] = others.length === 0 ? [first, 'has', 'is'] : ['other sites', 'have', 'are'];
+  const lags = copies.some(({ state }) => state === 'catching-up');
+  return `${subject} ${lags ? `${is} still copying` : `${has} a copy of`} ${which}`;
 }
 
 function describeSingleCopy(facts: SafetyFacts, subject: string): string {

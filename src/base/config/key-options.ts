@@ -31,7 +31,7 @@ export const keyOptions = {
   enable: option(switchValue, false, 'accept a disabled access key or role again'),
   newRootSecretFile: { ...optional(path, 'file with the new secret key of the root user'), flag: 'rootSecretKeyFile' },
   keepAdminKeys: option(switchValue, false, 'leave the full administrators enabled when the root key is replaced'),
-  minioRoot: optional(accessKeyId, "MinIO's root user, whose service accounts are then imported with their rights"),
+  minioRoot: optional(accessKeyId, 'the root user of MinIO, whose service accounts are then imported, too'),
   adminAccess: {
     ...optional(oneOf('read-only', 'full'), 'a ready-made policy for the admin API, instead of --policy'),
     flag: 'admin',

@@ -33,8 +33,8 @@ export const configShow = defineCommand({
   },
 });
 
-export const configCheck = defineCommand({
-  name: 'config check',
+export const configVerify = defineCommand({
+  name: 'config verify',
   text: 'check each key and value of a configuration file, on a machine that lacks the files that it names',
   arguments: [{ name: 'file', text: 'the configuration file of `serve`' }],
   options: ['json'],

@@ -35,6 +35,7 @@ import {
   deniedResults,
   enableObjectLock,
   hasObjectLock,
+  prepareDefaultRetention,
   type SettingResult,
   type SettingsCopy,
 } from './copy-settings.ts';
@@ -158,10 +159,13 @@ async function copyBucket(call: CopyCall, context: CommandContext, copy: BucketC
   const keepsVersions = versioning === 'Enabled' && !enabled?.isTemporary;
   const { locks, result } = isLocked ? await prepareLocks(copy, ends, keepsVersions) : {};
   if (result !== undefined) settings.push(result);
+  const { results, retention } = await prepareDefaultRetention(ends, { mayRemove: isLocked === true && isWhole });
+  settings.push(...results);
   const lastSettings = async (isComplete: boolean) =>
     isLocked && isWhole ? await copyAfterLocks(ends, isComplete && locks !== undefined) : [];
   const targetState = await stateOf(target, to, targetExists);
-  const exitCode = await copyObjects(call, context, { source, target, to, targetState, settings, locks, lastSettings });
+  const objects = { source, target, to, targetState, settings, locks, lastSettings, defaultRetention: retention };
+  const exitCode = await copyObjects(call, context, objects);
   await enabled?.finish();
   return exitCode;
 }
@@ -175,7 +179,7 @@ async function prepareLocks(
   const setting = 'object lock';
   const refuse = (why: string) =>
     ({
-      result: { setting, result: 'not copied', reason: `the copies get no retention or legal holds: ${why}` },
+      result: { setting, result: 'not copied', reason: `retention and legal holds are not copied: ${why}` },
     }) as const;
   if (!keepsVersions) return refuse('locks need versioning in the target, and an import without --current-only');
   const read = lockReader(source, from);
@@ -196,6 +200,7 @@ export type ObjectsCopy = {
   readonly targetState: ImportJob['targetState'];
   readonly settings: readonly SettingResult[];
   readonly locks?: Locks | undefined;
+  readonly defaultRetention?: ImportJob['defaultRetention'];
   /** Copies the settings that follow the objects. `isComplete` says that no object has failed. */
   readonly lastSettings?: (isComplete: boolean) => Promise<readonly SettingResult[]>;
   /** `lost` aborts if the lock of the cache is lost. */

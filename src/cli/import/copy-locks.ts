@@ -19,7 +19,12 @@ function inForce({ retention, hasLegalHold }: VersionLock): VersionLock | undefi
   return hasLegalHold ? { hasLegalHold } : undefined;
 }
 
-export function noteLock({ findings }: ImportJob, { path }: Comparison, { retention, hasLegalHold }: VersionLock = {}) {
+/** Reports the lock that a new copy gets, from its source or from the target's default. */
+export function noteNewLock(job: ImportJob, object: Comparison, version: SourceVersion, lock: VersionLock = {}): void {
+  if (!version.isDeleteMarker) noteLock(job, object, { ...lock, retention: lock.retention ?? job.defaultRetention });
+}
+
+function noteLock({ findings }: ImportJob, { path }: Comparison, { retention, hasLegalHold }: VersionLock): void {
   const url = printS3Location(path);
   if (retention) findings.add(retention.mode === 'COMPLIANCE' ? 'compliance' : 'governance', url, retention.untilMs);
   if (hasLegalHold) findings.add('legalHold', url);

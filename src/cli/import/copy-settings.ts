@@ -2,7 +2,9 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { utf8 } from '../../base/bytes.ts';
+import { systemClock } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import { dayMs } from '../../base/units.ts';
 import type { S3BucketSetting, S3Client } from '../../clients/s3/client.ts';
 import { parseXml, type XmlNode } from '../../clients/s3/wire/xml.ts';
 import { isDenied, unlessDenied } from '../../clients/transfer/denied.ts';
@@ -89,6 +91,22 @@ export async function copyAfterLocks(copy: SettingsCopy, areLocked: boolean): Pr
   const retention = await copySetting(copy, 'object-lock', obstacle).then((result) => result ?? [], unlessDenied);
   const lifecycle = await copyLifecycle(copy, obstacle).catch(unlessDenied);
   return [retention ?? deniedResults([copied['object-lock']]), lifecycle ?? deniedResults([copied.lifecycle])].flat();
+}
+
+/**
+ * Call this before copying objects. It removes a default retention that the source no longer has, and returns the one
+ * that stays, because the target gives that to each copy without a retention of its own.
+ */
+export async function prepareDefaultRetention(copy: SettingsCopy, { mayRemove }: { readonly mayRemove: boolean }) {
+  const removal = mayRemove ? await copySetting(copy, 'object-lock', 'it waits').catch(unlessDenied) : undefined;
+  // A dry run reports the removal with the last settings.
+  if (removal?.result === 'copied') return { results: copy.dryRun ? [] : [removal] };
+  const document = await readCopied(copy.to, 'object-lock').catch(unlessDenied);
+  const [, count, unit] = /(\d+)<\/(Days|Years)>/.exec(document ?? '') ?? [];
+  if (count === undefined) return { results: [] };
+  const mode = document?.includes('COMPLIANCE') ? 'COMPLIANCE' : 'GOVERNANCE';
+  const untilMs = systemClock.wallMs() + Number(count) * (unit === 'Years' ? 365.25 : 1) * dayMs;
+  return { results: [], retention: { mode, untilMs } as const };
 }
 
 async function copyLifecycle(copy: SettingsCopy, obstacle?: string): Promise<readonly SettingResult[]> {

@@ -5,6 +5,8 @@ import { printLine } from '../../clients/terminal/print.ts';
 
 /** The last two are extensions of MinIO. */
 const unsupported = ['Transition', 'NoncurrentVersionTransition', 'DelMarkerExpiration', 'ExpiredObjectAllVersions'];
+/** The limit of Amazon S3 for `NewerNoncurrentVersions`, which Copyset shares and MinIO does not. */
+const maxKeptVersions = 100;
 const notActions = ['ID', 'Status', 'Prefix', 'Filter'];
 
 /** `document` is undefined if no rule remains. `leftOut` describes each action that was taken out. */
@@ -24,13 +26,19 @@ export function expiryRules(original: string | undefined): { document: string | 
 
 function supportedIn({ children }: XmlNode, note: (action: XmlNode) => void): XmlNode[] {
   return children.flatMap((child) => {
-    if (!unsupported.includes(child.name)) return [{ ...child, children: supportedIn(child, note) }];
+    if (!unsupported.includes(child.name) && keptVersions(child) <= maxKeptVersions)
+      return [{ ...child, children: supportedIn(child, note) }];
     if (child.text !== 'false') note(child);
     return [];
   });
 }
 
+function keptVersions(action: XmlNode): number {
+  return Number(findText(action, 'NewerNoncurrentVersions') ?? 0);
+}
+
 function describe(action: XmlNode): string {
+  if (keptVersions(action) > maxKeptVersions) return `${action.name} that keeps more than ${maxKeptVersions} versions`;
   const storageClass = findText(action, 'StorageClass');
   return storageClass ? `${action.name} to ${storageClass}` : action.name;
 }

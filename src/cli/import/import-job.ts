@@ -44,6 +44,8 @@ export type ImportJob = {
   readonly cache?: Cache;
   /** Set if the copies get the locks of their sources. */
   readonly locks?: Locks | undefined;
+  /** What the target gives to a copy that has no retention of its own. */
+  readonly defaultRetention?: VersionLock['retention'];
 };
 
 export type Locks = {

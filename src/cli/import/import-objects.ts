@@ -12,7 +12,7 @@ import { unlessDenied } from '../../clients/transfer/denied.ts';
 import { isSourceChanged, originOf, type SourceVersion } from '../../clients/transfer/source.ts';
 import { withHint } from '../report-error.ts';
 import { printS3Location } from '../s3-location.ts';
-import { lockToCopy, noteLock, updateLocks } from './copy-locks.ts';
+import { lockToCopy, noteNewLock, updateLocks } from './copy-locks.ts';
 import { type Deletion, deleteGone, findGone } from './delete-gone.ts';
 import {
   bytesOf,
@@ -207,7 +207,7 @@ async function copyMissing(
   const { name, path, held } = object;
   if (options.dryRun) {
     transfer.onBytes(bytesOf(missing));
-    for (const version of missing) noteLock(job, object, await lockToCopy(job, name, version));
+    for (const version of missing) noteNewLock(job, object, version, await lockToCopy(job, name, version));
   }
   let current = currentOf(held)?.etag;
   let resumedBytes = 0;
@@ -230,7 +230,7 @@ async function copyMissing(
       await transfer.client.delete(path, { ifMatch: old.etag });
       return await store(job, { ...copy, condition: { ifNoneMatch: '*' } });
     });
-    noteLock(job, object, lock);
+    noteNewLock(job, object, version, lock);
     current = copied.etag;
     resumedBytes += copied.resumedBytes;
   }

@@ -1,4 +1,5 @@
 /** Runs `copyset key import`: shows the plan, and creates the keys if the operator agrees. */
+import { isWellKnown } from '../../base/access-key-syntax.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { AdminService } from '../../clients/admin/contract.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
@@ -47,8 +48,13 @@ async function createKeys(admin: AdminService, plan: readonly PlannedKey[]): Pro
   });
 }
 
-function withoutSecret({ accessKeyId, name, parent, result, problems, policy }: PlannedKey) {
-  return { accessKeyId, name, parent, result, problems, policy };
+function hasWellKnownSecret({ accessKeyId, secretAccessKey }: PlannedKey): boolean {
+  return isWellKnown(accessKeyId, secretAccessKey);
+}
+
+function withoutSecret(key: PlannedKey) {
+  const { accessKeyId, name, parent, result, problems, policy } = key;
+  return { accessKeyId, name, parent, result, problems, policy, hasWellKnownSecret: hasWellKnownSecret(key) };
 }
 
 const columns: readonly Column<PlannedKey>[] = [
@@ -68,6 +74,8 @@ function describe(keys: readonly PlannedKey[]): string {
       'What is named above cannot be carried over. Such a key is disabled, which also stops the keys under it.',
       'Review it with `copyset key ls --json`, and then run `copyset key set ID --enable`, if needed with --policy.',
     );
+  for (const { accessKeyId } of keys.filter(hasWellKnownSecret))
+    lines.push(`Warning: ${accessKeyId} has a secret that attackers try first. Give its application a new key.`);
   return [printTable(columns, keys), ...lines.map(printLine)].join('\n');
 }
 

@@ -98,7 +98,8 @@ describe.each(operationNames)('%s', (name) => {
     if (needsAdministrator === true) return await expectDenied(name, key);
     const child = await store.server.admin.createKey({ name: 'bob', policy: key.policy, parent: key.accessKeyId });
     const { properties = {} } = schemaOf(name);
-    await expectAdmitted(name, key, 'accessKeyId' in properties ? { accessKeyId: child.accessKeyId } : {});
+    const namesKey = 'accessKeyId' in properties && name !== 'createKey';
+    await expectAdmitted(name, key, namesKey ? { accessKeyId: child.accessKeyId } : {});
     for (const field of needsAdministrator)
       await expectDenied(name, key, { [field]: example(properties[field] ?? {}, field) });
   });

@@ -19,9 +19,11 @@ const usageError = 2;
 
 /** The program is that of the new image, so it knows the options of the new version. */
 function checkConfig(): string[] {
-  const { status, stderr } = spawnSync('copyset', ['config', 'check', '/chart/config', '--json'], { encoding: 'utf8' });
+  const { status, stderr } = spawnSync('copyset', ['config', 'verify', '/chart/config', '--json'], {
+    encoding: 'utf8',
+  });
   if (status === 0) return [];
-  if (status !== usageError) return [`\`copyset config check\` did not run to its end. Try again. ${stderr ?? ''}`];
+  if (status !== usageError) return [`\`copyset config verify\` did not run to its end. Try again. ${stderr ?? ''}`];
   const { message } = (JSON.parse(stderr) as { error: { message: string } }).error;
   return [`Correct the value \`config\`: ${message}`];
 }

@@ -136,7 +136,11 @@ const prune = defineCommand({
     yield snapshots.map(({ id }) => id);
   },
   run: async ({ args: [url], options }, context) => {
-    const request = { ...(await locationOf(url, options, context)), dryRun: options.dryRun, force: options.force };
+    const request = {
+      ...(await locationOf(url, options, context)),
+      dryRun: options.dryRun,
+      ...(options.force && { force: true }),
+    };
     return followBackupJob(
       context.connect(options.dir).pruneBackups(request),
       context,

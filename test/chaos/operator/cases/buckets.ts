@@ -177,11 +177,11 @@ export const buckets: Topic = {
         check(!JSON.stringify(rows).includes(rootKey.secretAccessKey), 'the output hides the root key');
       },
     },
-    'config check': {
+    'config verify': {
       'a file that names a missing key file': async (desk) => {
         const file = desk.newPath();
         await writeFile(file, 'backup-key-file: /none\n');
-        checkEqual(await desk.rows(`config check ${file}`), [{ keys: ['backup-key-file'] }], 'the checked keys');
+        checkEqual(await desk.rows(`config verify ${file}`), [{ keys: ['backup-key-file'] }], 'the checked keys');
       },
     },
     'format show': { 'a new store': (desk) => checkLevels(desk, 'format show') },
