@@ -102,6 +102,18 @@ test('the preview warns of a well-known secret', async () => {
   expect(out.match(/Warning: \w+/g)).toEqual(['Warning: minio']);
 });
 
+test('a service account that has the id of another key gets nothing from that', async () => {
+  const create = async (name: string) =>
+    String((await runCommand(command('create', name, '--admin', 'read-only'))).last.accessKeyId);
+  const [deleted, living] = [await create('payroll'), await create('staff')];
+  const role = ['role', 'create', 'pay', '--key', deleted, '--admin', 'read-only', '--dir', join(folder, 'store')];
+  expect(await runCommand(role)).toMatchObject({ code: 0, err: '' });
+  await runCommand(command('rm', deleted, '--yes'));
+  const svcaccts = { [deleted]: accountOf('staff'), [living]: accountOf('staff') };
+  const results = await resultsOf(await importing({ users: { staff: user }, svcaccts }));
+  expect(results).toEqual({ staff: 'disabled', [deleted]: 'refused', [living]: 'exists' });
+});
+
 test('a key whose name is taken stays disabled', async () => {
   await runCommand(command('create', 'dan', '--admin', 'read-only'));
   expect(await resultsOf(await importing({ users: { dan: user } }))).toEqual({ dan: 'disabled' });

@@ -16,6 +16,8 @@ import { type Revision, readBeginning } from './data.ts';
 
 const maxBytes = 2 ** 18;
 const maxParseMs = 5000;
+/** The browser lays a table out as a grid, and nothing can interrupt that. */
+const tableLimits = { cellsInRow: 100, spanningCells: 100, span: 20 };
 
 async function loadCard(revision: Revision, signal: AbortSignal) {
   const read = (path: string) => readBeginning(revision, path, maxBytes, signal);
@@ -95,8 +97,10 @@ function Body({ root, revision }: { readonly root: CardElement; readonly revisio
     const path = decoded(address.replace(/^\.\//, '').split(/[?#]/, 1)[0] ?? '');
     return paths.has(path) ? revisionPrefix(repository, commit.id) + path : undefined;
   };
+  let spansLeft = tableLimits.spanningCells;
   const render = (node: CardElement | string, at: number): ReactNode => {
-    if (typeof node === 'string') return node;
+    // Shaping a letter with thousands of accents takes a browser minutes.
+    if (typeof node === 'string') return node.replaceAll(/\p{M}+/gu, (marks) => marks.slice(0, 16));
     const { tag, attributes } = node;
     if (tag === 'br' || tag === 'hr') return createElement(tag, { key: at });
     if (tag === 'img') {
@@ -109,7 +113,7 @@ function Body({ root, revision }: { readonly root: CardElement; readonly revisio
         );
       return <img key={at} src={urlOf({ bucket, key })} alt={attributes.alt || 'Image'} loading="lazy" />;
     }
-    const children = node.children.map(render);
+    const children = withoutSurplusCells(node.children).map(render);
     if (tag === 'a') {
       const key = keyOf(attributes.href);
       const href = key === undefined ? undefined : hrefOf(bucket, { key });
@@ -123,12 +127,21 @@ function Body({ root, revision }: { readonly root: CardElement; readonly revisio
     const name = /^h\d$/.test(tag) ? `h${Math.min(6, Number(tag[1]) + 2)}` : tag;
     const scrolls = tag === 'pre' || tag === 'table' || node === root;
     const span = (text?: string) =>
-      (tag === 'td' || tag === 'th') && Number(text) > 1 ? Math.min(Number(text), 50) : undefined;
+      isCell(node) && Number(text) > 1 && spansLeft-- > 0 ? Math.min(Number(text), tableLimits.span) : undefined;
     const spans = { colSpan: span(attributes.colspan), rowSpan: span(attributes.rowspan) };
     const start = (tag === 'ol' && Number(attributes.start)) || undefined;
     return createElement(name, { key: at, start, ...spans, ...(scrolls && { tabIndex: 0 }) }, children);
   };
   return <div className="model-card">{render(root, 0)}</div>;
+}
+
+function isCell(node: CardElement | string): boolean {
+  return typeof node !== 'string' && (node.tag === 'td' || node.tag === 'th');
+}
+
+function withoutSurplusCells(children: CardElement['children']): CardElement['children'] {
+  let cells = 0;
+  return children.filter((child) => !isCell(child) || ++cells <= tableLimits.cellsInRow);
 }
 
 type LinkProps = { readonly own: string | undefined; readonly address: string; readonly children: ReactNode };

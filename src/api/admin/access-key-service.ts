@@ -50,6 +50,7 @@ export function accessKeyService(parts: Parts): AccessKeyService {
       refuseLimitsOfChild(parent, input);
       parseKeyPolicy(policy);
       const { accessKeyId, secretAccessKey } = givenKey(input, account().key) ?? newAccessKey(random);
+      if (input.accessKeyId !== undefined) await refuseTrustedId(kv, accessKeyId, options);
       const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });
       const encryptedSecret = box.encrypt(accessKeyId, secretAccessKey, random);
       const { modifiedAtMs: createdAtMs } = stamps.next();
@@ -83,6 +84,14 @@ function givenKey({ accessKeyId, secretAccessKey }: NewAccessKey, root: AccessKe
   if (accessKeyId === root.accessKeyId)
     throw new CopysetError('already_exists', `${accessKeyId} is the id of the root key; give one of them another id`);
   return { accessKeyId, secretAccessKey };
+}
+
+/** A role still trusts the id of a deleted key, and in MinIO any user can choose the id of a service account. */
+async function refuseTrustedId(kv: Kv, id: string, options: CallOptions): Promise<void> {
+  const role = (await listAccessKeys(kv, options)).find(({ trust }) => trust?.accessKeys.includes(id));
+  if (role === undefined) return;
+  const advice = 'First remove that id with `copyset role set`';
+  throw new CopysetError('already_exists', `The role ${role.name} trusts an earlier key with the id ${id}. ${advice}`);
 }
 
 /** A key without a parent gets the limits of the other keys of its name. Resolves with the stored record. */

@@ -32,10 +32,13 @@ export function planKeys(iam: IamExport, { existing, minioRoot }: Situation): Pl
     ...[...iam.users].map(([id, user]) => keyOfUser(iam, id, user)),
     ...[...iam.svcaccts].map(([id, account]) => keyOfServiceAccount(iam, id, account, minioRoot)),
   ];
-  const ids = new Set(wanted.map(({ accessKeyId }) => accessKeyId));
+  // An equal id proves nothing, because a user of MinIO can choose that of a service account.
+  const identityOf = ({ accessKeyId, name, parent, policy }: Wanted | AccessKeyStatus) =>
+    JSON.stringify([accessKeyId, name, parent, policy]);
+  const imported = new Set(wanted.map(identityOf));
   const store = {
     keys: new Map(existing.map((key) => [key.accessKeyId, key])),
-    otherNames: new Set(existing.filter(({ accessKeyId }) => !ids.has(accessKeyId)).map(({ name }) => name)),
+    otherNames: new Set(existing.filter((key) => !imported.has(identityOf(key))).map(({ name }) => name)),
     planned: new Map<string, PlannedKey>(),
   };
   for (const key of wanted) store.planned.set(key.accessKeyId, planKey(key, store));

@@ -52,6 +52,9 @@ The end.
 `;
 
 const huge = {
+  spans: `<table>${`<tr>${'<td colspan=50 rowspan=50>'.repeat(45)}`.repeat(200)}`,
+  wide: `<table><tr>${'<td colspan=50>'.repeat(5_000)}${'<tr><td>'.repeat(7_000)}`,
+  accents: `a${'\u0301'.repeat(120_000)}`,
   long: 'A paragraph.\n\n'.repeat(50_000),
   deep: `${'<div><b>'.repeat(30_000)}text`,
   'missing cells': `${'|a'.repeat(250)}\n${'|-'.repeat(250)}\n${'x\n'.repeat(250)}\n`.repeat(170),
@@ -110,7 +113,8 @@ describe.skipIf(noBrowser)(`model cards${needsBrowser}`, () => {
   });
 
   test.each(Object.entries(huge))('a huge card leaves the page usable: %s', async (_, readme) => {
-    await using visit = await openCard(readme);
+    // Each card is also too long, so that the page ends with a note.
+    await using visit = await openCard(readme.padEnd(300_000, '\n'));
     const card = visit.section('Model card');
     await card.getByText('Look for README.md among the files.').waitFor();
     expect(await card.locator('*').count()).toBeLessThan(21_000);
