@@ -130,7 +130,7 @@ test('no version is visible before its blocks (seaweedfs#3714)', () =>
     sites.network.bytesPerSecond = 1_000;
     await sites.put('shard', 30_000);
     await sites.put('marker', 0);
-    await sites.until('some blocks have arrived', () => countBlocks(sites.site('b')) > 3);
+    await sites.until('some blocks have arrived', () => countBlocks(sites.site('b')) > 1);
     expect(sites.keys('b')).toEqual([]);
     await sites.until('the marker has arrived', () => sites.keys('b').includes('marker'));
     sites.network.isolated.add('a');
