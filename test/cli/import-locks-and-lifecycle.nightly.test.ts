@@ -163,6 +163,10 @@ describeClient('MinIO', programs, ({ bin, client }) => {
       [' all&amp;/', 'Days', '5'],
     ]);
     expect((await box.run(...importOf('aging'))).last.settings).toEqual([leftOut]);
+
+    const original = await minio.getBucketSetting('aging', 'lifecycle');
+    await box.run('export', 's3://aging', 's3://aging', '--overwrite', ...endsOf('to'));
+    expect(await minio.getBucketSetting('aging', 'lifecycle')).toBe(original);
   });
 });
 

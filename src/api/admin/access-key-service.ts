@@ -18,7 +18,7 @@ import {
   listAccessKeys,
   removeAccessKey,
 } from '../../store/catalog/access-keys.ts';
-import { type AccessKeyRecord, isRoleId } from '../../store/catalog/records/access-key.ts';
+import { type AccessKeyRecord, isRoleId, roleName } from '../../store/catalog/records/access-key.ts';
 import { adoptTeamLimits, changeTeamLimits, findOldestKey } from '../../store/catalog/team-limits.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { newAccessKey } from '../../store/startup/directory/root-key.ts';
@@ -91,7 +91,10 @@ async function refuseTrustedId(kv: Kv, id: string, options: CallOptions): Promis
   const role = (await listAccessKeys(kv, options)).find(({ trust }) => trust?.accessKeys.includes(id));
   if (role === undefined) return;
   const advice = 'First remove that id with `copyset role set`';
-  throw new CopysetError('already_exists', `The role ${role.name} trusts an earlier key with the id ${id}. ${advice}`);
+  throw new CopysetError(
+    'already_exists',
+    `Role ${roleName(role.accessKeyId)} trusts an earlier key with the id ${id}. ${advice}`,
+  );
 }
 
 /** A key without a parent gets the limits of the other keys of its name. Resolves with the stored record. */

@@ -63,7 +63,10 @@ export const copyOptionNames = [
 
 export type CopyCall = Call<(typeof copyOptionNames)[number]>;
 /** The two services of a copy. `hasMd5Etags` describes the source and is explained in `ImportSource`. */
-export type S3Ends = { readonly source: Connection; readonly target: Connection; readonly hasMd5Etags: boolean };
+export type S3Ends = { readonly source: Connection; readonly target: Connection; readonly hasMd5Etags: boolean } & Pick<
+  SettingsCopy,
+  'keepsLifecycle'
+>;
 type Buckets = { readonly from: S3Location; readonly to: S3Location };
 
 /**
@@ -267,7 +270,7 @@ async function hasBucket(client: S3Client, bucket: string): Promise<boolean> {
   }
 }
 
-function settingsCopy({ options }: CopyCall, { source, target, from, to }: BucketCopy) {
+function settingsCopy({ options }: CopyCall, { source, target, from, to, keepsLifecycle }: BucketCopy) {
   const identity = JSON.stringify([source.endpoint, from.bucket, target.endpoint]);
   const name = `${to.bucket}-${createHash('sha256').update(identity).digest('hex').slice(0, 8)}`;
   return {
@@ -275,6 +278,7 @@ function settingsCopy({ options }: CopyCall, { source, target, from, to }: Bucke
     to: { client: target, bucket: to.bucket },
     directory: join(options.stateDir ?? defaultStateDirectory(), 'imports', name),
     overwrite: options.overwrite,
+    keepsLifecycle,
     dryRun: options.dryRun,
   };
 }

@@ -3,6 +3,7 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
+import { counted } from '../../base/counted.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { dayMs } from '../../base/units.ts';
 import type { S3BucketSetting, S3Client } from '../../clients/s3/client.ts';
@@ -26,6 +27,8 @@ export type SettingsCopy = {
   readonly overwrite: boolean;
   /** Set if both buckets were once the same, so that a setting which the target lacks may have been removed there. */
   readonly keepsSettings?: boolean;
+  /** Set for an export. The target's rules may have actions that an import has left out. */
+  readonly keepsLifecycle?: boolean | undefined;
   readonly dryRun: boolean;
 };
 
@@ -101,12 +104,21 @@ export async function prepareDefaultRetention(copy: SettingsCopy, { mayRemove }:
   const removal = mayRemove ? await copySetting(copy, 'object-lock', 'it waits').catch(unlessDenied) : undefined;
   // A dry run reports the removal with the last settings.
   if (removal?.result === 'copied') return { results: copy.dryRun ? [] : [removal] };
-  const document = await readCopied(copy.to, 'object-lock').catch(unlessDenied);
-  const [, count, unit] = /(\d+)<\/(Days|Years)>/.exec(document ?? '') ?? [];
-  if (count === undefined) return { results: [] };
-  const mode = document?.includes('COMPLIANCE') ? 'COMPLIANCE' : 'GOVERNANCE';
-  const untilMs = systemClock.wallMs() + Number(count) * (unit === 'Years' ? 365.25 : 1) * dayMs;
-  return { results: [], retention: { mode, untilMs } as const };
+  const period = parseDefault(await readCopied(copy.to, 'object-lock').catch(unlessDenied));
+  const untilMs = systemClock.wallMs() + (period?.days ?? 0) * dayMs;
+  return { results: [], retention: period && { mode: period.mode, untilMs } };
+}
+
+function parseDefault(document = '') {
+  const [, count, unit] = />(\d{1,9})<\/(Days|Years)>/.exec(document) ?? [];
+  if (count === undefined) return undefined;
+  const days = Math.round(Number(count) * (unit === 'Years' ? 365.25 : 1));
+  return { mode: document.includes('COMPLIANCE') ? 'COMPLIANCE' : 'GOVERNANCE', days } as const;
+}
+
+function describeDefault(document: string | undefined): string {
+  const period = parseDefault(document);
+  return period === undefined ? 'it is off now' : `${period.mode.toLowerCase()} for ${counted(period.days, 'day')}`;
 }
 
 async function copyLifecycle(copy: SettingsCopy, obstacle?: string): Promise<readonly SettingResult[]> {
@@ -147,12 +159,17 @@ async function copySetting(
     if (!dryRun && canonical(before) !== canonical(present)) await writeRecord(copy, file, present ?? '');
     return undefined;
   }
-  if (copy.keepsSettings)
+  if (copy.keepsSettings || (name === 'lifecycle' && copy.keepsLifecycle && present !== undefined))
     return { setting, result: 'not copied', reason: 'the sides differ, and either may be right; compare them' };
   if (canonical(present) !== canonical(before) && !overwrite)
     return { setting, result: 'not copied', reason: changedInTarget };
   if (obstacle !== undefined && wanted !== undefined) return { setting, result: 'not copied', reason: obstacle };
-  if (dryRun) return { setting, result: 'copied' };
+  const done: SettingResult = {
+    setting,
+    result: 'copied',
+    ...(name === 'object-lock' && { reason: describeDefault(wanted) }),
+  };
+  if (dryRun) return done;
   try {
     await to.client.putBucketSetting(
       to.bucket,
@@ -162,7 +179,7 @@ async function copySetting(
     // The target may return the document in another form, for example with ids for its rules.
     const stored = await readCopied(to, name);
     await writeRecord(copy, file, stored ?? '');
-    return canonical(stored) === canonical(present) ? undefined : { setting, result: 'copied' };
+    return canonical(stored) === canonical(present) ? undefined : done;
   } catch (error) {
     if (!isCopysetError(error, 'unsupported', 'request.invalid')) throw error;
     const path = await writeRecord(copy, `not-copied-${file}`, wanted ?? '');

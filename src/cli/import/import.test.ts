@@ -20,6 +20,7 @@ import { contextOf } from '../transfer/run-transfers.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
 import type { SettingResult } from './copy-settings.ts';
 import { Findings } from './findings.ts';
+import type { Locks } from './import-job.ts';
 import { importObjects } from './import-objects.ts';
 import { openS3Source, setVersioning, versioningOf } from './s3-objects.ts';
 import { createListingFile } from './sorted-listing.ts';
@@ -337,7 +338,7 @@ test('a dry run changes nothing', async () => {
 });
 
 /** Runs an import that calls `onRead` before it reads from the source. */
-async function importHooked(onRead: (name: string, range: ByteRange) => unknown, from = source) {
+async function importHooked(onRead: (name: string, range: ByteRange) => unknown, from = source, locks?: Locks) {
   const terminal = { outIsTerminal: false, errIsTerminal: false, environment: {}, outBytes: async () => undefined };
   const context = { terminal: { ...terminal, err: String, out: String } };
   const output = createOutput(context.terminal, true);
@@ -364,7 +365,16 @@ async function importHooked(onRead: (name: string, range: ByteRange) => unknown,
   const flags = { delete: false, overwrite: false, dryRun: false };
   const to = { kind: 'remote', bucket, key: '' } as const;
   await importObjects(
-    { source: hooked, target: to, targetState: 'without versions', options: flags, transfer, progress, findings },
+    {
+      source: hooked,
+      target: to,
+      targetState: 'without versions',
+      options: flags,
+      transfer,
+      progress,
+      findings,
+      locks,
+    },
     listing,
   );
   return { totals: progress.totals, counts: findings.counts() };
@@ -401,6 +411,21 @@ async function putParts(numbers: readonly number[]): Promise<string> {
     done.push({ number, etag: await source.uploadPart(upload, number, parts[index] as Uint8Array) });
   return source.completeUpload(upload, done);
 }
+
+test('an interrupted copy gets the lock that its source has got meanwhile', async () => {
+  await putParts([1, 2, 3]);
+  await importHooked((_, { from }) => {
+    if (from === partBytes) throw new CopysetError('request.invalid', 'the source is broken');
+  });
+  await target.putBucketSetting(
+    bucket,
+    'versioning',
+    '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>',
+  );
+  await target.putBucketSetting(bucket, 'object-lock', lockedWith());
+  await importHooked(() => undefined, source, { read: async () => ({ hasLegalHold: true }), isOnInTarget: true });
+  expect(await target.getLock(at('large'))).toMatchObject({ hasLegalHold: true });
+});
 
 test('a multipart object keeps its ETag and its parts, and continues with those that were copied', async () => {
   const etag = await putParts([1, 2, 3]);

@@ -33,8 +33,8 @@ export function planKeys(iam: IamExport, { existing, minioRoot }: Situation): Pl
     ...[...iam.svcaccts].map(([id, account]) => keyOfServiceAccount(iam, id, account, minioRoot)),
   ];
   // An equal id proves nothing, because a user of MinIO can choose that of a service account.
-  const identityOf = ({ accessKeyId, name, parent, policy }: Wanted | AccessKeyStatus) =>
-    JSON.stringify([accessKeyId, name, parent, policy]);
+  const identityOf = ({ accessKeyId, name, parent }: Wanted | AccessKeyStatus) =>
+    JSON.stringify([accessKeyId, name, parent]);
   const imported = new Set(wanted.map(identityOf));
   const store = {
     keys: new Map(existing.map((key) => [key.accessKeyId, key])),

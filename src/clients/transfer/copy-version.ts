@@ -240,8 +240,10 @@ async function beginOrResume(copy: VersionCopy, wanted: Parts, context: Transfer
   const { states, partBytes } = context;
   const name = stateName(copy, context);
   const fence = context.client.fences?.get(copy.target.bucket);
+  // An upload gets its lock when it is created, so one with another lock must begin again.
+  const lock = copy.lock === undefined ? '' : ` ${JSON.stringify(copy.lock)}`;
   const versionOf = (checksum: S3Checksum | undefined) =>
-    withFence(`${copy.origin} ${checksum?.kind ?? 'unchecked'}`, fence);
+    withFence(`${copy.origin} ${checksum?.kind ?? 'unchecked'}${lock}`, fence);
   const state = await states.find(name);
   if (state !== undefined) {
     const upload = { ...copy.target, uploadId: state.uploadId };
