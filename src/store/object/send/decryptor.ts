@@ -4,7 +4,7 @@ import { freeIfWhole } from '../../../base/block-memory.ts';
 import type { PooledBuffer } from '../../../base/byte-source.ts';
 import { chunkBytes, decryptChunk, encryptedBytes } from '../../../base/encryption/chunks.ts';
 import type { CipherSection } from '../../../base/piece.ts';
-import { takeScratch } from '../../../base/scratch.ts';
+import { takeScratch } from './scratch.ts';
 
 export class Decryptor {
   /** These sections remain to be decrypted. */

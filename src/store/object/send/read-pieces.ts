@@ -10,6 +10,7 @@ import { copyInto } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import type { FileSpan } from '../../../base/libc.ts';
 import {
+  type Description,
   type Fault,
   type FilePiece,
   type InFile,
@@ -17,13 +18,12 @@ import {
   type Outcome,
   type Piece,
   readVerified,
-  type Stored,
 } from '../../../base/piece.ts';
-import { takeScratch } from '../../../base/scratch.ts';
-import { FragmentReader } from '../../replica/coded/join-fragments.ts';
+import { readFragments } from '../../replica/coded/join-fragments.ts';
 import { maxSliceBytes } from '../content/block-sizes.ts';
 import type { ObjectBody } from '../store.ts';
 import { Decryptor } from './decryptor.ts';
+import { takeScratch } from './scratch.ts';
 
 /** Returns the number of bytes sent, which is too small if the rest has left the page cache. */
 type SendFile = (span: FileSpan) => Awaitable<number>;
@@ -93,23 +93,17 @@ async function* slicesOfPiece(piece: Piece, decryptor: Decryptor, steps: Steps):
 class Cursor {
   isOpen = true;
   readonly #piece: Piece;
-  readonly #fragments: FragmentReader | undefined;
   #end: number;
 
   constructor(piece: Piece) {
     this.#piece = piece;
-    this.#fragments = 'parts' in piece ? new FragmentReader(piece) : undefined;
     this.#end = piece.from ?? 0;
     piece.onRecall?.(() => this.#close());
   }
 
   next(): PooledBuffer | undefined {
     if (!this.isOpen) return undefined;
-    const slice = readSlice(
-      this.#fragments ?? (this.#piece as Stored),
-      this.#end,
-      this.#piece.sliceBytes ?? maxSliceBytes,
-    );
+    const slice = readSlice(this.#piece, this.#end, this.#piece.sliceBytes ?? maxSliceBytes);
     if (typeof slice === 'string') {
       this.#close(slice);
       return undefined;
@@ -126,18 +120,17 @@ class Cursor {
   #close(fault?: Fault): void {
     if (!this.isOpen) return;
     this.isOpen = false;
-    this.#fragments?.[Symbol.dispose]();
     this.#piece.release({ end: this.#end, fault });
   }
 }
 
 /** Returns verified bytes of a piece in a scratch buffer. `maxBytes` is a multiple of the size of a chunk. */
-function readSlice(piece: Stored | FragmentReader, from: number, maxBytes: number): PooledBuffer | Fault {
+function readSlice(piece: Description, from: number, maxBytes: number): PooledBuffer | Fault {
   if ('bytes' in piece) return scratchCopy(piece.bytes.subarray(from, from + maxBytes));
   const { bytes, release } = takeScratch(
     'span' in piece ? Math.min(maxBytes, piece.chunks?.span.bytes ?? 0) : maxBytes,
   );
-  const read = 'span' in piece ? readVerified(piece, from, bytes) : piece.read(from, bytes);
+  const read = 'span' in piece ? readVerified(piece, from, bytes) : readFragments(piece, from, bytes);
   if (typeof read !== 'string') return { bytes: read, release };
   release();
   return read;

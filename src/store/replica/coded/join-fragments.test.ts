@@ -22,7 +22,7 @@ import { KiB, MiB } from '../../../base/units.ts';
 import { findRepair } from '../../catalog/repair-queue.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
 import { subsets } from './codec.ts';
-import { FragmentReader, joinFragments } from './join-fragments.ts';
+import { joinFragments } from './join-fragments.ts';
 
 /** The last data fragment is one chunk shorter than the others. */
 const size = 1.5 * MiB + 1;
@@ -96,24 +96,6 @@ describe.runIf(libc !== undefined)('a download without some fragments', () => {
       expect(blockMemory.forgottenBytes).toBe(0);
     },
   );
-
-  test('reads its sources once for two missing fragments', async () => {
-    const { storage, content, block, fragment } = await storedObject([2, 3, 4, 5]);
-    for (const index of [0, 1]) fragment(index).registered.volume = undefined;
-    const range = { from: 0, to: size, of: size };
-    const piece = await storage.context.blocks.readOrFileRange(block, range, { mayHoldMemory: true });
-    if (!('parts' in piece)) return expect.unreachable('the reader decodes');
-    const sources = new Map(piece.sources);
-    using reader = new FragmentReader({ parts: piece.parts, sources });
-    const fragmentBytes = present(piece.parts[0], 'the first part').to;
-    for (let at = 0; at < 2 * fragmentBytes; ) {
-      if (at === fragmentBytes) sources.clear();
-      const read = reader.read(at, new Uint8Array(256 * KiB)) as Uint8Array;
-      expect(equalBytes(read, content.subarray(at, at + read.byteLength))).toBe(true);
-      at += read.byteLength;
-    }
-    piece.release();
-  });
 
   test('holds only memory that was reserved for it', async () => {
     const { storage, fragment, read } = await storedObject([1, 2, 3, 4, 5]);

@@ -85,15 +85,10 @@ export function* combine(combination: Combination): Computation<void> {
  * team, because its callers hold memory that all teams share.
  */
 export async function inTurns<T>(computation: Computation<T>, options: CallOptions): Promise<T> {
-  try {
-    for (let yields = 1; ; yields++) {
-      const next = computation.next();
-      if (next.done === true) return next.value;
-      if (yields % yieldsPerTurn === 0) await letOthersRun(options);
-    }
-  } finally {
-    // An aborted computation must release what it holds.
-    computation.return(undefined as T);
+  for (let yields = 1; ; yields++) {
+    const next = computation.next();
+    if (next.done === true) return next.value;
+    if (yields % yieldsPerTurn === 0) await letOthersRun(options);
   }
 }
 

@@ -2,12 +2,12 @@
  * The small buffers through which a thread sends. A socket never gets any other reusable memory, so a write that
  * outlasts its request cannot keep a block in use. Such a buffer is simply not released, and is garbage afterwards.
  */
-import { freeMemory, poison } from './block-memory.ts';
-import type { PooledBuffer } from './byte-source.ts';
-import { alignUp } from './bytes.ts';
-import { getOrCreate } from './memoize.ts';
-import { perThread } from './per-thread.ts';
-import { KiB } from './units.ts';
+import { freeMemory, poison } from '../../../base/block-memory.ts';
+import type { PooledBuffer } from '../../../base/byte-source.ts';
+import { alignUp } from '../../../base/bytes.ts';
+import { getOrCreate } from '../../../base/memoize.ts';
+import { perThread } from '../../../base/per-thread.ts';
+import { KiB } from '../../../base/units.ts';
 
 const stepBytes = 64 * KiB;
 /** A download takes its next buffer right after it has released one, so few are ever free. */
