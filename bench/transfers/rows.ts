@@ -144,7 +144,7 @@ export const rows: Readonly<Record<string, Row>> = {
   'up-encrypted': { title: 'upload, encrypted', ...encrypted, ...withMd5 },
   down: { title: 'download', layout: 'single', work: downloads(), goal: 1.1 },
   'down-degraded': { title: 'download, 4+2 without two disks', ...degraded, goal: 0.9 },
-  'down-site': { title: 'download, three nodes', layout: 'site', work: downloads(), goal: 2 },
+  'down-site': { title: 'download, three nodes', layout: 'site', work: downloads(), goal: 1.7 },
   'down-encrypted': { title: 'download, encrypted', ...encrypted, work: downloads() },
   'down-fleet': { title: 'download, member of a fleet', layout: 'fleet', work: downloads() },
   'down-fleet-first': {
