@@ -169,8 +169,11 @@ test('access keys', async () => {
   const [row = ''] = (await shell('copyset key ls --json')).split('\n').filter((line) => line.includes('trainer'));
   const { accessKeyId } = JSON.parse(row) as { readonly accessKeyId: string };
   const inline = (pages.get('access-keys') ?? '').matchAll(/`(copyset key [^`]*)`/g);
-  const keyCommands = [...inline].map(([, command = '']) => command);
-  const named = { ' ID': ` ${accessKeyId}`, ' NAME': ' child', ' FILE': ' trainer.json' };
+  // The move from MinIO has its own test, and one mention of `key create` only names the command.
+  const keyCommands = [...inline]
+    .map(([, command = '']) => command)
+    .filter((command) => !command.includes(' import ') && command !== 'copyset key create');
+  const named = { ' ID': ` ${accessKeyId}`, ' -app': ` ${accessKeyId}`, ' NAME': ' child', ' FILE': ' trainer.json' };
   const [removing = [], others = []] = [true, false].map((isLast) =>
     keyCommands.filter((each) => each.includes(' rm ') === isLast),
   );
