@@ -7,7 +7,7 @@ import { counted } from '../../base/counted.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { dayMs } from '../../base/units.ts';
 import type { S3BucketSetting, S3Client } from '../../clients/s3/client.ts';
-import { parseXml, type XmlNode } from '../../clients/s3/wire/xml.ts';
+import { childrenOf, findText, parseXml, type XmlNode } from '../../clients/s3/wire/xml.ts';
 import { isDenied, unlessDenied } from '../../clients/transfer/denied.ts';
 import { expiryRules } from './expiry-rules.ts';
 
@@ -109,11 +109,14 @@ export async function prepareDefaultRetention(copy: SettingsCopy, { mayRemove }:
   return { results: [], retention: period && { mode: period.mode, untilMs } };
 }
 
-function parseDefault(document = '') {
-  const [, count, unit] = />(\d{1,9})<\/(Days|Years)>/.exec(document) ?? [];
-  if (count === undefined) return undefined;
-  const days = Math.round(Number(count) * (unit === 'Years' ? 365.25 : 1));
-  return { mode: document.includes('COMPLIANCE') ? 'COMPLIANCE' : 'GOVERNANCE', days } as const;
+function parseDefault(document: string | undefined) {
+  const [rule] = document ? childrenOf(parseXml(utf8(document)), 'Rule') : [];
+  const [retention] = rule ? childrenOf(rule, 'DefaultRetention') : [];
+  if (retention === undefined) return undefined;
+  const days = Math.round(
+    Number(findText(retention, 'Days') ?? 0) + Number(findText(retention, 'Years') ?? 0) * 365.25,
+  );
+  return { mode: findText(retention, 'Mode') === 'COMPLIANCE' ? 'COMPLIANCE' : 'GOVERNANCE', days } as const;
 }
 
 function describeDefault(document: string | undefined): string {

@@ -25,6 +25,7 @@ import type { Repository, WorkOptions } from './repository.ts';
 import { chooseKept, printRetention, type Retention } from './retention.ts';
 import {
   forgetSnapshots,
+  hasSnapshot,
   isActive,
   noteSnapshots,
   otherSeries,
@@ -123,24 +124,23 @@ async function inspect(repository: Repository, { kv }: Source, call: CallOptions
 }
 
 /**
- * Missing snapshots may only be away, and their data would look like garbage. The schedule leaves that to the operator,
- * who knows about `backup rm`. If the last snapshot is missing, even the operator must force it.
+ * A missing snapshot may come back, but until then its data looks like garbage. So the schedule does not prune, because
+ * only the operator knows whether `backup rm` has removed it. Without the last snapshot, the operator needs `--force`.
  */
 function requireOwnSnapshots(repository: Repository, view: StoreView, { isScheduled }: PruneOptions): void {
-  const { record, noted, snapshots, damaged } = view;
+  const { record, noted } = view;
   const { url } = repository.files;
-  const present = new Set([...snapshots.map(({ id }) => id), ...damaged.map(idOfDocument)]);
   const refusal = (what: string, hint: string, command: string) =>
     new CopysetError('precondition_failed', `Nothing was pruned, because ${url} lacks ${what}`, {
       details: { hint, commands: [command] },
     });
-  if (record.snapshot !== undefined && !present.has(record.snapshot)) {
+  if (record.snapshot !== undefined && !hasSnapshot(view, record.snapshot)) {
     const hint =
       'bring its files back, or run `copyset backup create`. If you have removed it to make room, add --force';
     throw refusal(`this store's last snapshot, ${shortId(record.snapshot)}`, hint, 'copyset backup create');
   }
   if (!isScheduled) return;
-  const missing = [...noted].filter(([id, isKept]) => isKept && !present.has(id));
+  const missing = [...noted].filter(([id, isKept]) => isKept && !hasSnapshot(view, id));
   if (missing[0] === undefined) return;
   const example = shortId(missing[0][0]);
   const what = `${counted(missing.length, 'snapshot')} that this store has not expired, such as ${example}`;

@@ -17,6 +17,7 @@ import {
 } from '../../store/catalog/records/repository.ts';
 import { commitEach, readRecord, scanRecords } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
+import { idOfDocument } from './repository/documents.ts';
 import type { Listing, Repository } from './repository.ts';
 import type { Snapshot } from './snapshot.ts';
 
@@ -84,4 +85,9 @@ export function otherSeries({ snapshots, own }: Pick<StoreView, 'snapshots' | 'o
 /** Whether the series' store may still be running. A date far in the future comes from a wrong clock. */
 export function isActive({ newestMs }: SeriesSummary, nowMs: number): boolean {
   return Math.abs(nowMs - newestMs) < dayMs;
+}
+
+/** Whether the repository has a file of this snapshot, even a damaged one. */
+export function hasSnapshot({ snapshots, damaged }: Listing, id: string): boolean {
+  return snapshots.some((each) => each.id === id) || damaged.some((name) => idOfDocument(name) === id);
 }

@@ -1,7 +1,7 @@
 /**
  * A store runs one job at a time on a repository. The job takes *write access* by writing a new token to the catalog,
  * and checks it before it publishes a snapshot or deletes a file. That stops a job that was paused while another node
- * became the coordinator. Other stores are not kept out; prune.ts explains why they need not be.
+ * became the coordinator. Other stores are not kept out; sweep.ts explains why they need not be.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';

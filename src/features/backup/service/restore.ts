@@ -7,10 +7,9 @@ import type { RestoreRequest } from '../../../clients/admin/backup-service.ts';
 import { bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
-import { idOfDocument } from '../repository/documents.ts';
 import type { Repository } from '../repository.ts';
 import { type RestoreReport, restoreObjects } from '../restore-objects.ts';
-import { viewOfStore } from '../series.ts';
+import { hasSnapshot, viewOfStore } from '../series.ts';
 import { describeSnapshot, type Snapshot, shortId } from '../snapshot.ts';
 import { type BackupJob, progressOf, reportDamage } from './backup-job.ts';
 import type { BackupParts } from './parts.ts';
@@ -69,10 +68,9 @@ async function requireLastSnapshot(parts: BackupParts, repository: Repository, n
   const { url } = repository.files;
   // The last snapshot that an old catalog knows may have been pruned in favor of newer ones.
   if (newest.atMs >= ((await readRun(parts, 'backup', options))?.goodAtMs ?? 0)) return;
-  const { record, snapshots, damaged } = await viewOfStore(repository, parts.context.kv, options);
-  const { snapshot: last, series } = record;
-  if (last === undefined || series !== newest.series) return;
-  if ([...snapshots.map(({ id }) => id), ...damaged.map(idOfDocument)].includes(last)) return;
+  const view = await viewOfStore(repository, parts.context.kv, options);
+  const { snapshot: last, series } = view.record;
+  if (last === undefined || series !== newest.series || hasSnapshot(view, last)) return;
   const problem = `${url} lacks snapshot ${shortId(last)}, the last one of this store`;
   const hint =
     'check that the right disk is mounted and that all nodes see the same files. To restore the older ' +
