@@ -15,25 +15,38 @@ export type Sample = Done & {
   readonly peakRssMiB: number;
 };
 
-/** A machine or a store is idle while it uses less than this share of one core. */
-const idleCores = 0.15;
+/** A store has finished its work when it uses at most this share of a core more than it did before the cell. */
+const finishedCores = 0.15;
+/** The machine counts as idle below this share of a core, which leaves room for the stores that wait for their turn. */
+const idleMachineCores = 0.4;
 const pollMs = 200;
+const restingMs = 1000;
 
-/** The CPU time includes what the store does after its last answer, such as writing a third copy. */
+/**
+ * The CPU time includes what the store does after its last answer, such as writing a third copy. What the store would
+ * have used anyway during that wait is subtracted, because the wait can be much longer than the cell.
+ */
 export async function measure(store: Store, cell: Cell): Promise<Sample> {
   for (const pid of store.pids) await resetPeak(pid);
+  const resting = await usageOfStore(store);
+  await wait(restingMs);
   const before = await usageOfStore(store);
   const startedMs = performance.now();
   const done = await cell.run();
   const seconds = done.seconds ?? (performance.now() - startedMs) / 1000;
-  await becomesIdle(async () => (await usageOfStore(store)).cpuSeconds, 10_000);
-  const { cpuSeconds, mainSeconds, peakRssMiB } = await usageOfStore(store);
+  const answeredMs = performance.now();
+  const restingCores = ((before.cpuSeconds - resting.cpuSeconds) * 1000) / restingMs;
+  await fallsBelow(restingCores + finishedCores, async () => (await usageOfStore(store)).cpuSeconds, 10_000);
+  const after = await usageOfStore(store);
+  const waitedShare = (performance.now() - answeredMs) / restingMs;
+  const used = (kind: 'cpuSeconds' | 'mainSeconds') =>
+    after[kind] - before[kind] - (before[kind] - resting[kind]) * waitedShare;
   return {
     ...done,
     seconds,
-    cpuSeconds: cpuSeconds - before.cpuSeconds,
-    mainSeconds: store.mainThreads.length === 0 ? undefined : mainSeconds - before.mainSeconds,
-    peakRssMiB,
+    cpuSeconds: used('cpuSeconds'),
+    mainSeconds: store.mainThreads.length === 0 ? undefined : used('mainSeconds'),
+    peakRssMiB: after.peakRssMiB,
   };
 }
 
@@ -50,16 +63,16 @@ async function usageOfStore({ pids, mainThreads }: Store) {
 export async function waitForIdleMachine(folder: string): Promise<void> {
   await run(['sync', '--file-system', folder]);
   const busySeconds = async () => sum(cpus().map(({ times }) => times.user + times.nice + times.sys)) / 1000;
-  if (await becomesIdle(busySeconds, 120_000)) return;
+  if (await fallsBelow(idleMachineCores, busySeconds, 120_000)) return;
   throw new Error('the machine has been busy for two minutes; stop its other work, or add --no-wait');
 }
 
-async function becomesIdle(cpuSeconds: () => Promise<number>, withinMs: number): Promise<boolean> {
+async function fallsBelow(cores: number, cpuSeconds: () => Promise<number>, withinMs: number): Promise<boolean> {
   let last = await cpuSeconds();
   for (let waitedMs = 0; waitedMs < withinMs; waitedMs += pollMs) {
     await wait(pollMs);
     const now = await cpuSeconds();
-    if (now - last < (idleCores * pollMs) / 1000) return true;
+    if (now - last < (cores * pollMs) / 1000) return true;
     last = now;
   }
   return false;

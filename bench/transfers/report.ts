@@ -34,7 +34,7 @@ export function linesOf({ row, samples }: Result): string[][] {
     const peak = formatWhole(Math.max(...own.map(({ peakRssMiB }) => peakRssMiB)));
     const rate = median(own.map(({ amount, seconds }) => amount / seconds));
     if (row.work.kind === 'bytes') {
-      const goal = name === ownName ? (row.goal?.toFixed(1) ?? '') : '';
+      const goal = name === ownName ? (row.goal?.toFixed(2) ?? '') : '';
       return [...labels, formatFixed(cost * 1e9, 2), ratio, goal, main, peak, formatFixed(rate / 1e9, 2)];
     }
     const cpu = row.work.kind === 'latency' ? ['', '', ''] : [formatWhole(cost * 1e6), ratio, main];
