@@ -2,8 +2,8 @@
 # must belong to user 1000. Any one node or its disk can fail, and the nodes can be updated one at a time.
 #
 # All three members of etcd are in Docker's volumes. If Docker's own disk fails, or after `docker compose down -v`, only
-# a copy of the catalog is left, which lacks the last writes: docs/operating/recover-a-site.md. To survive that, or the
-# loss of a machine, run each node on its own: docs/operating/build-a-site.md
+# a copy of the catalog is left, which lacks the last writes: docs/operating/recover-the-catalog.md. To survive that,
+# or the loss of a machine, run each node on its own: docs/operating/build-a-site.md
 #
 # Put COPYSET_SITE_KEY and COPYSET_ROOT_SECRET_KEY into the file .env, each from `openssl rand -hex 32`, then:
 #   docker compose -f site.yaml up -d

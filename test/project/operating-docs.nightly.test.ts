@@ -161,7 +161,7 @@ async function runPage(page: string, prepare: Prepare = (command) => command): P
 }
 
 test('install, configure, monitor', async () => {
-  for (const page of ['install', 'configure', 'console', 'monitor']) await runPage(page);
+  for (const page of ['install', 'checklist', 'configure', 'console', 'monitor']) await runPage(page);
 });
 
 test('access keys', async () => {

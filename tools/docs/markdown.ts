@@ -1,4 +1,5 @@
 /** Reads the links and headings of the repository's Markdown files. All paths are relative to the repository. */
+import assert from 'node:assert';
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import Slugger from 'github-slugger';
@@ -12,6 +13,12 @@ const parser = new MarkdownIt({ html: true });
 
 export function parseDocument(path: string): Token[] {
   return parser.parse(readFileSync(root + path, 'utf8'), {});
+}
+
+/** Returns the text of the section that has this heading of the second level. */
+export function readSection(path: string, heading: string): string {
+  const sections = readFileSync(root + path, 'utf8').split(/^## /m);
+  return sections.find((text) => text.startsWith(`${heading}\n`)) ?? assert.fail(`${path} has no section "${heading}"`);
 }
 
 /** Where a link in `document` leads. The result is undefined for a link that leaves the repository. */

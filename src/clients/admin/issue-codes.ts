@@ -111,7 +111,7 @@ export const issueCodes = {
   'volume.withheld': problem(
     'A volume was used with another copy of the catalog, and is not opened.',
     'Stop this store. Only if the other site is gone, run `copyset catalog take-volumes --other-site-is-gone`.',
-    { alert: 'critical', after: '0m', per: [], see: 'restore-the-catalog.md#volumes-in-s3-or-hdfs' },
+    { alert: 'critical', after: '0m', per: [], see: 'recover-the-catalog.md#volumes-in-s3-or-hdfs' },
   ),
   'volume.unlisted': problem(
     'The catalog was restored from before a volume was added or replaced.',
@@ -125,10 +125,10 @@ export const issueCodes = {
   ),
   'volume.failing': warning('The errors of a disk keep growing.', 'Run `copyset volume replace`.', {
     after: '5m',
-    see: 'early-warnings.md#a-disk-whose-errors-grow',
+    see: 'monitor.md#a-disk-whose-errors-grow',
   }),
   'volume.slow': warning('A disk is much slower than the others.', 'Check it, or run `copyset volume drain`.', {
-    see: 'early-warnings.md#a-slow-disk-or-node',
+    see: 'monitor.md#a-slow-disk-or-node',
   }),
   'volume.unbalanced': warning('Data is not spread in proportion to capacity.', 'Run `copyset volume reweight`.', {
     after: '1h',
@@ -142,7 +142,7 @@ export const issueCodes = {
   'volume.filling': warning('A volume will be full within two weeks.', 'Add volumes, or delete data.', {
     after: '1h',
     per: [],
-    see: 'early-warnings.md#space',
+    see: 'monitor.md#space',
   }),
 
   'node.down': problem('A node with disks is down, or is still starting.', 'Start it, and wait until it is ready.', {
@@ -160,7 +160,7 @@ export const issueCodes = {
   'node.left_out': problem(
     'A node has been missing since the catalog was recovered.',
     'Let it join again with a new invitation and `--force`, or run `copyset node replace`.',
-    { see: 'recover-a-site.md' },
+    { see: 'recover-the-catalog.md#recover-a-site' },
   ),
   'node.not_started': warning(
     "A machine has joined and has the site's keys, but has not started.",
@@ -180,20 +180,20 @@ export const issueCodes = {
   ),
   'node.system_disk_low': warning('The disk of a data directory is nearly full.', 'Free space or inodes on it.', {
     after: '5m',
-    see: 'early-warnings.md#the-system-disk',
+    see: 'monitor.md#the-system-disk',
   }),
   'node.system_disk_full': problem(
     'The disk of a data directory is full or read-only.',
     'Free space on it, or mount it writable.',
-    { after: '5m', see: 'early-warnings.md#the-system-disk' },
+    { after: '5m', see: 'monitor.md#the-system-disk' },
   ),
   'node.settings_differ': warning(
     'Nodes differ in options that belong to the site.',
     'Give them the same values, and restart the nodes that you have changed.',
-    { after: '1h', see: 'join-nodes.md#settings-of-the-site' },
+    { after: '1h', see: 'change-nodes.md#settings-of-the-site' },
   ),
   'node.slow': warning('A node is much slower than the others.', 'Check its network, its CPU load and its disks.', {
-    see: 'early-warnings.md#a-slow-disk-or-node',
+    see: 'monitor.md#a-slow-disk-or-node',
   }),
 
   'clock.ahead': warning(
@@ -269,12 +269,12 @@ export const issueCodes = {
   'catalog.old': problem(
     'The catalog is older than the volumes.',
     'Start the store on the current catalog, or run `copyset catalog accept-old --yes`.',
-    { alert: 'critical', after: '0m', see: 'restore-the-catalog.md#an-old-catalog' },
+    { alert: 'critical', after: '0m', see: 'recover-the-catalog.md#an-old-catalog' },
   ),
   'catalog.copy_failed': problem(
     'The copy of the catalog in a volume is outdated.',
     'Repair that volume, or free space on it. If the copy is being written anew, wait.',
-    { after: '5m', see: 'restore-the-catalog.md#from-a-storage-engine' },
+    { after: '5m', see: 'recover-the-catalog.md#from-a-storage-engine' },
   ),
 
   'site_key.not_replaced': problem(
@@ -482,7 +482,7 @@ export const issueCodes = {
   'audit.unread': warning(
     'The audit log cannot be written, so audited changes will be refused.',
     "Repair the program or the disk that takes the server's stderr.",
-    { after: '1m', see: 'monitor.md#if-the-log-is-not-read' },
+    { after: '1m', see: 'audit-log.md#if-the-log-is-not-read' },
   ),
   'job.failing': warning(
     'A background job keeps failing, or makes no progress.',

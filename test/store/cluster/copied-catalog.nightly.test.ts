@@ -182,7 +182,7 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     await followAdvice('volume.withheld', (await start('trial', copied)).directory);
   });
 
-  test('can be tried on a copy of the volumes, as restore-the-catalog.md says', async () => {
+  test('can be tried on a copy of the volumes, as recover-the-catalog.md says', async () => {
     await using stack = new AsyncDisposableStack();
     const { site, engine, real, copy } = await startRealSite(stack);
     const copied = await copy();

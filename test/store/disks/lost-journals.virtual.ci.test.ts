@@ -1,7 +1,8 @@
-/** Two or all three disks with journals are lost at the same time. Runs every command of the operating page. */
-import { readFile, rename, rm, writeFile } from 'node:fs/promises';
+/** Two or all three disks with journals are lost at the same time. Runs every command that the guide has for that. */
+import { rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test, vi } from 'vitest';
+import { readSection } from '../../../tools/docs/markdown.ts';
 import { expectDiagnosis, followDiagnosis } from '../../support/advice.ts';
 import { type DevProcess, launchDev, startDev, whenReady } from '../../support/dev-process.ts';
 import { runHere, runWithText } from '../../support/run-command.ts';
@@ -10,7 +11,7 @@ import { withFolder } from './with-folder.ts';
 
 vi.setConfig({ testTimeout: 300_000 });
 
-const page = new URL('../../../docs/operating/lost-journals.md', import.meta.url);
+const section = readSection('docs/operating/recover-the-catalog.md', 'Too many journals are lost');
 const lostAfter = ['--lost-after', '1s'];
 
 async function move(folder: string, names: readonly string[], from: string, to: string): Promise<void> {
@@ -40,9 +41,9 @@ test('the store continues with the remaining journal, and ignores those that ret
     await move(folder, ['v2', 'v3'], '', '-away');
     const waiting = launchDev(folder, lostAfter);
     await expect.poll(() => waiting.err, { timeout: 60_000 }).toContain(`copyset catalog recover --dir ${folder}`);
-    const commands = [...(await readFile(page, 'utf8')).matchAll(/^ {4}copyset (.*)$/gm)].map(([, line = '']) => line);
-    expect(commands).toEqual(['catalog recover', 'catalog accept-loss', 'catalog accept-loss --yes', 'status']);
-    const [, look = '', accept = '', status = ''] = commands;
+    const commands = [...section.matchAll(/^ {4}copyset (.*)$/gm)].map(([, line = '']) => line);
+    expect(commands).toEqual(['catalog accept-loss', 'catalog accept-loss --yes', 'status']);
+    const [look = '', accept = '', status = ''] = commands;
     const run = (command: string) => runHere(...command.split(' '), '--dir', folder, '--json');
     expect(await expectDiagnosis('journals_lost', folder)).toMatchObject([
       { text: expect.stringContaining(join(folder, 'volumes', 'v2')) },

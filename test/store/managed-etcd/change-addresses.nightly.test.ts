@@ -1,6 +1,6 @@
-/** Follows docs/operating/change-addresses.md. The nodes are killed during writes, and return at other addresses. */
-import { readFile } from 'node:fs/promises';
+/** Follows docs/operating/change-nodes.md. The nodes are killed during writes, and return at other addresses. */
 import { expect, test } from 'vitest';
+import { readSection } from '../../../tools/docs/markdown.ts';
 import { postgres, whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { untilReported } from '../../support/advice.ts';
 import { run } from '../cluster/machines/machine.ts';
@@ -24,8 +24,8 @@ import { untilStatusFails } from './recovery.ts';
 skipWithoutEtcd();
 
 const timeoutMs = 600_000;
-const page = await readFile(new URL('../../../docs/operating/change-addresses.md', import.meta.url), 'utf8');
-const commands = [...page.matchAll(/^ {4}(.*)$/gm)].map(([, line = '']) => line.split(' '));
+const section = readSection('docs/operating/change-nodes.md', 'Change the addresses of nodes');
+const commands = [...section.matchAll(/^ {4}(.*)$/gm)].map(([, line = '']) => line.split(' '));
 
 /** Kills all nodes during writes, calls `move`, and checks that the returning nodes have kept everything. */
 async function expectMove(

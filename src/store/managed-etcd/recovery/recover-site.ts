@@ -68,7 +68,7 @@ export async function surveySite(directory: string, options: SurveyOptions): Pro
   };
   await allDone([self, ...record.nodes].map(ask));
   if (!answers.has(self.id)) {
-    await refuseFormerNode(directory, 'Repair that database, or see docs/operating/restore-the-catalog.md');
+    await refuseFormerNode(directory, 'Repair that database, or see docs/operating/recover-the-catalog.md');
     const hint = 'start it with `copyset serve` or `systemctl start copyset`, although it cannot serve yet';
     throw new CopysetError('precondition_failed', `The node in ${directory} is not running`, { details: { hint } });
   }

@@ -60,7 +60,7 @@ export type SiteFile = {
 
 const fileName = 'site.json';
 const soleMemberAdvice =
-  'If this node has the only member of etcd, follow "A damaged site.json" in docs/operating/recover-a-site.md';
+  'If this node has the only member of etcd, follow "A damaged site.json" in docs/operating/recover-the-catalog.md';
 
 /** Returns undefined if the file does not exist. Rejects with `format.damaged` or `format.unknown_version`. */
 export async function findSiteFile(directory: string): Promise<SiteFile | undefined> {
