@@ -5,7 +5,7 @@ import { assert, present } from '../../../src/base/assert.ts';
 
 const guide = await readFile(join(import.meta.dirname, '../../../docs/ml-teams.md'), 'utf8');
 
-export const examples = [...guide.matchAll(/^```(\w+)\n(.*?)^```$/gms)].map(([, language, code = '']) => ({
+export const examples = [...guide.matchAll(/^```(sh|python)\n(.*?)^```$/gms)].map(([, language, code = '']) => ({
   language,
   code,
 }));
