@@ -1,8 +1,8 @@
 /** The measurements on a pair of sites. Each one creates the buckets that it needs. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { MiB } from '../../src/base/units.ts';
+import { crossedBytesOf } from '../../test/store/cluster/machines/routed-link.ts';
 import { cpuSecondsOf, mainThreadSecondsOf, sum } from '../cluster/meters.ts';
-import { crossedBytesOf } from './routed-link.ts';
 import type { Pair, Site } from './site-pair.ts';
 import { type Batch, checkArrived, untilArrived, upload } from './uploads.ts';
 import { largeBytes } from './workloads.ts';

@@ -5,6 +5,7 @@ import { programsOf } from '../../test/project/deploy/conda.ts';
 import { etcdMembers } from '../../test/store/cluster/machines/databases.ts';
 import type { Machine } from '../../test/store/cluster/machines/machine.ts';
 import { Network } from '../../test/store/cluster/machines/network.ts';
+import { connectSites, type LinkShape } from '../../test/store/cluster/machines/routed-link.ts';
 import { S3Client } from '../../test/support/client.ts';
 import { command, joinGroup } from '../../test/support/linked-sites.ts';
 import { until } from '../../test/support/until.ts';
@@ -14,7 +15,6 @@ import { addNodes, type Cluster, s3Port, untilWritable } from '../cluster/cluste
 import { adminOf, startCopyset } from '../cluster/copyset-site.ts';
 import { minio } from '../cluster/other-stores.ts';
 import { installPeer } from '../peers/packages.ts';
-import { connectSites, type LinkShape } from './routed-link.ts';
 
 export type PairShape = LinkShape & {
   /** The nodes in each site. */

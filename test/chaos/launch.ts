@@ -16,6 +16,7 @@ import type { Outcome } from './timeline.ts';
 export type Result = Outcome & { readonly folder: string };
 
 const packages = {
+  cc: 'gcc',
   etcdctl: 'etcd-client',
   faketime: 'faketime',
   haproxy: 'haproxy',

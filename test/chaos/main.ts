@@ -30,6 +30,7 @@ type Options = Record<'minutes' | 'steps' | 'jobs', number> & {
   readonly threads?: number;
   readonly aged?: number;
   readonly long?: number;
+  readonly load?: number;
   readonly drills?: RegExp | true;
   readonly list?: boolean;
   readonly shrink?: number;
@@ -83,6 +84,7 @@ const options = new Command('npm run test:chaos --')
       .conflicts(['simulated', 'drills', 'minutes', 'jobs', 'steps'])
       .implies({ keepLogs: true, shrink: 0 }),
   )
+  .option('--load <PERCENT>', 'give the long run this share of its ten requests per second', wholeNumber)
   .option('--only <N,...>', 'take only these steps', (text) => text.split(',').map(wholeNumber))
   .option('--list', 'print the steps instead of taking them')
   .option(
@@ -155,7 +157,8 @@ function* drillPlans(wanted: RegExp | true): Generator<Plan> {
 }
 
 function* chosenPlans(): Generator<Plan> {
-  if (options.long !== undefined) yield planLongRun(options.seed ?? randomInt(1e9), options.long, options.aged);
+  const { long, aged, load } = options;
+  if (long !== undefined) yield planLongRun(options.seed ?? randomInt(1e9), long, aged, load);
   else yield* options.drills === undefined ? randomPlans() : drillPlans(options.drills);
 }
 
@@ -215,6 +218,8 @@ async function runAll(project: string): Promise<Run[]> {
 if (options.plant !== undefined && mistake === undefined)
   refuse(`--plant takes a number from 1 to ${mistakes.length}.`);
 if (options.jobs === 0) refuse('--jobs must be at least 1.');
+if (options.load === 0 || (options.load !== undefined && options.long === undefined))
+  refuse('--load needs --long, and must be at least 1.');
 const plans = chosenPlans().map(withChosenSteps).map(withAge).map(withThreads);
 if (options.list) {
   for (const plan of plans)

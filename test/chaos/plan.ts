@@ -52,6 +52,8 @@ export type Plan = {
   readonly drillSeed?: number;
   /** For how long the steps repeat, if the plan is that of the long run. */
   readonly longMinutes?: number;
+  /** The rate of the long run's steady load, in percent of the usual one. */
+  readonly loadPercent?: number;
 };
 
 /** How many of twenty steps have each kind. */

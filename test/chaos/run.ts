@@ -15,6 +15,7 @@ import type { Network } from './backends/backend.ts';
 import { audit, checkLogs } from './checks/audit.ts';
 import { watchCheckpoints } from './checks/checkpoints.ts';
 import { runDeferredChecks } from './checks/deferred.ts';
+import { checkDistance } from './checks/distance.ts';
 import { History } from './checks/history.ts';
 import { judge } from './checks/judge.ts';
 import { sessionAt } from './checks/reader.ts';
@@ -105,6 +106,7 @@ async function runPhases(world: World): Promise<void> {
     await audit(world, seededRandom(plan.seed + history.objects.length));
   }
   await checkLogs(world);
+  await checkDistance(world);
   const { findings, excused } = judge(history);
   for (const { promise, text } of findings) timeline.report(promise, text);
   for (const limit of excused) timeline.count(`excuse: ${limit}`);

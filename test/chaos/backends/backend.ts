@@ -1,6 +1,7 @@
 /**
  * The interface to the machines of the whole-system test. They are either real processes in namespaces, or simulated.
  */
+import type { Crossings, Distance } from '../../support/distance.ts';
 
 export type Backend = 'real' | 'simulated';
 
@@ -110,6 +111,11 @@ export interface Network {
   heal(): Promise<void>;
   /** Limits the machine's link in both directions. `Infinity` ends the limit. */
   limit(host: Host, megabitsPerSecond: number): Promise<void>;
+  /** Sets the distance between any two locations. Call it once, before `locate`. */
+  setDistance(distance: Distance): Promise<void>;
+  /** A machine without a location is close to all others, and so is the test. */
+  locate(host: Host, location: string): Promise<void>;
+  crossings(): Promise<Crossings>;
   /** Advances all clocks at once, as if every machine had been suspended. Only the simulation can do that. */
   leap?(ms: number): void;
 }

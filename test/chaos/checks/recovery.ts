@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { Issue, Remedy } from '../../../src/clients/admin/issues.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import type { CommandResult } from '../backends/backend.ts';
 import { type Node, unfinishedChange } from '../deployment/node.ts';
 import { untilNoticed } from '../faults/fault.ts';
 import { applyRemedy, deleteLeftovers, permittedRemedies } from '../operator/advice.ts';
@@ -81,7 +82,8 @@ export async function recover(world: World, step?: Step, options: RecoveryOption
     const count = attempts.get(id)?.count ?? 0;
     const remedies = remediesFor(world, issue);
     const remedy = remedies[(plan.drill === undefined ? count : (step?.remedy ?? 0)) % remedies.length] as Remedy;
-    if (plan.drill === undefined) await applyRemedy(world, node, issue, remedy);
+    if (plan.longMinutes !== undefined) await applyDespiteUploads(world, node, issue, remedy);
+    else if (plan.drill === undefined) await applyRemedy(world, node, issue, remedy);
     else if (!(await resolve(world, node, issue, sequences.includes(issue.code) ? remedies : [remedy]))) return false;
     attempts.set(id, { count: count + 1, dueMs: now() + hesitationMs });
   }
@@ -112,19 +114,24 @@ async function resolve(world: World, node: Node, issue: Issue, remedies: readonl
     (!line.includes('volume add PATH') || message === issue.message);
   const hasEnded = async () => (await node.status())?.issues.some(isSame) === false || undefined;
   for (const remedy of remedies) {
-    let result = await applyRemedy(world, node, issue, remedy);
-    // The advice says: "If the move would abort open uploads, the command names them: let them finish, or add --force."
-    if (remedy.line === 'copyset failback' && result.code !== 0 && isOnlyAboutUploads(result.err + result.out))
-      result = await applyRemedy(world, node, issue, { ...remedy, line: 'copyset failback --force' });
-    const { code, out, err } = result;
+    const { code, out, err } = await applyDespiteUploads(world, node, issue, remedy);
     // The issue may have ended by itself just before the command.
     if (code !== 0 && !(await hasEnded())) return fail(`\`${remedy.line}\` ends with ${code}: ${err || out}`);
   }
   return (await insist(patienceMs, hasEnded)) ?? fail(`it still says so after \`${line}\`.`);
 }
 
-function isOnlyAboutUploads(refusal: string): boolean {
-  return /abort\w* \d+ open upload/.test(refusal) && !refusal.includes('takes it by force');
+/** The advice says: "If the move would abort open uploads, the command names them: let them finish, or add --force." */
+async function applyDespiteUploads(world: World, node: Node, issue: Issue, remedy: Remedy): Promise<CommandResult> {
+  const result = await applyRemedy(world, node, issue, remedy);
+  if (remedy.line !== 'copyset failback' || !isRefusedForUploads(result)) return result;
+  return await applyRemedy(world, node, issue, { ...remedy, line: 'copyset failback --force' });
+}
+
+/** Whether a move was refused only because it would abort open uploads. */
+export function isRefusedForUploads({ code, out, err }: CommandResult): boolean {
+  const refusal = err + out;
+  return code !== 0 && /abort\w* \d+ open upload/.test(refusal) && !refusal.includes('takes it by force');
 }
 
 /** While a site is out, the operator does what `status` offers on one of the nodes `outside` it. */

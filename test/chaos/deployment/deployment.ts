@@ -74,9 +74,10 @@ export class Deployment {
     await runHere('encryption', 'create-master-key', this.shared('master.key'));
     await runHere('encryption', 'create-key', namedKey, '--master-key-file', this.shared('master.key'));
     await runHere('backup', 'create-key', this.shared('backup.key'));
-    const { sites, buckets } = this.plan;
+    const { sites, buckets, distance } = this.plan;
+    if (distance !== undefined) await this.network.setDistance(distance);
     const needsArbiter = buckets.some(({ mode }) => mode === 'automatic failover');
-    const arbiter = needsArbiter ? installEtcd([await this.addHost('arbiter')]) : undefined;
+    const arbiter = needsArbiter ? installEtcd([await this.addHost('arbiter', 'arbiter')]) : undefined;
     const volumeUrl = sites.some(({ hasS3Volumes }) => hasS3Volumes) ? await this.#startEngine() : undefined;
     for (const site of sites) this.sites.push(await this.#installSite(site, arbiter, volumeUrl));
     for (const host of this.hosts) host.boot();
@@ -87,8 +88,9 @@ export class Deployment {
     return this.shared(`backups-${site}`);
   }
 
-  async addHost(name: string): Promise<Host> {
+  async addHost(name: string, location?: string): Promise<Host> {
     const host = await this.addUnlistedHost(name);
+    if (location !== undefined) await this.locate(host, location);
     this.hosts.push(host);
     return host;
   }
@@ -98,6 +100,11 @@ export class Deployment {
     const host = await this.network.add(name);
     await host.installDisk(systemDisk, this.plan.systemDiskMiB ?? 1500);
     return host;
+  }
+
+  /** Each site is a location, and so is the arbiter. The plan's distance lies between any two of them. */
+  async locate(host: Host, location: string): Promise<void> {
+    if (this.plan.distance !== undefined) await this.network.locate(host, location);
   }
 
   /** Writes the configuration. The server starts when the machine boots. */
@@ -133,7 +140,7 @@ export class Deployment {
   async #installSite(plan: SitePlan, arbiter?: string, volumeUrl?: (name: string) => string): Promise<Site> {
     const { name } = plan;
     const hosts: Host[] = [];
-    for (const at of plan.nodes.keys()) hosts.push(await this.addHost(`${name}${at + 1}`));
+    for (const at of plan.nodes.keys()) hosts.push(await this.addHost(`${name}${at + 1}`, name));
     const { catalog, database } = await this.#installDatabase(plan, hosts);
     await mkdir(this.backupUrlOf(name));
     const s3Volume = (id: string) => ({ path: volumeUrl?.(`${name}-${id}`), domain: `site/zone/rack/${id}/volume` });
@@ -178,7 +185,7 @@ export class Deployment {
   async #installDatabase({ name, catalog }: SitePlan, hosts: readonly Host[]) {
     if (catalog === 'SQLite' || catalog === 'managed etcd') return { catalog: undefined, database: [] };
     if (catalog === 'etcd') return { catalog: installEtcd(hosts.slice(0, 3)), database: hosts.slice(0, 3) };
-    const host = await this.addHost(`${name}-db`);
+    const host = await this.addHost(`${name}-db`, name);
     return { catalog: await installPostgres(host), database: [host] };
   }
 }

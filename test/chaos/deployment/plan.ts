@@ -1,6 +1,7 @@
 /** Chooses the sites, machines and buckets of a run. */
 
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
+import type { Distance } from '../../support/distance.ts';
 import type { Backend } from '../backends/backend.ts';
 
 export type SitePlan = {
@@ -36,6 +37,10 @@ export type DeploymentPlan = {
   readonly sites: readonly SitePlan[];
   readonly buckets: readonly BucketPlan[];
   readonly mayForce: boolean;
+  /** The distance between any two sites, and between each site and the arbiter. */
+  readonly distance?: Distance;
+  /** Whether the two sites protect each other with `site protect`. Their local buckets opt out. */
+  readonly isProtectedPair?: boolean;
   /** Whether background jobs run as rarely as in production. Only leaps in time then make them due. */
   readonly hasDefaultPeriods?: boolean;
   /** The number of old objects with which the first site starts. */
@@ -111,7 +116,12 @@ export function planDeployment(random: Random, backend: Backend): DeploymentPlan
     ...(chance(random, costlyShare) && { fleet: planFleet(random) }),
     ...(chance(random, costlyShare) && { differences: pick(random, ['always', 'always', 'auto'] as const) }),
     ...(backend === 'real' && chance(random, 0.4) && { threads: 2 }),
+    ...(sites.length > 1 && chance(random, 0.5) && { distance: planDistance(random) }),
   };
+}
+
+function planDistance(random: Random): Distance {
+  return { roundTripMs: pick(random, [20, 40, 80]), lossPercent: pick(random, [0.1, 0.5, 1]) };
 }
 
 /** A multi-primary bucket can have no rule. */
@@ -171,7 +181,7 @@ function planBucket(random: Random, name: string, sites: readonly string[]): Buc
 
 /** Returns a sentence for each site and each bucket. */
 export function describeDeployment(plan: DeploymentPlan): string[] {
-  const { sites, buckets, mayForce, fleet, differences, checkpointBucket, hasLimits, threads } = plan;
+  const { sites, buckets, mayForce, fleet, differences, checkpointBucket, hasLimits, threads, distance } = plan;
   const list = (...parts: unknown[]) => parts.filter(Boolean).join(', ');
   const describeSite = ({ name, nodes, racks, catalog, hasS3Volumes, hasTls, balancer }: SitePlan) => {
     const volumes = hasS3Volumes
@@ -194,6 +204,7 @@ export function describeDeployment(plan: DeploymentPlan): string[] {
   };
   const operator = `The operator ${mayForce ? 'may use' : 'never uses'} --force.`;
   const serving = [
+    distance && `The round trip between sites takes ${distance.roundTripMs} ms, with ${distance.lossPercent} % loss.`,
     fleet && `The edge is a fleet of ${fleet.members} members with ${fleet.budgetMiB} MiB each.`,
     differences && `A trainer saves similar files, and the sites have --differences ${differences}.`,
     checkpointBucket && `A rule deletes old checkpoints in ${checkpointBucket}.`,

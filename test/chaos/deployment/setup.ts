@@ -10,7 +10,7 @@ import { connect, endpointOf, type Tenant } from '../clients/endpoints.ts';
 import { bucketPolicyOf, createIntruders, type Intruders, policyOf, statementsFor } from './accounts.ts';
 import { type Deployment, rootKey, type Site } from './deployment.ts';
 import { Node, unfinishedChange } from './node.ts';
-import { type BucketPlan, publishedBucket } from './plan.ts';
+import { type BucketPlan, localBucketOf, publishedBucket } from './plan.ts';
 import { limitedTeam, ruleArguments } from './tenants.ts';
 
 export type Accounts = Intruders & {
@@ -35,6 +35,7 @@ export async function setUp(deployment: Deployment): Promise<Accounts> {
   const spare = await createTenant(home, 'spare');
   await operate(home, `role create spare --admin read-only --key ${spare.accessKeyId}`);
   await Promise.all(deployment.plan.buckets.map((bucket) => createBucket(deployment, bucket)));
+  if (deployment.plan.isProtectedPair) await protectPair(deployment, home);
   await Promise.all(deployment.sites.map(applyCodes));
   await addCheckpointRule(deployment);
   for (const site of deployment.sites) await startBalancer(deployment, site);
@@ -142,6 +143,11 @@ async function createBucket(deployment: Deployment, bucket: BucketPlan): Promise
   };
   const reads = bucket.readsLatest ? ' --reads latest' : '';
   await operate(firstNode(site), `bucket replicate ${name} --sites ${sites.join()}${flags[mode]}${reads}`);
+}
+
+async function protectPair({ sites }: Deployment, home: Node): Promise<void> {
+  for (const site of sites) await operate(firstNode(site), `bucket replicate ${localBucketOf(site.name)} --stop`);
+  await operate(home, 'site protect');
 }
 
 /** Each site chooses the code for its own copy of a bucket. */

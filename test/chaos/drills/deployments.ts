@@ -25,6 +25,8 @@ function codedWith(code: string): Partial<SitePlan> {
   return { codes: { [publishedBucket]: code, runs: code, [localBucketOf('east')]: code } };
 }
 
+const distance = { roundTripMs: 40, lossPercent: 0.5 };
+
 /** The first site is the home of all buckets. Their settings differ, so that every drill meets most of them. */
 export function deploy(sites: readonly SitePlan[], changes: Record<string, Partial<BucketPlan>> = {}): DeploymentPlan {
   const names = sites.map(({ name }) => name);
@@ -45,7 +47,7 @@ export function deploy(sites: readonly SitePlan[], changes: Record<string, Parti
     bucket(hubBucket, names),
     ...names.map((name) => bucket(localBucketOf(name), [name])),
   ];
-  return { sites, buckets, mayForce: true, hasLimits: false };
+  return { sites, buckets, mayForce: true, hasLimits: false, ...(sites.length > 1 && { distance }) };
 }
 
 const [east, west, north] = [site('east', 1, 3), site('west', 1, 3), site('north', 1, 3)];
@@ -70,6 +72,15 @@ export const deployments = {
     runs: { mode: 'standby', versioning: 'object lock' },
     [hubBucket]: { mode: 'multi-primary' },
   }),
+  'protected pair': {
+    ...deploy([east, west], {
+      [publishedBucket]: { mode: 'automatic failover' },
+      runs: { mode: 'automatic failover' },
+      [hubBucket]: { mode: 'automatic failover' },
+    }),
+    isProtectedPair: true,
+  },
+  'three writers': deploy([east, west, north], { runs: { mode: 'multi-primary' } }),
   'cluster on S3': deploy([site('east', 3, 0)]),
   'cluster and replica': {
     ...deploy([site('east', 3, 1), west], { [publishedBucket]: { mode: 'multi-primary', versioning: 'enabled' } }),

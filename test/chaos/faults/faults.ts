@@ -13,6 +13,7 @@ import { memberFaults } from './members.ts';
 import { oldCopyFaults } from './old-copies.ts';
 import { quotaFaults } from './quotas.ts';
 import { restoreFaults } from './restores.ts';
+import { siteFaults } from './sites.ts';
 import { timeFaults } from './time.ts';
 
 export const faults: Readonly<Record<string, Fault>> = {
@@ -30,4 +31,5 @@ export const faults: Readonly<Record<string, Fault>> = {
   ...quotaFaults,
   ...restoreFaults,
   ...followerFaults,
+  ...siteFaults,
 };

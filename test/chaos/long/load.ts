@@ -1,4 +1,4 @@
-/** The steady load of the long run. It starts about ten requests per second, however slow the answers are. */
+/** The steady load of the long run. It starts requests at a fixed rate, however slow the answers are. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pick, seededRandom } from '../../../src/base/random.ts';
 import type { Past } from '../aged/aged-store.ts';
@@ -16,6 +16,7 @@ const oldReadPauseMs = 1_500;
 /** Adds each request to `timings`. Resolves after `signal` has aborted and all requests have ended. */
 export async function runLoad(world: World, stock: Stock, timings: Timing[], signal: AbortSignal) {
   const random = seededRandom(world.plan.seed);
+  const slowdown = 100 / (world.plan.loadPercent ?? 100);
   const timed = async (name: string, nodes: readonly Node[], request: (node: Node) => Promise<boolean>) => {
     const [node, startedMs] = [pick(random, nodes), now()];
     const isDone = await request(node);
@@ -25,7 +26,7 @@ export async function runLoad(world: World, stock: Stock, timings: Timing[], sig
   };
   const repeat = async (pauseMs: number, keys: number, visit: (key: number) => Promise<unknown>) => {
     const running = new Map<number, Promise<unknown>>();
-    for (; !signal.aborted; await sleep(pauseMs * (0.5 + random.float()))) {
+    for (; !signal.aborted; await sleep(slowdown * pauseMs * (0.5 + random.float()))) {
       const key = random.integer(keys);
       if (running.has(key) || running.size === maxKeysAtOnce) continue;
       running.set(

@@ -4,6 +4,7 @@ import { pick, type Random } from '../../../src/base/random.ts';
 import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
 import type { Host } from '../backends/backend.ts';
 import { insist } from '../checks/reader.ts';
+import { isRefusedForUploads } from '../checks/recovery.ts';
 import { askSite, hostsOf } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { chooseExpendableDisks } from '../faults/disks.ts';
@@ -42,14 +43,20 @@ function fault(name: string, victims: Victims = () => [], variant = ''): Mishap 
 }
 
 const west = ({ deployment }: World) => hostsOf(deployment.site('west'));
-const twoNodes = ({ deployment }: World) => hostsOf(deployment.site('east')).filter(({ name }) => name !== sparedNode);
+const east = ({ deployment }: World) => hostsOf(deployment.site('east'));
+const twoNodes = (world: World) => east(world).filter(({ name }) => name !== sparedNode);
 const oneNode: Victims = (world, random) => [pick(random, twoNodes(world))];
 
-/** A move can be refused or cancelled while a link is behind, so the operator repeats it. */
+/**
+ * A move can be refused or cancelled while a link is behind, so the operator repeats it. The tenants leave uploads
+ * open, and a move that names one which it would abort gets `--force`.
+ */
 async function operate(world: World, site: string, line: string): Promise<void> {
   const node = world.deployment.site(site).nodes[0] as Node;
   const isDone = await insist(commandMs, async () => {
-    const { code } = await runLine(world, node, `copyset ${line}`, commandMs);
+    const run = (flags = '') => runLine(world, node, `copyset ${line} ${flags}`, commandMs);
+    const first = await run();
+    const { code } = isRefusedForUploads(first) ? await run('--force') : first;
     world.timeline.count(`command: ${line.split(' ')[0]}`, code === 0);
     return code === 0 || (await sleep(10_000, undefined));
   });
@@ -60,31 +67,33 @@ async function replicatedBuckets({ deployment }: World): Promise<readonly Bucket
   return (await insist(30_000, () => askSite(deployment.site('east'))))?.status.replication ?? [];
 }
 
-function isComplete({ links, standby }: BucketReplicationStatus): boolean {
+/** A home that is cut off releases an automatic standby, and the working sets have no excuse for what it then loses. */
+function mayBeForced({ links, standby, failsOverAutomatically, writers }: BucketReplicationStatus): boolean {
   return (
+    !failsOverAutomatically &&
+    writers === undefined &&
     links.every(({ state }) => state === 'in-sync' || state === 'catching-up') &&
     (standby?.state ?? 'ready') === 'ready'
   );
 }
 
-/** The clients always have open uploads, so even a planned move needs `--force`. */
 const plannedFailover: Mishap = async (world, _, meanwhile) => {
-  await operate(world, 'west', 'failover --from east --force');
+  await operate(world, 'west', 'failover --from east');
   await meanwhile();
-  await operate(world, 'east', 'failback --force');
+  await operate(world, 'east', 'failback');
   return true;
 };
 
 /** The old home is only cut off, so it keeps acknowledging writes. */
 const forcedFailover: Mishap = async (world, random, meanwhile) => {
-  const moved = (await replicatedBuckets(world)).filter(isComplete);
+  const moved = (await replicatedBuckets(world)).filter(mayBeForced);
   await fault('partition', west, 'from all')(world, random, async () => {
     await untilNoticed(world);
     for (const { bucket } of moved) await operate(world, 'west', `failover ${bucket} --force`);
     await meanwhile();
   });
   await untilNoticed(world);
-  await operate(world, 'east', 'failback --force');
+  await operate(world, 'east', 'failback');
   return moved.length > 0;
 };
 
@@ -104,18 +113,25 @@ function lostDisk(site: string): Mishap {
 
 export const slowestMishap = 'lost disk in the cluster';
 
+/** These come first, so that a short run reaches them. After an automatic failover, the recovery runs the failback. */
+export const siteMishaps: Readonly<Record<string, Mishap>> = {
+  'automatic failover from the cluster, which is cut off': fault('lost home', east, 'partition'),
+  'writes in both sites during a partition': fault('isolated writers'),
+  'automatic failover from the second site, which loses power': fault('lost home', west, 'power loss'),
+  'planned failover and failback': plannedFailover,
+  'forced failover and failback': forcedFailover,
+};
+
 export const mishaps: Readonly<Record<string, Mishap>> = {
+  ...siteMishaps,
   'power loss of a node': fault('power loss', oneNode),
   [slowestMishap]: lostDisk('east'),
-  'forced failover and failback': forcedFailover,
   'killed member of the fleet': fault('killed members of the fleet'),
   'lost member of etcd': fault('kills during a change of members'),
-  'power loss of the second site': fault('power loss', west),
   'partition of the coordinator': fault('partition', places.coordinator.find, 'from all'),
   'killed node': fault('kill', oneNode),
   'killed member of etcd': fault('killed member of managed etcd'),
   'power loss of two nodes': fault('power loss', twoNodes),
   'lost disk in the second site': lostDisk('west'),
   'paused node': fault('pause', oneNode),
-  'planned failover and failback': plannedFailover,
 };

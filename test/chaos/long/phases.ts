@@ -7,6 +7,7 @@ import { raceAbort } from '../../../src/base/async/abort.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
 import { audit, checkLogs } from '../checks/audit.ts';
 import { ignoreUnavailable } from '../checks/deferred.ts';
+import { checkDistance } from '../checks/distance.ts';
 import { History } from '../checks/history.ts';
 import { judge } from '../checks/judge.ts';
 import { insist } from '../checks/reader.ts';
@@ -15,15 +16,16 @@ import { checkRedundancy } from '../checks/redundancy.ts';
 import { endExcuses, watchSplits } from '../checks/splits.ts';
 import { watchStatus } from '../checks/watch.ts';
 import { runClients } from '../clients/traffic.ts';
+import { askSite } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import type { Step } from '../plan.ts';
 import { backUp } from '../restores/snapshots.ts';
 import { restoreElsewhere } from '../restores/whole-site.ts';
-import type { Finding } from '../timeline.ts';
+import { type Finding, now, timeOf } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { runLoad } from './load.ts';
-import { mishaps, slowestMishap } from './mishaps.ts';
-import { fullMinutes } from './plan.ts';
+import { mishaps, siteMishaps, slowestMishap } from './mishaps.ts';
+import { fullMinutes, minutesForSites } from './plan.ts';
 import { Recorder } from './samples.ts';
 import { auditStock, createStock, maxDiskMiB, type Stock, sparedNode } from './stock.ts';
 import { describeTrend, measureNames, measures, trendOf } from './trends.ts';
@@ -46,6 +48,7 @@ export async function runLongPhases(world: World): Promise<void> {
 
   timeline.say('The load begins.');
   const recorder = new Recorder(world, plan.longMinutes ?? fullMinutes);
+  const loadBeganMs = now();
   await runUnderLoad(world, stock, recorder, random);
   timeline.say('The load has ended.');
   judgeCourse(world, recorder);
@@ -59,6 +62,8 @@ export async function runLongPhases(world: World): Promise<void> {
     await survive(world, name, 40, work);
     timeline.say(`${name} has ended.`);
   };
+  await check('The count of the packets', () => checkDistance(world));
+  await check('The check of the scheduled backups', () => checkScheduledBackups(world, loadBeganMs));
   await check('The first search of the logs', () => checkLogs(world));
   // The census blocks this process, so no request may be under way.
   await check('The census of the disks', () => checkRedundancy(world, 300));
@@ -157,8 +162,20 @@ function judgeCourse({ timeline, plan, deployment }: World, { course: { samples,
   }
   if (deployment.hosts.some(({ name, exits }) => name === sparedNode && exits.length > 0))
     timeline.report('trend', `${sparedNode} has restarted, so its measures cannot show a leak.`);
-  for (const { name } of isFull ? plan.steps : [])
+  for (const { name } of plan.steps.filter(
+    (step) => isFull || (minutes >= minutesForSites && step.name in siteMishaps),
+  ))
     if (!timeline.counts[`step: ${name}`]?.effective) timeline.report('test', `The step "${name}" has never happened.`);
+}
+
+/** The test asks for no backup between the first one and the audits. */
+async function checkScheduledBackups({ deployment, plan, timeline }: World, sinceMs: number): Promise<void> {
+  for (const site of deployment.sites) {
+    const lastMs = (await insist(60_000, () => askSite(site)))?.status.backups?.backup.lastGoodMs ?? -Infinity;
+    const sentence = `The time of the last good backup of ${site.name} is: ${timeOf(lastMs)}.`;
+    timeline.say(sentence);
+    if (lastMs < sinceMs && (plan.longMinutes ?? 0) >= minutesForSites) timeline.report('schedule', sentence);
+  }
 }
 
 async function restoreCluster(world: World, stock: Stock): Promise<void> {

@@ -7,6 +7,8 @@ import { mishaps } from './mishaps.ts';
 import { code, maxDiskMiB, sparedNode } from './stock.ts';
 
 export const fullMinutes = 120;
+/** A run of this length must have taken the steps about sites, and must have made backups under load. */
+export const minutesForSites = 30;
 
 /** Whatever a store keeps for hours or days must come and go many times within the run. */
 const options = {
@@ -22,7 +24,7 @@ const options = {
   'drill-schedule': 'off',
 };
 
-export function planLongRun(seed: number, longMinutes: number, agedObjects = 1_000_000): Plan {
+export function planLongRun(seed: number, longMinutes: number, agedObjects = 1_000_000, loadPercent = 100): Plan {
   const random = seededRandom(seed);
   const [eastMiB, westMiB] = agedObjects < 100_000 ? [400, 500] : [1280, 1280];
   const east = site('east', 3, 2, {
@@ -33,7 +35,10 @@ export function planLongRun(seed: number, longMinutes: number, agedObjects = 1_0
   });
   const west = site('west', 1, 3, { nodes: [[westMiB, westMiB, westMiB]], hasTls: true });
   const deployment = {
-    ...deploy([east, west], { [publishedBucket]: { isEncrypted: false }, runs: { isEncrypted: true } }),
+    ...deploy([east, west], {
+      [publishedBucket]: { mode: 'automatic failover', isEncrypted: false },
+      runs: { mode: 'multi-primary', isEncrypted: true },
+    }),
     fleet: { members: 2, budgetMiB: 32, encryptsBlocks: true },
     threads: 2,
     systemDiskMiB: maxDiskMiB,
@@ -47,5 +52,5 @@ export function planLongRun(seed: number, longMinutes: number, agedObjects = 1_0
     seed: random.integer(2 ** 31),
     number: at + 1,
   }));
-  return { seed, backend: 'real', deployment, traffic: 'light', steps, longMinutes };
+  return { seed, backend: 'real', deployment, traffic: 'light', steps, longMinutes, loadPercent };
 }

@@ -31,7 +31,13 @@ const smallSizes = [...Array<number>(10).fill(200), 5_000, 30_000];
 const largeSizes = [300_000, 1_000_000, 2_300_000];
 
 /** Clients overwrite a key of the set about every `pauseMs`, through any of the `nodes`. */
-export type Workload = { readonly set: WorkingSet; readonly nodes: readonly Node[]; readonly pauseMs: number };
+export type Workload = {
+  readonly set: WorkingSet;
+  readonly nodes: readonly Node[];
+  readonly pauseMs: number;
+  /** Whether the sites of other nodes must have the set in the end, too. */
+  readonly isInAllSites?: boolean;
+};
 
 /** Clients read these old objects through any of the `nodes`. */
 export type Archive = { readonly past: Past; readonly nodes: readonly Node[] };
@@ -41,22 +47,10 @@ export type Stock = { readonly archives: readonly Archive[]; readonly workloads:
 export async function createStock(world: World, random: Random): Promise<Stock> {
   const { deployment, timeline } = world;
   const [east, west] = [deployment.site('east'), deployment.site('west')];
-  const operate = async ({ nodes }: Site, line: string) => {
-    const run = () => command(world, nodes[0] as Node, line);
-    return (await insist(60_000, () => run().catch(ignoreUnavailable))) ?? (await run());
-  };
-  const replicate = (name: string, flags = '') =>
-    operate(east, `bucket replicate ${name} --sites east,west --no-wait ${flags}`);
-  const createSet = async (site: Site, name: string, sizes: readonly number[], flags = '') => {
-    await operate(site, `bucket create ${name} ${flags}`);
-    return new WorkingSet(new OwnBucket(world, name, site.nodes[0] as Node), sizes);
-  };
-  const small = await createSet(east, 'small', smallSizes);
-  const shared = await createSet(east, 'with-standby', smallSizes);
-  const eastBulk = await createSet(east, 'bulk-east', largeSizes, `--erasure ${code}`);
-  const westBulk = await createSet(west, 'bulk-west', largeSizes);
-  await Promise.all([small.grow(300), shared.grow(300)]);
-  await replicate(shared.bucket.name, '--standby west --reads latest');
+  const small = await createSet(world, east, 'small', smallSizes);
+  const eastBulk = await createSet(world, east, 'bulk-east', largeSizes, `--erasure ${code}`);
+  const westBulk = await createSet(world, west, 'bulk-west', largeSizes);
+  const [replicated] = await Promise.all([createReplicatedSets(world, east, west), small.grow(300)]);
 
   const { agedObjects = 0 } = deployment.plan;
   const fill = async (site: Site, set: WorkingSet, percent: number) => {
@@ -77,18 +71,56 @@ export async function createStock(world: World, random: Random): Promise<Stock> 
     { name: 'aged-coded', count, code },
   ]) {
     archives.push({ past: await ageStore(world, bucket, random), nodes: deployment.nodes });
-    await replicate(bucket.name);
+    await operate(world, east, `bucket replicate ${bucket.name} --sites east,west --no-wait`);
   }
   const large = { name: 'aged-local', count: agedObjects - 2 * count, code };
   archives.push({ past: await ageStore(world, large, random), nodes: east.nodes });
   // On two slow cores, twice this load left too little time for repairs and garbage collection.
   const workloads = [
-    { set: small, nodes: east.nodes, pauseMs: 330 },
-    { set: shared, nodes: deployment.nodes, pauseMs: 2_000 },
+    { set: small, nodes: east.nodes, pauseMs: 500 },
+    ...replicated,
     { set: eastBulk, nodes: east.nodes, pauseMs: 30_000 },
     { set: westBulk, nodes: west.nodes, pauseMs: 40_000 },
   ];
   return { archives, workloads };
+}
+
+async function operate(world: World, { nodes }: Site, line: string): Promise<string> {
+  const run = () => command(world, nodes[0] as Node, line);
+  return (await insist(60_000, () => run().catch(ignoreUnavailable))) ?? (await run());
+}
+
+async function createSet(world: World, site: Site, name: string, sizes: readonly number[], flags = '') {
+  await operate(world, site, `bucket create ${name} ${flags}`);
+  return new WorkingSet(new OwnBucket(world, name, site.nodes[0] as Node), sizes);
+}
+
+/**
+ * One bucket fails over by command, and one in each site does so by itself. In a multi-primary bucket, each site
+ * overwrites keys of its own. The tenants cause the conflicts, in another bucket.
+ */
+async function createReplicatedSets(world: World, east: Site, west: Site): Promise<Workload[]> {
+  const [keys, pauseMs] = [100, 3_000];
+  const workloads: Workload[] = [];
+  for (const [name, home, standby, failover] of [
+    ['with-standby', east, west, 'manual'],
+    ['protected-east', east, west, 'automatic'],
+    ['protected-west', west, east, 'automatic'],
+  ] as const) {
+    const set = await createSet(world, home, name, smallSizes);
+    await set.grow(keys);
+    const roles = `--sites ${home.name},${standby.name} --standby ${standby.name} --failover ${failover}`;
+    await operate(world, home, `bucket replicate ${name} ${roles} --reads latest --no-wait`);
+    workloads.push({ set, nodes: world.deployment.nodes, pauseMs });
+  }
+  await operate(world, east, 'bucket create multi-primary');
+  await operate(world, east, 'bucket replicate multi-primary --sites east,west --multi-primary');
+  for (const { name, nodes } of [east, west]) {
+    const set = new WorkingSet(new OwnBucket(world, 'multi-primary', nodes[0] as Node), smallSizes, `${name}/`);
+    await set.grow(keys);
+    workloads.push({ set, nodes, pauseMs, isInAllSites: true });
+  }
+  return workloads;
 }
 
 /** How full the site's data disks are according to their file systems. */
@@ -101,7 +133,8 @@ export async function usedPercentOf({ nodes }: Pick<Site, 'nodes'>): Promise<num
 
 /** Checks everything that the node's site must have. */
 export async function auditStock({ archives, workloads }: Stock, node: Node, archiveNode = node): Promise<void> {
-  for (const { set, nodes } of workloads) if (nodes.some(({ site }) => site === node.site)) await set.audit(node);
+  for (const { set, nodes, isInAllSites } of workloads)
+    if (isInAllSites || nodes.some(({ site }) => site === node.site)) await set.audit(node);
   for (const { past, nodes } of archives)
     if (nodes.some(({ site }) => site === node.site)) await auditOldObjects(past, archiveNode);
 }

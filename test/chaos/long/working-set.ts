@@ -1,6 +1,7 @@
 /**
  * A fixed number of keys that are overwritten and verified. Neither their size in the store nor the test's record of
- * them grows with time. No loss is ever excused, so the bucket must be local, or have a standby and latest reads.
+ * them grows with time. No loss is ever excused. So the bucket must be local or have a standby and latest reads, or
+ * else it must be multi-primary, with all writes of the set going to one site.
  */
 import { mapBounded } from '../../../src/base/async/promises.ts';
 import { until } from '../../support/until.ts';
@@ -21,11 +22,13 @@ type Writes = { acknowledged: number; unanswered: number[] };
 export class WorkingSet {
   readonly bucket: OwnBucket;
   readonly #sizes: readonly number[];
+  readonly #prefix: string;
   readonly #keys: Writes[] = [];
 
-  constructor(bucket: OwnBucket, sizes: readonly number[]) {
+  constructor(bucket: OwnBucket, sizes: readonly number[], prefix = '') {
     this.bucket = bucket;
     this.#sizes = sizes;
+    this.#prefix = prefix;
   }
 
   get size(): number {
@@ -44,7 +47,8 @@ export class WorkingSet {
     const writes = this.#keys[key] as Writes;
     const startedMs = now();
     writes.unanswered.push(startedMs);
-    if (!isSuccess(await this.bucket.at(node).ask('PUT', String(key), this.#contentOf(key, startedMs)))) return false;
+    if (!isSuccess(await this.bucket.at(node).ask('PUT', this.#prefix + key, this.#contentOf(key, startedMs))))
+      return false;
     writes.acknowledged = startedMs;
     writes.unanswered = writes.unanswered.filter((each) => each < startedMs && each > startedMs - lateWriteMs);
     return true;
@@ -53,7 +57,7 @@ export class WorkingSet {
   /** Returns whether the node has answered. A wrong answer is a finding. */
   async verify(node: Node, key: number): Promise<boolean> {
     const { acknowledged, unanswered } = this.#keys[key] as Writes;
-    const { status, body } = await this.bucket.at(node).ask('GET', String(key));
+    const { status, body } = await this.bucket.at(node).ask('GET', this.#prefix + key);
     if (status !== 200 && status !== 404) return false;
     if ([acknowledged, ...unanswered].some((each) => body.equals(this.#contentOf(key, each)))) return true;
     const found = status === 404 ? 'nothing' : JSON.stringify(body.toString('latin1', 0, 60).split('\n')[0]);
@@ -73,7 +77,7 @@ export class WorkingSet {
   }
 
   #report(key: number, what: string): void {
-    this.bucket.world.timeline.report('data', `${this.bucket.name}/${key} ${what}.`);
+    this.bucket.world.timeline.report('data', `${this.bucket.name}/${this.#prefix}${key} ${what}.`);
   }
 
   #contentOf(key: number, writtenMs: number): Buffer {

@@ -35,6 +35,7 @@ export async function newEtcd(desk: Desk) {
 export async function installGuest(desk: Desk, { disks = 1, site, options }: Outline = {}): Promise<Desk> {
   const { deployment } = desk.world;
   const host = await newMachine(desk);
+  if (site !== undefined) await deployment.locate(host, site);
   const volumes: string[] = [];
   while (volumes.length < disks) volumes.push(await addDisk(host));
   const defaults = {

@@ -12,6 +12,7 @@ export type Pair = Fixture & { readonly home: Desk; readonly replica: Desk };
 export async function invitedSite(desk: Desk) {
   if ((await desk.status()).group?.isRemoved !== false) throw new Error('The case needs a site in a group.');
   const [guest, groupHome] = [await startGuest(desk), await desk.atGroupHome()];
+  await desk.world.deployment.locate(guest.node.host, guest.node.site);
   groupHome.runAfterwards(`site rm ${guest.node.site} --force`);
   const { invitation } = await groupHome.value<{ invitation: string }>(`site invite ${guest.node.site}`);
   return { guest, groupHome, invitation };

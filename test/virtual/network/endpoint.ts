@@ -7,11 +7,11 @@ import type { VirtualMachine } from '../machine.ts';
 import { random } from '../random.ts';
 import { after, nowMs, type ScheduledEvent, tester } from '../scheduler.ts';
 import { ByteQueue } from './byte-queue.ts';
-import { burstBytes, hasPower, passes, travelMs } from './links.ts';
+import { burstBytes, hasPower, minRetransmissionMs, passes, travelMs } from './links.ts';
 
 /** The size of the buffer for each direction. It is small, so that writers of modest objects have to wait. */
 const bufferBytes = 256 * 1024;
-const retransmission = { firstMs: 200, maxMs: 120_000, count: 15 };
+const retransmission = { firstMs: minRetransmissionMs, maxMs: 120_000, count: 15 };
 const keepAlive = { intervalMs: 1000, count: 10 };
 
 export class Endpoint {

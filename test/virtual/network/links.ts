@@ -1,4 +1,5 @@
 /** The links between the machines: which packets pass, and how long they travel. */
+import type { Crossings, Distance } from '../../support/distance.ts';
 import type { VirtualMachine } from '../machine.ts';
 import { random } from '../random.ts';
 import { nowMs } from '../scheduler.ts';
@@ -14,6 +15,15 @@ const blocked: Rules = new Map();
 const unrouted: Rules = new Map();
 const slowLinks = new Map<VirtualMachine, SlowLink>();
 const withoutPower = new Set<VirtualMachine>();
+const locations = new Map<VirtualMachine, string>();
+const crossed = { sent: 0, lost: 0 };
+let distance: Distance = { roundTripMs: 0, lossPercent: 0 };
+
+const packetBytes = 1448;
+/** Linux waits at least this long for an acknowledgment, and twice as long after each further loss. */
+export const minRetransmissionMs = 200;
+/** The sender notices a loss without a timeout if this many later packets arrive. */
+const packetsForFastRetransmit = 3;
 
 /** Packets in the other direction still arrive, so a request can take effect although its answer is lost. */
 export function dropPackets(from: Machines, to: Machines): void {
@@ -54,6 +64,20 @@ export function limit(machine: VirtualMachine, megabitsPerSecond: number): void 
   else slowLinks.set(machine, { bytesPerMs: megabitsPerSecond * 125, busyUntilMs: { in: 0, out: 0 } });
 }
 
+/** Sets the distance between any two locations. */
+export function setDistance(between: Distance): void {
+  distance = between;
+}
+
+/** A machine without a location is close to all others. */
+export function locate(machine: VirtualMachine, location: string): void {
+  locations.set(machine, location);
+}
+
+export function crossings(): Crossings {
+  return { ...crossed };
+}
+
 /**
  * A machine without power neither answers nor refuses. Turn the power off before its processes end, so that their peers
  * learn nothing until they send to the machine after its next start.
@@ -84,7 +108,29 @@ export function travelMs(from: VirtualMachine, to: VirtualMachine, bytes = 0): n
   // A few messages are late, so that those of other connections overtake them.
   const latencyMs = 0.2 + random() * (random() < 0.01 ? 30 : 1);
   if (from === to) return latencyMs / 4;
-  return latencyMs + Math.max(occupy(from, 'out', bytes), occupy(to, 'in', bytes));
+  const [here, there] = [locations.get(from), locations.get(to)];
+  const distanceMs = here === undefined || there === undefined || here === there ? 0 : cross(bytes);
+  return latencyMs + distanceMs + Math.max(occupy(from, 'out', bytes), occupy(to, 'in', bytes));
+}
+
+/** Returns the time until all packets of a message have reached another location. TCP sends a lost one again. */
+function cross(bytes: number): number {
+  const { roundTripMs, lossPercent } = distance;
+  const isLost = () => {
+    crossed.sent++;
+    return 100 * random() < lossPercent;
+  };
+  let longestWaitMs = 0;
+  for (let later = Math.floor(bytes / packetBytes); later >= 0; later--) {
+    let waitMs = 0;
+    for (let losses = 0; isLost(); losses++) {
+      crossed.lost++;
+      const isFast = losses === 0 && later >= packetsForFastRetransmit;
+      waitMs += isFast ? roundTripMs : (roundTripMs + minRetransmissionMs) * 2 ** losses;
+    }
+    longestWaitMs = Math.max(longestWaitMs, waitMs);
+  }
+  return roundTripMs / 2 + longestWaitMs;
 }
 
 function occupy(machine: VirtualMachine, direction: 'in' | 'out', bytes: number): number {

@@ -8,7 +8,7 @@ import { addMachine } from '../machine.ts';
 import { VirtualProcess } from '../process.ts';
 import { randomBytes } from '../random.ts';
 import { nowMs, sleep, tester } from '../scheduler.ts';
-import { dropPackets, heal, limit, setPower } from './links.ts';
+import { dropPackets, heal, limit, locate, setDistance, setPower } from './links.ts';
 
 /** Connects to a server on a new machine, which returns what it receives. */
 async function connectToEcho(name: string) {
@@ -66,6 +66,22 @@ test('connections share a slow link', async () => {
   const startMs = nowMs();
   await Promise.all([socket, connect(7, 'slow')].map((each) => buffer(each.end(Buffer.alloc(1_000_000)))));
   expect((nowMs() - startMs) / 1000).toBeCloseTo(2, 0);
+});
+
+test('a distance delays every answer, and a lost packet delays it until the retransmission', async () => {
+  const { machine, socket } = await connectToEcho('distant');
+  setDistance({ roundTripMs: 40, lossPercent: 5 });
+  locate(tester.machine, 'here');
+  locate(machine, 'there');
+  const times: number[] = [];
+  while (times.length < 1_000) {
+    const startMs = nowMs();
+    socket.write('x');
+    await once(socket, 'data');
+    times.push(nowMs() - startMs);
+  }
+  expect(Math.min(...times)).toBeCloseTo(40, -1);
+  expect(times.filter((ms) => ms > 240).length).toBeCloseTo(100, -2);
 });
 
 test.each([

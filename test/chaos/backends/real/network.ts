@@ -17,6 +17,9 @@ export function realNetwork(bridge: Bridge, logFolder: string, hardware: Hardwar
     add: async (name) => new RealHost(await bridge.add(name), logFolder, hardware),
     dropPackets: (from, to) => bridge.dropPackets(from.map(machineOf), to.map(machineOf)),
     blockConnections: (from, to) => bridge.blockConnections(from.map(machineOf), to.map(machineOf)),
+    setDistance: (distance) => bridge.setDistance(distance),
+    locate: (host, location) => bridge.locate(machineOf(host), location),
+    crossings: () => bridge.crossings(),
     heal: () => bridge.heal(),
     limit: (host, megabits) => bridge.limit(machineOf(host), Math.min(megabits, fullSpeedMegabits)),
   };

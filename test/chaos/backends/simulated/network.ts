@@ -2,7 +2,15 @@
 import { mkdirSync } from 'node:fs';
 import { directoryAt, diskAt } from '../../../virtual/files/disk.ts';
 import { addMachine, type VirtualMachine } from '../../../virtual/machine.ts';
-import { blockConnections, dropPackets, heal, limit } from '../../../virtual/network/links.ts';
+import {
+  blockConnections,
+  crossings,
+  dropPackets,
+  heal,
+  limit,
+  locate,
+  setDistance,
+} from '../../../virtual/network/links.ts';
 import { leap, tester } from '../../../virtual/scheduler.ts';
 import type { Host, Network } from '../backend.ts';
 import { SimulatedHost } from './host.ts';
@@ -21,6 +29,9 @@ export function simulatedNetwork(logFolder: string): Network {
     cutPowerOfFolder: (path) => diskAt(path).losePower(directoryAt(path)),
     dropPackets: async (from, to) => dropPackets(from.map(machineOf), to.map(machineOf)),
     blockConnections: async (from, to) => blockConnections(from.map(machineOf), to.map(machineOf)),
+    setDistance: async (distance) => setDistance(distance),
+    locate: async (host, location) => locate(machineOf(host), location),
+    crossings: async () => crossings(),
     leap,
     heal: async () => heal(),
     limit: async (host, megabits) => limit(machineOf(host), megabits),

@@ -5,10 +5,10 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { connectSites } from '../../../../bench/sites/routed-link.ts';
 import { launchSingleEtcd } from '../../../store/cluster/machines/databases.ts';
 import { type Machine, run } from '../../../store/cluster/machines/machine.ts';
 import { Network } from '../../../store/cluster/machines/network.ts';
+import { connectSites } from '../../../store/cluster/machines/routed-link.ts';
 import { patiently } from '../../../store/cluster/machines/site.ts';
 import { CopysetProgram } from '../../../support/dev-process.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';

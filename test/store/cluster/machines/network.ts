@@ -8,6 +8,8 @@ import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { installIfPossible } from '../../../../tools/engines/debian.ts';
+import type { Crossings, Distance } from '../../../support/distance.ts';
+import { becomeRouter, startDelayLine } from './delay-line.ts';
 import { type AnyMachine, Machine, run } from './machine.ts';
 
 const require = createRequire(import.meta.url);
@@ -68,6 +70,8 @@ export class Network {
   readonly #number: number;
   readonly #machines: Machine[] = [];
   readonly #withoutRoutes = new Set<Machine>();
+  readonly #locations = new Map<Machine, string>();
+  readonly #cleanUp = new AsyncDisposableStack();
   #hosts = 1;
 
   private constructor(folder: string, number: number) {
@@ -130,6 +134,41 @@ export class Network {
     await run([...machine.under, 'sh', '-c', commands('eth0', 'dst')]);
   }
 
+  /** Sets the distance between any two locations. Call it once, before `locate`. */
+  async setDistance({ roundTripMs, lossPercent }: Distance): Promise<void> {
+    await becomeRouter();
+    const line = { folder: this.folder, number: this.#number, delayMs: roundTripMs / 2 };
+    const device = await startDelayLine({ ...line, selectors: [['iif', this.#switch]] }, this.#cleanUp);
+    const isLost = `numgen random mod 100000 < ${Math.round(1000 * lossPercent)}`;
+    const rules = `table ip distance${this.#number} {
+      counter sent {}
+      counter lost {}
+      chain forward {
+        type filter hook forward priority 0;
+        iifname ${device} counter name sent ${isLost} counter name lost drop;
+      }
+    }`;
+    await run(['nft', rules]);
+  }
+
+  /**
+   * The machine then reaches those in other locations through the test's namespace, which delays and loses packets. A
+   * machine without a location is close to all others.
+   */
+  async locate(machine: Machine, location: string): Promise<void> {
+    const distant = [...this.#locations].filter(([, each]) => each !== location).map(([other]) => other);
+    this.#locations.set(machine, location);
+    const divert = (from: Machine, to: Machine) => route(from, 'add', to.address, 'via', this.ownAddress);
+    await Promise.all(distant.flatMap((other) => [divert(machine, other), divert(other, machine)]));
+  }
+
+  /** The kernel passes several segments of a connection as one packet, so they are counted and lost together. */
+  async crossings(): Promise<Crossings> {
+    const read = async (name: string) =>
+      Number(/packets (\d+)/.exec(await run(['nft', `list counter ip distance${this.#number} ${name}`]))?.[1]);
+    return { lost: await read('lost'), sent: await read('sent') };
+  }
+
   /** Makes all new connections use CUBIC, which is the default of Linux, whatever this machine has chosen. */
   async useCubic(): Promise<void> {
     const change = ['ip', 'route', 'change', `${this.#addressOf(0)}/24`, 'congctl', 'cubic', 'dev'];
@@ -170,6 +209,7 @@ export class Network {
   /** Ends all programs and deletes all files. */
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all(this.#machines.map((machine) => machine.stop()));
+    await this.#cleanUp.disposeAsync();
     await rm(this.folder, { recursive: true, force: true });
   }
 

@@ -2,12 +2,9 @@
  * The link between two sites that have a network each. The network namespace of this process is its router. Only the
  * packets between the sites are counted, limited and delayed, and not those within a site or from the clients.
  */
-import { spawn } from 'node:child_process';
-import { constants, setPriority } from 'node:os';
-import { join } from 'node:path';
-import { type Machine, run } from '../../test/store/cluster/machines/machine.ts';
-import type { Network } from '../../test/store/cluster/machines/network.ts';
-import type { Cluster } from '../cluster/cluster.ts';
+import { becomeRouter, startDelayLine } from './delay-line.ts';
+import { type Machine, run } from './machine.ts';
+import type { Network } from './network.ts';
 
 export type LinkShape = {
   /** The rate at which each node can send to the other site, and receive from it. By default there is no limit. */
@@ -17,12 +14,11 @@ export type LinkShape = {
   readonly congestion?: string;
 };
 
-type End = Pick<Cluster, 'network' | 'nodes'>;
+type End = { readonly network: Network; readonly nodes: readonly Machine[] };
 
 export async function connectSites(near: End, far: End, shape: LinkShape, cleanUp: AsyncDisposableStack) {
   const { congestion = 'cubic' } = shape;
-  const noFilter = ['net.ipv4.conf.all.rp_filter=0', 'net.ipv4.conf.default.rp_filter=0'];
-  await run(['sysctl', 'net.ipv4.ip_forward=1', ...noFilter]);
+  await becomeRouter();
   for (const { network, nodes } of [near, far]) {
     const others = subnetOf(network === near.network ? far.network : near.network);
     for (const node of nodes) {
@@ -52,21 +48,9 @@ function subnetOf({ ownAddress }: Network): string {
   return ownAddress.replace(/\.1$/, '.0/24');
 }
 
-/** Unlike with a relay, TCP sees this delay, so its windows and buffers limit the rate as on a real link. */
-async function delay(near: Network, far: Network, delayMs: number, cleanUp: AsyncDisposableStack): Promise<void> {
-  const program = join(near.folder, 'delay-line');
-  await run(['cc', '-O2', '-o', program, join(import.meta.dirname, 'delay-line.c')]);
-  const table = String(1000 + Number(near.ownAddress.split('.')[2]));
-  const device = `delay${table}`;
-  const line = spawn(program, [device, String(delayMs)], { stdio: ['pipe', 'pipe', 'inherit'] });
-  cleanUp.defer(() => void line.stdin.end());
-  if ((await line.stdout[Symbol.asyncIterator]().next()).done) throw new Error('the delay line did not start');
-  // A late packet looks like congestion to TCP.
-  setPriority(line.pid as number, constants.priority.PRIORITY_HIGHEST);
-  // The long queue keeps the packets that arrive while the delay line waits for a core.
-  await run(['ip', 'link', 'set', device, 'up', 'txqueuelen', '30000']);
-  await run(['ip', 'route', 'add', 'default', 'dev', device, 'table', table]);
-  await run(['ip', 'rule', 'add', 'priority', '1', 'iif', device, 'table', 'main']);
-  await run(['ip', 'rule', 'add', 'priority', '2', 'from', subnetOf(near), 'to', subnetOf(far), 'table', table]);
-  await run(['ip', 'rule', 'add', 'priority', '2', 'from', subnetOf(far), 'to', subnetOf(near), 'table', table]);
+function delay(near: Network, far: Network, delayMs: number, cleanUp: AsyncDisposableStack): Promise<string> {
+  const between = (from: Network, to: Network) => ['from', subnetOf(from), 'to', subnetOf(to)];
+  const selectors = [between(near, far), between(far, near)];
+  const number = Number(near.ownAddress.split('.')[2]);
+  return startDelayLine({ folder: near.folder, number, delayMs, selectors }, cleanUp);
 }
