@@ -31,6 +31,7 @@ type Options = Record<'minutes' | 'steps' | 'jobs', number> & {
   readonly aged?: number;
   readonly long?: number;
   readonly load?: number;
+  readonly fill?: number;
   readonly drills?: RegExp | true;
   readonly list?: boolean;
   readonly shrink?: number;
@@ -85,6 +86,7 @@ const options = new Command('npm run test:chaos --')
       .implies({ keepLogs: true, shrink: 0 }),
   )
   .option('--load <PERCENT>', 'give the long run this share of its ten requests per second', wholeNumber)
+  .option('--fill <PERCENT>', 'begin the long run with disks that are this full, instead of 70 %', wholeNumber)
   .option('--only <N,...>', 'take only these steps', (text) => text.split(',').map(wholeNumber))
   .option('--list', 'print the steps instead of taking them')
   .option(
@@ -157,8 +159,8 @@ function* drillPlans(wanted: RegExp | true): Generator<Plan> {
 }
 
 function* chosenPlans(): Generator<Plan> {
-  const { long, aged, load } = options;
-  if (long !== undefined) yield planLongRun(options.seed ?? randomInt(1e9), long, aged, load);
+  const { long } = options;
+  if (long !== undefined) yield planLongRun(options.seed ?? randomInt(1e9), long, options);
   else yield* options.drills === undefined ? randomPlans() : drillPlans(options.drills);
 }
 
@@ -218,8 +220,10 @@ async function runAll(project: string): Promise<Run[]> {
 if (options.plant !== undefined && mistake === undefined)
   refuse(`--plant takes a number from 1 to ${mistakes.length}.`);
 if (options.jobs === 0) refuse('--jobs must be at least 1.');
-if (options.load === 0 || (options.load !== undefined && options.long === undefined))
-  refuse('--load needs --long, and must be at least 1.');
+if (options.long === undefined && (options.load ?? options.fill) !== undefined)
+  refuse('--load and --fill need --long.');
+if (options.load === 0) refuse('--load must be at least 1.');
+if ((options.fill ?? 0) > 80) refuse('--fill must be at most 80.');
 const plans = chosenPlans().map(withChosenSteps).map(withAge).map(withThreads);
 if (options.list) {
   for (const plan of plans)

@@ -54,6 +54,8 @@ export type Plan = {
   readonly longMinutes?: number;
   /** The rate of the long run's steady load, in percent of the usual one. */
   readonly loadPercent?: number;
+  /** How full the disks are when that load begins. */
+  readonly fillPercent?: number;
 };
 
 /** How many of twenty steps have each kind. */

@@ -18,8 +18,9 @@ export function titleOf({ seed, drill }: Plan): string {
   return drill === undefined ? `Seed ${seed}` : `The drill "${drill}"`;
 }
 
-function commandFor({ backend, seed, drill, drillSeed, steps, deployment, longMinutes, loadPercent }: Plan): string {
-  const size = `--aged ${deployment.agedObjects} --load ${loadPercent}`;
+function commandFor(plan: Plan): string {
+  const { backend, seed, drill, drillSeed, steps, deployment, longMinutes, loadPercent, fillPercent } = plan;
+  const size = `--aged ${deployment.agedObjects} --load ${loadPercent} --fill ${fillPercent}`;
   if (longMinutes !== undefined) return `npm run test:chaos -- --long ${longMinutes} ${size} --seed ${seed}`;
   const last = steps.at(-1)?.number ?? 0;
   // Without --only, a run fails unless both a fault and a command take effect, which a few steps cannot ensure.

@@ -24,7 +24,10 @@ const options = {
   'drill-schedule': 'off',
 };
 
-export function planLongRun(seed: number, longMinutes: number, agedObjects = 1_000_000, loadPercent = 100): Plan {
+type Size = { readonly aged?: number; readonly load?: number; readonly fill?: number };
+
+export function planLongRun(seed: number, longMinutes: number, size: Size): Plan {
+  const { aged: agedObjects = 1_000_000, load: loadPercent = 100, fill: fillPercent = 70 } = size;
   const random = seededRandom(seed);
   const [eastMiB, westMiB] = agedObjects < 100_000 ? [400, 500] : [1280, 1280];
   const east = site('east', 3, 2, {
@@ -52,5 +55,5 @@ export function planLongRun(seed: number, longMinutes: number, agedObjects = 1_0
     seed: random.integer(2 ** 31),
     number: at + 1,
   }));
-  return { seed, backend: 'real', deployment, traffic: 'light', steps, longMinutes, loadPercent };
+  return { seed, backend: 'real', deployment, traffic: 'light', steps, longMinutes, loadPercent, fillPercent };
 }

@@ -19,7 +19,6 @@ export const maxDiskMiB = 4096;
 
 /** Two cores cannot copy a million objects beside the load, so only two buckets of this share are replicated. */
 const replicatedShare = 0.005;
-const fullPercent = 70;
 /**
  * A segment's garbage counts as free space only once it exceeds a sixteenth. On new disks, the free space would
  * therefore shrink for the first hours although nothing leaks. So every segment begins with more garbage than that.
@@ -53,6 +52,7 @@ export async function createStock(world: World, random: Random): Promise<Stock> 
   const [replicated] = await Promise.all([createReplicatedSets(world, east, west), small.grow(300)]);
 
   const { agedObjects = 0 } = deployment.plan;
+  const { fillPercent = 0 } = world.plan;
   const fill = async (site: Site, set: WorkingSet, percent: number) => {
     do {
       await set.grow(keysPerOverwrite);
@@ -62,7 +62,7 @@ export async function createStock(world: World, random: Random): Promise<Stock> 
   };
   const eastMiB = east.plan.nodes.flat().reduce((sum, size) => sum + size, 0);
   const copiesPercent = Math.floor((100 * east.nodes.length * agedObjects * copyBytesPerObject) / (eastMiB * MiB));
-  await Promise.all([fill(east, eastBulk, fullPercent - copiesPercent), fill(west, westBulk, fullPercent)]);
+  await Promise.all([fill(east, eastBulk, fillPercent - copiesPercent), fill(west, westBulk, fillPercent)]);
 
   const count = Math.ceil(replicatedShare * agedObjects);
   const archives: Archive[] = [];
