@@ -58,7 +58,8 @@ export async function applyRemedy(world: World, asked: Node, issue: Issue, remed
   timeline.log('commands', `${asked.name} says: ${issue.message}`);
   if (/^copyset volume replace \S+$/.test(line) && /[Pp]ut in a new disk/.test(issue.message))
     await putInDisk(node, line);
-  const result = await runLine(world, node, line, 60_000);
+  // Under the load of the long run, a failback waits for scans that can take minutes.
+  const result = await runLine(world, node, line, world.plan.longMinutes === undefined ? 60_000 : 300_000);
   timeline.count(`advice: ${issue.code}, ${/^copyset ([a-z-]+( [a-z-]+(?= |$))?)/.exec(line)?.[1]}`, result.code === 0);
   return result;
 }
