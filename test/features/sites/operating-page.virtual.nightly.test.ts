@@ -6,7 +6,7 @@ import { TestSite } from '../../support/joined-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
 
 const page = await readFile(new URL('../../../docs/operating/sites.md', import.meta.url), 'utf8');
-const marker = { Bucket: 'runs', Key: 'step-12000/.metadata' };
+const marker = { Bucket: 'runs', Key: 'llama/step-12000/.metadata' };
 
 function run({ directory, server: { credentials } }: TestSite, line: string) {
   const keys = { AWS_ACCESS_KEY_ID: credentials.accessKeyId, AWS_SECRET_ACCESS_KEY: credentials.secretAccessKey };
@@ -18,6 +18,7 @@ test('the commands of the page work', async () => {
   await using west = await TestSite.start('west');
   await east.admin.createBucket({ bucket: 'runs' });
   await east.client().send(new PutObjectCommand({ ...marker, Body: 'done' }));
+  expect(await run(east, 'checkpoint commit s3://runs/llama/step-12000/ --step 12000')).toMatchObject({ code: 0 });
   const withoutGroup = await run(east, 'bucket replicate runs --sites west');
   expect(withoutGroup).toMatchObject({ code: 2, err: expect.stringContaining('`copyset site invite') });
   const readAtWest = async () => (await west.client().send(new GetObjectCommand(marker))).Body?.transformToString();
