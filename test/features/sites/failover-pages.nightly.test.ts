@@ -53,8 +53,10 @@ describe.skipIf(missing)(`the pages about failover${missing ? `, skipped: ${miss
     await put('after');
     client.destroy();
     expect([await sites.has('west', 'before'), await sites.has('west', 'after')]).toEqual([true, true]);
-    const status = await sites.run({ site: 'west', line: 'status' });
-    expect(status).toEqual({ code: 3, text: expect.stringContaining('s3://runs are unprotected') });
+    // Each bucket fails over by itself, so the other one can follow a little later.
+    await expect
+      .poll(() => sites.run({ site: 'west', line: 'status' }), patiently)
+      .toEqual({ code: 3, text: expect.stringContaining('s3://runs are unprotected') });
 
     await sites.start('east');
     await expect.poll(async () => (await sites.bucket('west'))?.standby?.state, patiently).toBe('ready');
