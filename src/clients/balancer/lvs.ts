@@ -38,6 +38,7 @@ function directorOf(settings: Settings) {
 function render(pool: Pool, settings: Settings): string {
   const { shared, device, routerId, scheduler } = directorOf(settings);
   const advice = `On both directors, which must not be nodes:
+  modprobe ip_vs
   sysctl -w net.ipv4.vs.expire_nodest_conn=1
 On every node, with \`listen: 0.0.0.0:${shared.port}\`:
   sysctl -w net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2
