@@ -10,6 +10,7 @@ import { MiB } from '../../../base/units.ts';
 import { Capacity } from '../capacity.ts';
 import { blockOf, blocksOf } from '../file/trial.conformance.ts';
 import { newIdentity } from '../identity.ts';
+import { readWholeBlock } from '../read-block.ts';
 import type { SegmentAccount } from '../segment/ledger.ts';
 import { choosePacks } from './merger.ts';
 import type { PackFiles } from './pack-files.ts';
@@ -117,4 +118,27 @@ test.each([
     expect([volume.compactionFailure(), stored.size]).toEqual([undefined, 1]);
   };
   await time.run(history(), 1_400_000, 'the merges');
+});
+
+test('a block that the engine could not read for a while can be read again without a restart', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  const parts = inMemory(new Map(), clock);
+  let isDown = true;
+  const read: PackFiles['read'] = (name, range) =>
+    isDown ? Promise.reject(new CopysetError('disk.io', 'no readable copy')) : parts.files.read(name, range);
+  const history = async () => {
+    const volume = await openPackedVolume({ ...parts, files: { ...parts.files, read } });
+    const block = blockOf(1, 1000);
+    const put = volume.put(block);
+    time.standStillFor(put);
+    await put;
+    await expect(volume.read(block.address)).rejects.toMatchObject({ code: 'block.damaged' });
+    isDown = false;
+    expect(await volume.locate(block.address)).toBeUndefined();
+    await clock.sleep(120_000);
+    expect(await volume.locate(block.address)).toBeDefined();
+    expect(new Uint8Array(await readWholeBlock(volume, block.address))).toEqual(block.payload[0]);
+  };
+  await time.run(history(), 200_000, 'the reads');
 });

@@ -6,6 +6,7 @@ import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { addressKey, type BlockAddress, decodeAddress, encodeAddress } from '../../../base/block-address.ts';
 import type { BlockMemory } from '../../../base/block-memory.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { emptyBytes } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
@@ -72,6 +73,7 @@ type Parts = OpenPackedVolume & {
 };
 
 const maxUnreadable = 100_000;
+const unreadableForMs = 60_000;
 
 type UnnumberedFrame = Pick<IndexRecord, 'kind' | 'storedBytes'> & { readonly address: BlockAddress };
 
@@ -106,10 +108,11 @@ export class PackedVolume implements Volume {
   readonly #deleteGate: DeleteGate;
   readonly #calls: EngineCalls;
   /**
-   * The copies that the engine could not read. They are remembered because HDFS takes many seconds to report such a
-   * failure, and repair would trigger it again.
+   * The copies that the engine could not read, and when to ask it again. They are remembered because HDFS takes many
+   * seconds to report such a failure, and repair would trigger it again. They are forgotten because HDFS reports the
+   * same failure while the data nodes of a file are only restarting.
    */
-  readonly #unreadable = new Set<string>();
+  readonly #unreadable = new BoundedMap<string, number>(maxUnreadable);
   #nextSequence: number;
 
   constructor(parts: Parts) {
@@ -171,7 +174,7 @@ export class PackedVolume implements Volume {
     return this.#calls.run(options, async () => {
       this.#parts.merger.recordCall();
       const record = this.#find(address);
-      if (record === undefined || this.#unreadable.has(placeOf(record))) return undefined;
+      if (record === undefined || this.#isUnreadable(record)) return undefined;
       const inPack = rangeInPack(record, range);
       return inPack && { file: this.#parts.packs.pathOf(record.segment), range: inPack };
     });
@@ -233,6 +236,11 @@ export class PackedVolume implements Volume {
     return this.#parts.ledger.find(encodeAddress(address));
   }
 
+  #isUnreadable(record: IndexRecord): boolean {
+    const untilMs = this.#unreadable.get(placeOf(record));
+    return untilMs !== undefined && this.#parts.clock.monotonicMs() < untilMs;
+  }
+
   #keep(address: BlockAddress): Promise<IndexRecord | undefined> {
     return this.#lanes.run(addressKey(address), () => {
       this.#deleteGate.recordPut(address);
@@ -269,8 +277,7 @@ export class PackedVolume implements Volume {
     for (let record = this.#find(address); record !== undefined; ) {
       const inPack = rangeInPack(record, range);
       if (inPack === undefined) return emptyBytes.slice();
-      const place = placeOf(record);
-      if (this.#unreadable.has(place)) throw damaged(address);
+      if (this.#isUnreadable(record)) throw damaged(address);
       try {
         return await this.#parts.packs.read(record.segment, inPack, { ...options, memory: this.#parts.memory });
       } catch (error) {
@@ -279,7 +286,7 @@ export class PackedVolume implements Volume {
         if (!hasMoved && isCopysetError(error, 'not_found')) await this.#parts.packMissing(record.segment, options);
         else if (!hasMoved) {
           if (!isCopysetError(error, 'disk.io')) throw error;
-          if (this.#unreadable.size < maxUnreadable) this.#unreadable.add(place);
+          this.#unreadable.set(placeOf(record), this.#parts.clock.monotonicMs() + unreadableForMs);
           throw damaged(address, error);
         }
         record = this.#find(address);
