@@ -28,8 +28,13 @@ export type RunningHdfs = {
   killDataNode(at: number): Promise<void>;
   /** HDFS uses it again after a few seconds. */
   startDataNode(at: number): void;
-  /** Kills the active NameNode and makes the other one active. The killed one is started again as standby. */
-  failOver(): Promise<void>;
+  /**
+   * Kills the active NameNode and makes the other one active. The killed one is started again as standby. `inBetween`
+   * runs while neither is active.
+   */
+  failOver(inBetween?: () => Promise<void>): Promise<void>;
+  /** The paths that a NameNode has deleted while it was active, according to its audit log. NameNode 0 begins. */
+  deletedBy(nameNode: number): Promise<string[]>;
   /** Kills all servers at once, as a power failure does. */
   killAll(): Promise<void>;
   /** Starts all servers again and waits until they are ready. */
@@ -154,11 +159,17 @@ class Hdfs implements RunningHdfs {
     this.#launch(`data${at}`, 'server.datanode.DataNode', { 'data.folder': this.#dataFolders[at] as string });
   }
 
-  async failOver(): Promise<void> {
+  async failOver(inBetween?: () => Promise<void>): Promise<void> {
     const before = this.#active;
     await kill(this.#servers.get(`name${before}`) as ChildProcess);
+    await inBetween?.();
     await this.#activate(1 - before);
     this.#startNameNode(before);
+  }
+
+  async deletedBy(nameNode: number): Promise<string[]> {
+    const log = await readFile(`${this.#folder}/name${nameNode}.log`, 'utf8');
+    return Array.from(log.matchAll(/\tcmd=delete\tsrc=([^\t]*)/g), ([, path = '']) => path);
   }
 
   async corrupt(part: Uint8Array): Promise<number> {
