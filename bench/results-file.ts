@@ -38,10 +38,27 @@ export async function writeResult(section: ResultSection, result: string): Promi
   await replaceSection(section, `${day}, ${command}\n\n${result}`);
 }
 
-export async function replaceSection(section: ResultSection, content: string): Promise<void> {
+async function findSection(section: ResultSection) {
   const text = await readFile(resultsFile, 'utf8');
   const place = new RegExp(`(<!-- result: ${section} -->\n)[^]*?(<!-- end -->)`);
-  if (!place.test(text)) throw new Error(`docs/benchmarks.md has no section "${section}"`);
+  const [found] = place.exec(text) ?? [];
+  if (found === undefined) throw new Error(`docs/benchmarks.md has no section "${section}"`);
+  return { text, place, found };
+}
+
+/** Returns the cells of each row in the section's tables. */
+export async function readRows(section: ResultSection): Promise<string[][]> {
+  const lines = (await findSection(section)).found.split('\n').filter((line) => line.startsWith('|'));
+  return lines.map((line) =>
+    line
+      .split('|')
+      .slice(1, -1)
+      .map((cell) => cell.trim()),
+  );
+}
+
+export async function replaceSection(section: ResultSection, content: string): Promise<void> {
+  const { text, place } = await findSection(section);
   await writeFile(
     resultsFile,
     text.replace(place, (_, start: string, end: string) => `${start}${content}\n${end}`),

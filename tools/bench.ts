@@ -6,7 +6,7 @@ const benchmarks = {
   cluster: 'Measures how a site scales, and compares it with other clusters.',
   fleet: 'Measures how long many edges need to load one model.',
   'large-store': 'Compares the costs in a store of millions of objects with those in a small one.',
-  overview: 'Draws the first chart of docs/benchmarks.md from saved results.',
+  overview: 'Draws the charts of the README and of docs/benchmarks.md from saved results.',
   peers: 'Compares Copyset with other object stores.',
   scale: 'Counts the work of the nodes of a large site.',
   sites: 'Measures replication over fast and slow links, failover and an edge.',
