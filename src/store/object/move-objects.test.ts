@@ -2,7 +2,7 @@ import { beforeEach, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { withFailingCalls } from '../../../test/support/failing-calls.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
-import { noHeaders } from '../../../test/support/replicated-blocks.ts';
+import { listBlocks, noHeaders } from '../../../test/support/replicated-blocks.ts';
 import { present } from '../../base/assert.ts';
 import { partitionCount } from '../../base/block-name.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
@@ -151,4 +151,32 @@ test.each([2, 99])('a move of up to %i objects repeats what a failover has lost'
   await moveObjects({ ...storage.context, kv: { ...kv, status } }, move, progress).catch(throwIfBug);
   await moveAll();
   expect(await classes()).toEqual(new Set([classId]));
+});
+
+test('the collector judges equal large content in two classes separately', async () => {
+  const { store, collector } = storage;
+  await placeOnHdfs();
+  await moveAll();
+  await store.createBucket('twins');
+  await store.put('twins', 'large', { body: bodyOf(bodies.large), headers: noHeaders });
+  const manifests = (await collectRecords(storage.kv, versionCodec, allVersions)).flatMap(({ manifest, classId }) =>
+    manifest === undefined ? [] : { name: manifest.name, classId },
+  );
+  expect(new Set(manifests.map(({ name }) => name)).size).toBe(1);
+  expect(new Set(manifests.map(({ classId }) => classId)).size).toBe(2);
+  const collect = async () => {
+    for (let pass = 0; pass < 2; pass++) {
+      await storage.context.clock.sleep(2);
+      await collector.collect();
+    }
+    return new Set((await listBlocks(storage)).map(({ classId }) => classId));
+  };
+
+  expect((await collect()).size).toBe(2);
+  await expectReadable();
+  expect(Buffer.compare(await readAll(await store.get('twins', 'large')), bodies.large)).toBe(0);
+
+  await store.delete('twins', 'large');
+  expect(await collect()).toEqual(await classes());
+  await expectReadable();
 });
