@@ -42,7 +42,7 @@ test('fast disks and networks do not let one server write more than its main thr
   expect(shortcomingsOf({ ...fast, write: '3GB/s' })).toContain('overloaded: 3.0 times');
 });
 
-test('the decision record has the numbers that the planner calculates', async () => {
+test('the design page has the numbers that the planner calculates', async () => {
   const text = await readFile(new URL('../docs/decisions/large-sites.md', import.meta.url), 'utf8');
   const limitsAt = (nodes: number) => {
     const raw = { data: `${50 * nodes}TB`, read: `${nodes}GB/s`, write: `${250 * nodes}MB/s`, 'commit-latency': '2ms' };
