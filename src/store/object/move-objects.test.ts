@@ -14,6 +14,7 @@ import { allVersions, versionCodec } from '../catalog/records/version.ts';
 import { collectRecords, firstRecord, scanRecords } from '../catalog/stored.ts';
 import { changeVolumes, classWithRule } from '../replica/change-volumes.ts';
 import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
+import { manifestsAtOnce } from './collect/mark-phase.ts';
 import { moveObjects } from './move-objects.ts';
 
 const bodies = { small: seededRandom(1).bytes(100), large: seededRandom(2).bytes(400_000), empty: new Uint8Array(0) };
@@ -159,6 +160,10 @@ test('the collector judges equal large content in two classes separately', async
   await moveAll();
   await store.createBucket('twins');
   await store.put('twins', 'large', { body: bodyOf(bodies.large), headers: noHeaders });
+  // The collector then meets the manifest of one class after it has finished with that of the other.
+  for (const bucket of ['models', 'twins'])
+    for (let at = 0; at < manifestsAtOnce; at++)
+      await store.copy({ bucket, key: 'large' }, { bucket, key: `copy-${at}` }, {});
   const manifests = (await collectRecords(storage.kv, versionCodec, allVersions)).flatMap(({ manifest, classId }) =>
     manifest === undefined ? [] : { name: manifest.name, classId },
   );
@@ -177,6 +182,7 @@ test('the collector judges equal large content in two classes separately', async
   expect(Buffer.compare(await readAll(await store.get('twins', 'large')), bodies.large)).toBe(0);
 
   await store.delete('twins', 'large');
+  for (let at = 0; at < manifestsAtOnce; at++) await store.delete('twins', `copy-${at}`);
   expect(await collect()).toEqual(await classes());
   await expectReadable();
 });
