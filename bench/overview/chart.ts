@@ -23,6 +23,7 @@ function colorOf({ ratio }: RatioBar): string {
 export function chartOf(bars: readonly RatioBar[], axis: string, marginLeft: number): string {
   const ratios = bars.map(({ ratio }) => ratio);
   const domain = [Math.min(0.25, ...ratios) / 1.2, Math.max(4, ...ratios) * 1.2] as const;
+  const ticks = [0.125, 0.25, 0.5, 1, 2, 4, 8, 16, 32].filter((tick) => tick >= domain[0] && tick <= domain[1]);
   const settings = [...new Set(bars.flatMap(({ setting }) => setting ?? []))];
   const hasPanels = settings.length > 0;
   const place = { y: 'workload', ...(hasPanels && { fx: 'setting' }) };
@@ -37,17 +38,10 @@ export function chartOf(bars: readonly RatioBar[], axis: string, marginLeft: num
     style: { fontSize: '15px', background: 'white', color: '#1f2937' },
     ...(hasPanels && { fx: { label: null, domain: settings } }),
     y: { label: null, domain: [...new Set(bars.map(({ workload }) => workload))], tickSize: 0, padding: 0.25 },
-    x: {
-      type: 'log',
-      domain,
-      grid: true,
-      labelAnchor: 'center',
-      labelArrow: 'none',
-      tickFormat: String,
-      ticks: [0.125, 0.25, 0.5, 1, 2, 4, 8, 16, 32].filter((tick) => tick >= domain[0] && tick <= domain[1]),
-      label: axis,
-    },
+    x: { type: 'log', domain },
     marks: [
+      Plot.gridX(ticks),
+      Plot.axisX(ticks, { text: (tick) => String(tick), label: axis, labelAnchor: 'center', labelArrow: 'none' }),
       Plot.barX(bars, { ...place, x1: 1, x2: 'ratio', fill: colorOf }),
       Plot.ruleX([1]),
       // Each label is on the empty side of its bar.
