@@ -43,7 +43,7 @@ test('fast disks and networks do not let one server write more than its main thr
 });
 
 test('the design page has the numbers that the planner calculates', async () => {
-  const text = await readFile(new URL('../docs/decisions/large-sites.md', import.meta.url), 'utf8');
+  const text = await readFile(new URL('../docs/design/nodes.md', import.meta.url), 'utf8');
   const limitsAt = (nodes: number) => {
     const raw = { data: `${50 * nodes}TB`, read: `${nodes}GB/s`, write: `${250 * nodes}MB/s`, 'commit-latency': '2ms' };
     const [{ values }] = questionFrom([[raw, 'given']]).sites;

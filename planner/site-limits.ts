@@ -1,5 +1,5 @@
 /**
- * The limits of a site that more servers do not raise, or even bring closer. docs/decisions/large-sites.md explains
+ * The limits of a site that more servers do not raise, or even bring closer. docs/design/nodes.md explains
  * them, and a test keeps its table equal to what this file calculates.
  */
 import { MiB } from '../src/base/units.ts';

@@ -3,7 +3,7 @@
  * declarations. The compiler starts at the entry points in tsconfig.json, which leaves out files that only tests
  * import.
  *
- * The package brings its dependencies along, in the versions that were tested. See docs/decisions/npm-package.md.
+ * The package brings its dependencies along, in the versions that were tested. See docs/design/project.md.
  */
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';

@@ -1,6 +1,6 @@
 /**
  * The format levels that this program can use. Data directories, volumes, catalogs and backups state their level, and
- * are refused before anything is written to them if it is outside this range. See docs/decisions/format-levels.md.
+ * are refused before anything is written to them if it is outside this range. See docs/design/project.md.
  */
 import { nameAlgorithm } from './block-name.ts';
 import { CopysetError } from './errors.ts';

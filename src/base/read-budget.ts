@@ -1,7 +1,7 @@
 /**
  * Limits the time that the input of one connection takes in a turn of the event loop. Node would read up to 2 MiB from
  * each socket in a turn, and the client chooses what those bytes cost. So the time is measured and charged to a team.
- * A connection that has used up its budget is not read until that team's next step. See docs/decisions/teams.md.
+ * A connection that has used up its budget is not read until that team's next step. See docs/design/overload.md.
  */
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';

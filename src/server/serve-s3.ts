@@ -214,7 +214,7 @@ export function threadsFor({ threads, memoryBytes }: Pick<ServerOptions, 'thread
   return defaultThreads({ cores: availableParallelism(), memoryBytes: availableMemory(), platform }, memoryBytes);
 }
 
-/** Returns the default number of data threads. See docs/decisions/threads.md. */
+/** Returns the default number of data threads. See docs/design/data-path.md. */
 export function defaultThreads({ cores, memoryBytes, platform }: Machine, budgetBytes: number): number {
   // Only Linux distributes connections among several sockets that listen on the same port.
   if (platform !== 'linux') return 0;

@@ -1,6 +1,6 @@
 /**
  * Decides whether an access key may make a call of the admin API. The key's policy must allow the operation's action,
- * and no call may gain the key more than it has. See docs/decisions/remote-administration.md.
+ * and no call may gain the key more than it has. See docs/design/access.md.
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';

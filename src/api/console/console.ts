@@ -1,4 +1,4 @@
-/** Routes the requests of browsers on the admin listener. See docs/decisions/console.md. */
+/** Routes the requests of browsers on the admin listener. See docs/design/access.md. */
 import type { ServerResponse } from 'node:http';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { currentTeam } from '../../base/async/current-team.ts';

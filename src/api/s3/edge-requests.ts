@@ -1,5 +1,5 @@
 /**
- * The two ends of S3 requests at an edge (docs/decisions/edges.md). The edge serves the reads that it can authorize
+ * The two ends of S3 requests at an edge (docs/design/edges.md). The edge serves the reads that it can authorize
  * itself, and forwards everything else without looking at its signature. The upstream does not trust the edge.
  */
 

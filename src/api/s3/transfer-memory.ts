@@ -1,6 +1,6 @@
 /**
  * The memory for what must be kept whole while a client sends or receives it: documents and large replies. See
- * docs/decisions/memory-and-overload.md.
+ * docs/design/overload.md.
  *
  * 1. Bytes are charged when they arrive, so announcing a body costs nothing.
  * 2. If the sender's share of that memory is used up, the transfer waits for its whole size in a second pool. It then

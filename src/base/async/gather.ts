@@ -1,6 +1,6 @@
 /**
  * Batching. A busy server needs less CPU time if it handles requests and writes in batches (see
- * docs/decisions/small-requests.md).
+ * docs/design/writes.md).
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterTurn, type Clock } from '../clock.ts';

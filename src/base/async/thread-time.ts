@@ -1,5 +1,5 @@
 /**
- * Divides the time of a thread between teams. Long work uses it through `Steps`. See docs/decisions/teams.md.
+ * Divides the time of a thread between teams. Long work uses it through `Steps`. See docs/design/overload.md.
  *
  * Time is measured from a call of `isPauseDue` until the next one, or until no promise is left to continue, and is
  * charged to the team that made the call. So it includes whatever the caller goes on to do without waiting for I/O.

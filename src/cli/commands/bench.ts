@@ -1,4 +1,4 @@
-/** `copyset bench`. docs/decisions/bench.md says why it is not a wrapper around warp or elbencho. */
+/** `copyset bench`. docs/design/project.md says why it is not a wrapper around warp or elbencho. */
 import { deadline, systemClock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';

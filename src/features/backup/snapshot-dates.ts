@@ -1,6 +1,6 @@
 /**
  * Keeps the order of snapshots apart from their dates, so that one wrong date does not affect all later snapshots. See
- * docs/decisions/clocks.md.
+ * docs/design/clocks.md.
  */
 import { maxNodeSkewMs } from '../../base/clock.ts';
 import type { Snapshot, StoredSnapshot } from './snapshot.ts';

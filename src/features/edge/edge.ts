@@ -1,4 +1,4 @@
-/** Connects the parts of an edge. docs/decisions/edges.md explains the design. */
+/** Connects the parts of an edge. docs/design/edges.md explains the design. */
 
 import { jobIssues } from '../../api/admin/failing-jobs.ts';
 import { present } from '../../base/assert.ts';

@@ -1,6 +1,6 @@
 /**
  * Serves the Hugging Face Hub API for every bucket, at `/_hf/BUCKET`. It authenticates a request, finds its route, and
- * sends it to the bucket's home if this site cannot serve it. See docs/decisions/hub.md.
+ * sends it to the bucket's home if this site cannot serve it. See docs/design/models.md.
  */
 
 import { unlimited } from '../../api/s3/authorizer.ts';

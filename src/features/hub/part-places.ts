@@ -1,6 +1,6 @@
 /**
  * The hub knows where each part lies in its file, which the store does not know for the parts of an S3 client. So the
- * store can cut the parts of a safetensors file at its tensors while they arrive. See docs/decisions/tensors.md.
+ * store can cut the parts of a safetensors file at its tensors while they arrive. See docs/design/models.md.
  */
 import { Steps } from '../../base/async/steps.ts';
 import { defaultObjectLimits } from '../../store/object/context.ts';

@@ -1,7 +1,7 @@
 /**
  * The contract of bucket replication. Every replicated bucket has a home site and up to seven replicas. In a
  * multi-primary bucket, the replicas become *writers*, which accept ordinary writes like the home.
- * docs/decisions/sites.md and failover.md explain the design.
+ * docs/design/sites.md and failover.md explain the design.
  *
  * Guarantees
  * - A replica that is not a writer has a state that the home once had, because changes arrive in commit order. During a

@@ -1,4 +1,4 @@
-/** The metrics of the data path (docs/decisions/data-path.md), for stores and edges. */
+/** The metrics of the data path (docs/design/data-path.md), for stores and edges. */
 
 import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 import type { ObjectContext } from '../../store/object/context.ts';

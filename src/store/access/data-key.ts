@@ -7,7 +7,7 @@
  *    other server may run then. It encrypts all secrets again. The old data key is kept for a crash in between.
  * 3. features/sites/group/finish-replacement.ts renews what the old key has exposed, and calls `endReplacement`.
  *
- * docs/decisions/replacing-secrets.md has the reasons.
+ * docs/design/access.md has the reasons.
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';

@@ -1,7 +1,7 @@
 /**
  * A record that seems absent may only be damaged, or missing from one member of etcd. Whatever deletes for lack of a
  * record therefore calls `Kv.confirmReads` first. That costs a pass over the catalog, so these helpers share one call
- * between many deletions. See docs/decisions/confirmed-reads.md.
+ * between many deletions. See docs/design/catalog-damage.md.
  */
 
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';

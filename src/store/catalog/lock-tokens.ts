@@ -5,7 +5,7 @@
  * 2. A token that is far ahead of the time is recorded in the bucket, from where replicas and backups learn it.
  * 3. A catalog that takes over from another one begins a *term*. Its tokens jump over those that it cannot know.
  *
- * See docs/decisions/locks.md.
+ * See docs/design/commits.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Kv } from '../kv/kv.ts';

@@ -1,7 +1,7 @@
 /**
  * The rules of object lock. A version's lock is part of its record, and every commit that removes or changes a version
  * expects that record to be unchanged. The check and the removal are therefore one step, and a version whose record
- * cannot be read is never removed. docs/decisions/object-lock.md lists all paths that remove versions.
+ * cannot be read is never removed. docs/design/commits.md lists all paths that remove versions.
  */
 
 import { CopysetError } from '../../base/errors.ts';

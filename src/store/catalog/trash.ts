@@ -1,6 +1,6 @@
 /**
  * The trash lists blocks that garbage collection found unreferenced. A write that needs such a block protects it: it
- * deletes the record, and the collector leaves the block alone. docs/decisions/garbage-collection.md explains why that
+ * deletes the record, and the collector leaves the block alone. docs/design/garbage-collection.md explains why that
  * is safe.
  */
 import type { CallOptions } from '../../base/async/abort.ts';

@@ -2,7 +2,7 @@
  * Compares the clocks of the nodes. Every heartbeat carries the time of its sender, so the comparison also works
  * between nodes that cannot call each other. It is exact to a few seconds, which is far less than clocks may differ.
  *
- * See docs/decisions/clocks.md.
+ * See docs/design/clocks.md.
  */
 import { type Clock, maxNodeSkewMs } from '../../base/clock.ts';
 import type { NodeState } from '../catalog/nodes.ts';

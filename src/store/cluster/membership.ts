@@ -9,7 +9,7 @@
  * 3. If the garbage collector has raised a new barrier, it waits for the writes that it is running, and then records
  *    the barrier as `passed` in its lease. That also stops commits which are still on their way to the database.
  *
- * docs/decisions/nodes.md explains why this is safe.
+ * docs/design/nodes.md explains why this is safe.
  */
 
 import { assert } from '../../base/assert.ts';

@@ -1,4 +1,4 @@
-/** Finds out whether the calls of a disk or a storage engine still complete. See docs/decisions/hung-disks.md. */
+/** Finds out whether the calls of a disk or a storage engine still complete. See docs/design/repair.md. */
 import type { Clock } from '../../base/clock.ts';
 import { interceptCalls, runAbortable } from './calls.ts';
 import type { Disk } from './disk.ts';

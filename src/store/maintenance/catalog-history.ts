@@ -10,7 +10,7 @@
  * 5. If the operator accepts the old catalog, the missing marks become part of its history.
  *
  * A volume issues no delete token before its own mark was found in the catalog. The last second of commits has no mark
- * yet, so the checks also count the restarts of the database. See docs/decisions/old-catalogs.md.
+ * yet, so the checks also count the restarts of the database. See docs/design/catalog-damage.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';

@@ -4,7 +4,7 @@
  * the counted date is accepted and recorded. Otherwise the two dates are kept apart until the clock is corrected or an
  * operator confirms it: new things get the later date, and only the earlier one ends anything.
  *
- * See docs/decisions/clocks.md.
+ * See docs/design/clocks.md.
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';

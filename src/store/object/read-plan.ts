@@ -1,4 +1,4 @@
-/** A site sends a *read plan* to an edge instead of the body of a download. See docs/decisions/read-plans.md. */
+/** A site sends a *read plan* to an edge instead of the body of a download. See docs/design/edges.md. */
 import type { BucketId } from '../../base/ids.ts';
 import { bytesField, idField, recordField, textField, uintField } from '../catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../catalog/codec/record.ts';

@@ -1,7 +1,7 @@
 /**
  * Sums up a long repair queue, so that neither `status` nor repair reads it again and again while a node is down. The
  * queue is read once, and the catalog's change log then shows the new entries. A partition in which entries have ended
- * is read again later. Until then the summary has too many gaps, which is safe. See docs/decisions/what-may-fail.md.
+ * is read again later. Until then the summary has too many gaps, which is safe. See docs/design/status.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';

@@ -1,6 +1,6 @@
 /**
  * Decides whether work that no client waits for may write to a volume now. Repair may fill a volume. All other such
- * work leaves a reserve for the clients. See docs/decisions/room.md.
+ * work leaves a reserve for the clients. See docs/design/repair.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';

@@ -1,6 +1,6 @@
 /**
  * Derives the weights of volumes from their capacities, so that all volumes fill at the same rate. Weights are
- * relative: a typical volume has the weight 1. See docs/decisions/weights.md.
+ * relative: a typical volume has the weight 1. See docs/design/placement.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';

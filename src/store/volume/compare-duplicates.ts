@@ -1,6 +1,6 @@
 /**
  * A driver answers `present` without reading its copy, which may have undetected damage. This wrapper
- * compares that copy with the block, and replaces it if it is damaged. See docs/decisions/distrusting-volumes.md.
+ * compares that copy with the block, and replaces it if it is damaged. See docs/design/reads.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { TeamSemaphore } from '../../base/async/team-semaphore.ts';

@@ -1,7 +1,7 @@
 /**
  * Every volume has one small file beside its identity that says how far the catalog had come when the volume was last
  * used. It is the evidence that reveals an old catalog. A volume that other machines may reach has a second file of
- * the same form, its claim, which keeps copies of the catalog away. See docs/decisions/old-catalogs.md.
+ * the same form, its claim, which keeps copies of the catalog away. See docs/design/catalog-damage.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isCopysetError } from '../../base/errors.ts';

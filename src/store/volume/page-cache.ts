@@ -1,4 +1,4 @@
-/** The optional interface for serving downloads from the page cache (docs/decisions/sendfile.md). */
+/** The optional interface for serving downloads from the page cache (docs/design/reads.md). */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import type { FileSpan } from '../../base/libc.ts';

@@ -75,7 +75,7 @@ export type VolumeContents = {
   fingerprintAt(sequence: number, options?: CallOptions): Promise<number>;
 };
 
-/** With less than this fraction of a volume free, garbage is removed sooner. See docs/decisions/large-volumes.md. */
+/** With less than this fraction of a volume free, garbage is removed sooner. See docs/design/garbage-collection.md. */
 export const lowSpaceShare = 0.2;
 
 export type VolumeUsage = {

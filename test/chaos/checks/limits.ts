@@ -53,12 +53,12 @@ export const limits = {
     effects: ['stale reads', 'undone deletes', 'set-aside writes', 'two histories'],
   },
   'forgotten revocation': {
-    page: 'docs/decisions/groups.md',
+    page: 'docs/design/sites.md',
     sentence: 'If it was restored and reaches no site that knows better, it accepts its old keys until it does.',
     effects: ['lost writes'],
   },
   'unknown revocation': {
-    page: 'docs/decisions/groups.md',
+    page: 'docs/design/sites.md',
     sentence: 'If the old home has been removed or replaced by then, nothing is taken from it.',
     effects: ['lost writes'],
   },

@@ -20,7 +20,7 @@ import { type HeaderList, sign } from '../../support/s3-signer.ts';
 import { testCertificate } from '../../support/test-certificate.ts';
 
 const budgetMiB = 512;
-/** docs/decisions/memory-and-overload.md lists what the budget does not include. */
+/** docs/design/overload.md lists what the budget does not include. */
 const overheadMiB = 256;
 const filler = Buffer.alloc(16 * MiB, ' ');
 

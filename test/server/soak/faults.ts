@@ -59,7 +59,7 @@ async function damagePlace(path: string, { deployment, traffic, random }: Scene)
   if (isCiphertext) return void flip(128);
   const { id = 0, from = 0 } = identify(buffer) ?? {};
   const object = traffic.objects.get(id);
-  // `sendfile` cannot notice that a page changes on its way to the client; see docs/decisions/sendfile.md.
+  // `sendfile` cannot notice that a page changes on its way to the client; see docs/design/reads.md.
   if (object === undefined || (object.readers > 0 && !deployment.shape.hasTls)) return undefined;
   flip(8);
   return { object, at: Math.min(from + 8, object.bytes - 1) };

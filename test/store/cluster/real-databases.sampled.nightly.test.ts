@@ -1,6 +1,6 @@
 /**
  * The failures whose outcome depends on a real database, with TLS and threads. At full size, further runs have all
- * failures that real machines can have. The test prints how long clients waited; docs/decisions/nodes.md has the
+ * failures that real machines can have. The test prints how long clients waited; docs/design/nodes.md has the
  * results. `npm run test:long -- cluster/real-databases -t "etcd, disks, seed 2"` repeats one run.
  */
 import { afterAll, describe, expect, test } from 'vitest';

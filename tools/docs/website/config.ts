@@ -1,4 +1,4 @@
-/** The settings of VitePress. See docs/decisions/documentation.md. */
+/** The settings of VitePress. See docs/design/project.md. */
 import { renderMermaidSVG } from 'beautiful-mermaid';
 import { slug } from 'github-slugger';
 import { type DefaultTheme, defineConfig, type MarkdownRenderer } from 'vitepress';

@@ -1,6 +1,6 @@
 /**
  * Decides when a request may start. A single `SlowDown` can cost a client its checkpoint, so a request is delayed
- * before it is refused. See docs/decisions/teams.md.
+ * before it is refused. See docs/design/overload.md.
  *
  * 1. The caller verifies the signature, so that nobody can use the share of another team.
  * 2. The renewal or release of a lock is authorized first, and then waits only for others of its kind and team. If it

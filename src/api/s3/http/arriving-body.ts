@@ -2,7 +2,7 @@
  * Passes a request body from the callback of its socket straight to the sink of the operation. While no sink is
  * attached, the connection does not read. So the backlog has at most the rest of one read, which is about 64 KiB.
  *
- * While the connection's budget is used up, the sink is detached too. See docs/decisions/data-path.md.
+ * While the connection's budget is used up, the sink is detached too. See docs/design/data-path.md.
  */
 import { assert } from '../../../base/assert.ts';
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';

@@ -1,6 +1,6 @@
 /**
  * Some clients drop a connection after three silent seconds, but a read can wait much longer, above all for a block
- * that an edge is still fetching. Such a client gets something every second (docs/decisions/signs-of-life.md):
+ * that an edge is still fetching. Such a client gets something every second (docs/design/data-path.md):
  *
  * 1. Before the response, it gets `100 Continue`. No status has been sent, so an error is reported as usual.
  * 2. Within the body, it gets a few bytes that were held back from the previous piece, which has been verified.

@@ -1,6 +1,6 @@
 /**
  * The edges of this site. They call the listener for other sites, but are not members of its group: they have their own
- * kind of key and their own methods (serve-edges.ts). docs/decisions/edges.md explains the design.
+ * kind of key and their own methods (serve-edges.ts). docs/design/edges.md explains the design.
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';

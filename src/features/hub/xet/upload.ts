@@ -1,6 +1,6 @@
 /**
  * Receives large files over Xet, which is how `hf upload` sends them. The client cuts its files into compressed chunks,
- * but the store keeps plain files, so Xet is only a transfer encoding here. See docs/decisions/hub.md.
+ * but the store keeps plain files, so Xet is only a transfer encoding here. See docs/design/models.md.
  *
  * 1. The client asks for a token, and gets a `casUrl` with a new session. It remembers for weeks what it has sent to a
  *    `casUrl`, so only a new one allows the server to discard that data.

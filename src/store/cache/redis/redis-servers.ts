@@ -1,7 +1,7 @@
 /**
  * Redis as a cache: one server, a primary with replicas under Sentinel, or Redis Cluster. We wrote our own client,
  * because a misbehaving server could crash the process through the library that we used before
- * (docs/decisions/cache-clients.md).
+ * (docs/design/reads.md).
  */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import type { BlockName } from '../../../base/block-name.ts';

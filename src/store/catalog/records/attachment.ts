@@ -1,5 +1,5 @@
 /**
- * What a site knows about one target or edge of its group, so that it can take it over. docs/decisions/attachments.md
+ * What a site knows about one target or edge of its group, so that it can take it over. docs/design/failover.md
  * explains the design.
  */
 import { enumField, idField, recordField, textField, uintField } from '../codec/fields.ts';

@@ -1,4 +1,4 @@
-/** The members of a fleet, which is one edge on many machines. docs/decisions/fleets.md explains the design. */
+/** The members of a fleet, which is one edge on many machines. docs/design/edges.md explains the design. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { flagField, listField, recordField, textField, uintField } from '../codec/fields.ts';

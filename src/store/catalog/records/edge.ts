@@ -1,4 +1,4 @@
-/** The edges of a site, and what each has last reported. docs/decisions/edges.md explains the design. */
+/** The edges of a site, and what each has last reported. docs/design/edges.md explains the design. */
 
 import type { BucketId } from '../../../base/ids.ts';
 import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';

@@ -1,5 +1,5 @@
 /**
- * The records of a site that belongs to a group of sites. docs/decisions/groups.md explains how they are used, and
+ * The records of a site that belongs to a group of sites. docs/design/sites.md explains how they are used, and
  * features/sites/group/invariants.ts asserts their invariants.
  */
 

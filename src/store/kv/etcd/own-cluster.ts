@@ -1,7 +1,7 @@
 /**
  * Decides which endpoints belong to the store's own cluster. A member that was restored from a snapshot, or started
  * with `--force-new-cluster`, is a cluster of its own at the old address. It has the store's keys, and it can have the
- * same cluster id and member id as before. Only its list of members differs. docs/decisions/shared-catalog.md has the
+ * same cluster id and member id as before. Only its list of members differs. docs/design/catalog.md has the
  * reasons for these rules.
  */
 import { type DatabaseMember, type DatabaseMembers, hostOf } from '../members.ts';

@@ -1,7 +1,7 @@
 /**
  * Compares the members of etcd, and records the verdict for all clients. That happens on request, and in the background
  * if a member is suspected or has restarted. etcd builds its index from its file when it starts, so from then on a
- * record with a damaged key is simply missing. docs/decisions/verified-catalog.md has the reasons.
+ * record with a damaged key is simply missing. docs/design/catalog-damage.md has the reasons.
  */
 import { anySignal, type CallOptions } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';

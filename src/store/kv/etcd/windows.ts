@@ -1,7 +1,7 @@
 /**
  * Divides ranges into windows, because etcd visits every key of a range, whatever the limit. About one entry in a
  * thousand is a boundary, and is listed under a key of its own (transaction.ts). Boundaries are only hints: one that is
- * missing, outdated or damaged costs time, but changes no result. docs/decisions/etcd-ranges.md has the reasons.
+ * missing, outdated or damaged costs time, but changes no result. docs/design/catalog.md has the reasons.
  */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { compareBytes, equalBytes, successor } from '../../../base/bytes.ts';

@@ -8,7 +8,7 @@
  *    record still exists and the block still has no reference, its copies are deleted.
  *
  * A pass covers one slice of the blocks (slices.ts). It reads all references (mark-phase.ts), and then lists the slice
- * and takes both steps (sweep.ts). See docs/decisions/garbage-collection.md for the proof and the alternatives.
+ * and takes both steps (sweep.ts). See docs/design/garbage-collection.md for the proof and the alternatives.
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';

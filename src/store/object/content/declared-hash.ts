@@ -1,6 +1,6 @@
 /**
  * The hub takes the metadata `hub-hash` as proof of an object's content. So the store commits no object with that field
- * before it has compared the field with the bytes. See docs/decisions/hub.md.
+ * before it has compared the field with the bytes. See docs/design/models.md.
  */
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';

@@ -6,7 +6,7 @@
  *
  * Garbage collection does not wait for a node that has been expelled, and a database that loses its last commits can
  * undo the expulsion. So a write that has lived through a lapse of its node's lease confirms all its blocks again
- * (docs/decisions/garbage-collection.md).
+ * (docs/design/garbage-collection.md).
  *
  * A long write *settles* its older blocks: it queues their missing copies early, and forgets their names. If their
  * partitions move or the lease lapses, the commit finds them again in the content.

@@ -1,6 +1,6 @@
 /**
  * Each encrypted object has a random *content key*. Its record stores that key wrapped by another one, which comes from
- * the key ring, from the key service, or with SSE-C from the client. See docs/decisions/encryption.md.
+ * the key ring, from the key service, or with SSE-C from the client. See docs/design/access.md.
  */
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';

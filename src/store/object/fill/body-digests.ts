@@ -3,7 +3,7 @@
  *
  * The ETag is the body's MD5 if the rule requires it, if the body is small, or if the client sent Content-MD5.
  * Otherwise it is 32 hex digits followed by `-1`, which clients interpret as the ETag of a multipart object
- * (docs/decisions/etags.md). Stored ETags are never recomputed.
+ * (docs/design/writes.md). Stored ETags are never recomputed.
  */
 import { present } from '../../../base/assert.ts';
 import { hex, utf8 } from '../../../base/bytes.ts';

@@ -1,7 +1,7 @@
 /**
  * The *fill* operation turns a body into blocks. Each body has one filler, which runs in the thread that receives the
  * body and does all work on its bytes. The main thread reserves memory, asks for one block at a time, and writes it.
- * Rules, spaces and results can all be sent in messages. See docs/decisions/data-path.md.
+ * Rules, spaces and results can all be sent in messages. See docs/design/data-path.md.
  */
 
 import type { ClassId } from '../../../base/block-address.ts';

@@ -1,7 +1,7 @@
 /**
  * Keeps buckets with a quota from taking the last space of a nearly full etcd. Each node lets such a bucket write a
  * small part of that space, and counts the bucket's records before it allows more. A bucket whose records are larger
- * than the remaining space cannot add any. docs/decisions/quotas.md has the reasons.
+ * than the remaining space cannot add any. docs/design/commits.md has the reasons.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';

@@ -1,6 +1,6 @@
 /**
  * Copies and completions work on lists of blocks and parts that their clients have not sent. This file bounds how many
- * of them a team runs, and charges them to its limit on writes. See docs/decisions/huge-objects.md.
+ * of them a team runs, and charges them to its limit on writes. See docs/design/writes.md.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';

@@ -2,7 +2,7 @@
  * Prefetches what a reader will probably request next. streams.ts decides what that is; this file reads the data,
  * verified like any other read. Prefetching has the lowest priority: it reads a few pieces at a time and stops while
  * request bodies wait for memory or use half of it. Readers never depend on it, because whatever is not prefetched is
- * read normally. See docs/decisions/read-ahead.md.
+ * read normally. See docs/design/reads.md.
  */
 
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';

@@ -7,7 +7,7 @@
  *   resized therefore changes its own group, and rarely the next one.
  *
  * Files share blocks only if they were cut by the same rule, so changing this file wastes space in existing stores.
- * docs/decisions/tensors.md gives the reasons for the sizes.
+ * docs/design/models.md gives the reasons for the sizes.
  */
 import type { Tensor, TensorFile } from './safetensors.ts';
 

@@ -1,6 +1,6 @@
 /**
  * Puts a node's volumes on one disk into one failure domain, without I/O. The domain takes the name that one of them
- * was given, because the names of devices can change at a reboot. See docs/decisions/shared-disks.md.
+ * was given, because the names of devices can change at a reboot. See docs/design/placement.md.
  */
 import { isUrl } from '../../../base/config/volume-location.ts';
 import type { VolumeId } from '../../../base/ids.ts';

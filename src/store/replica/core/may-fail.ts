@@ -1,6 +1,6 @@
 /**
  * Answers "what may fail?" for `status`, for the commands and for the automatic decisions, without I/O. `mayFail` is
- * the answer, and the other functions only ask it. See docs/decisions/what-may-fail.md.
+ * the answer, and the other functions only ask it. See docs/design/status.md.
  */
 import type { ClassId } from '../../../base/block-address.ts';
 import { partitionCount } from '../../../base/block-name.ts';

@@ -3,7 +3,7 @@
  * subject's new calls is compared with the median among its peers, separately for each operation and size. A subject is
  * an outlier once it has lost several comparisons over a long time, and has not kept up in any of them.
  *
- * docs/decisions/early-warnings.md gives the reasons for the thresholds.
+ * docs/design/status.md gives the reasons for the thresholds.
  */
 import { getOrCreate } from '../../../base/memoize.ts';
 import { isSlow, type Speed, type Timing } from './speed.ts';

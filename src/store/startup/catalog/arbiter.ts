@@ -1,6 +1,6 @@
 /**
  * The connection to the arbiter: an etcd or PostgreSQL in a third place, which decides automatic failovers between
- * sites (docs/decisions/failover.md). All nodes of all sites use it at the same time. Unlike the catalog, it may be
+ * sites (docs/design/failover.md). All nodes of all sites use it at the same time. Unlike the catalog, it may be
  * down at any time, including at the start, so this file connects on demand and never makes the server wait.
  */
 

@@ -14,7 +14,7 @@
  * it is opened and when the node stops, and marks cover the time in between. Both name the node that wrote them. The
  * node that used the directory last skips step 2.
  *
- * See docs/decisions/old-catalogs.md.
+ * See docs/design/catalog-damage.md.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { allDone } from '../../../base/async/promises.ts';

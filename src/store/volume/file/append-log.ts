@@ -4,7 +4,7 @@
  * path still leads to the same file. A failed group is truncated away and leaves nothing behind.
  *
  * A frame is never overwritten, and a segment's file is never reused, because a socket may hold its pages for any time
- * (docs/decisions/sendfile.md).
+ * (docs/design/reads.md).
  *
  * The methods take no abort signal. If a caller stops waiting, its job continues, as the volume contract allows.
  */

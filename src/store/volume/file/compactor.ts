@@ -5,7 +5,7 @@
  *
  * A busy volume tolerates much garbage, because waiting makes compaction cheaper. An idle one gives most of it back to
  * the file system, so that a large delete or a conversion shows there. As the disk fills, segments with ever less
- * garbage are compacted, ever faster, and in the end puts wait. See docs/decisions/large-volumes.md.
+ * garbage are compacted, ever faster, and in the end puts wait. See docs/design/garbage-collection.md.
  *
  * A block that fails verification twice is reported, and copied as it is, with its checksums: its intact chunks may be
  * needed to restore it. If a frame is unreadable, its segment stays until repair has replaced the block.

@@ -1,4 +1,4 @@
-/** Makes a volume fail its checks while its disk hangs or refuses writes. See docs/decisions/hung-disks.md. */
+/** Makes a volume fail its checks while its disk hangs or refuses writes. See docs/design/repair.md. */
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';

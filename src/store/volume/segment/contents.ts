@@ -1,5 +1,5 @@
 /**
- * Shows whether a volume still has the blocks that it had at an earlier time (docs/decisions/distrusting-volumes.md).
+ * Shows whether a volume still has the blocks that it had at an earlier time (docs/design/reads.md).
  * The *fingerprint* at a sequence number is a sum over the puts that were live after that write. Compaction does not
  * change it, because a frame keeps its sequence number when it is moved.
  */

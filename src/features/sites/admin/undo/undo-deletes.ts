@@ -1,5 +1,5 @@
 /**
- * Undoes deletes from the site that keeps the deleted versions. docs/decisions/undo.md explains the design.
+ * Undoes deletes from the site that keeps the deleted versions. docs/design/backups.md explains the design.
  *
  * 1. The site catches up with the home, so that it knows all deletes, later writes and earlier undos.
  * 2. It counts what there is to restore. A dry run ends here.

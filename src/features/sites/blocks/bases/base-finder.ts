@@ -8,7 +8,7 @@
  * 3. For each block, it names the corresponding bytes of the most similar candidate (receiver.ts).
  *
  * A wrong choice only costs time, because the downloader checks the hash of every block that it rebuilds.
- * docs/decisions/differences.md gives the reasons.
+ * docs/design/sites.md gives the reasons.
  */
 import { type CallOptions, throwIfAborted } from '../../../../base/async/abort.ts';
 import { Steps } from '../../../../base/async/steps.ts';

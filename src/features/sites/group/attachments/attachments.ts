@@ -1,7 +1,7 @@
 /**
  * Moves targets and edges, which are called *attachments* here, between the sites of a group. Every site keeps a copy
  * of the definitions of all of them, so that it can take them over when their hosting site is down.
- * docs/decisions/attachments.md explains the design.
+ * docs/design/failover.md explains the design.
  *
  * Guarantees
  * - Sites that reach each other, directly or through others, agree on the hosting site and the definition within

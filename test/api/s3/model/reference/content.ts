@@ -1,7 +1,7 @@
 /**
  * Values that follow from the content alone. ETags are MD5 hashes. Without a checksum from the client, an object gets a
  * CRC64NVME (API_Checksum.html). If a bucket has turned MD5 ETags off, it adds no checksum, and the ETags of bodies
- * above 64 KiB are opaque (docs/decisions/etags.md).
+ * above 64 KiB are opaque (docs/design/writes.md).
  */
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
