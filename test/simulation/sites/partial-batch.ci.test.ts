@@ -42,7 +42,7 @@ test('a home notices its restore from a replica that has applied only a part of 
     expect(sites.keys('b').filter((key) => key.startsWith('new'))).toEqual([]);
   }));
 
-test('after a failover to a site that has applied a part of a batch, a replica from before that batch gets the part', () =>
+test('a new home that has applied a part of a batch passes it on to a replica from before that batch', () =>
   tellRoles({}, async (sites) => {
     await sites.put('first');
     await sites.settled('a', 'b', 'c');
