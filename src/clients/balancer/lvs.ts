@@ -21,7 +21,8 @@ export const lvs: Balancer = {
   checkCommand: async (file) => ['keepalived', '--config-test', '--use-file', file],
 };
 
-const schedulers = { 'round-robin': 'rr', weighted: 'wrr', 'least-connections': 'wlc' } as const;
+/** The policies that LVS offers, with the kernel's names for them. */
+export const schedulers = { 'round-robin': 'rr', weighted: 'wrr', 'least-connections': 'wlc' } as const;
 
 function directorOf(settings: Settings) {
   const { balancerListen: shared, balancerPolicy: policy, interface: device } = settings;

@@ -42,6 +42,11 @@ export async function directorImage(): Promise<string> {
   return made.folder;
 }
 
+/** A node's weight, its open connections, and the bytes that the director has passed on for it in both directions. */
+export type Row = Record<'weight' | 'connections' | 'bytes', number>;
+/** The rows are indexed by the addresses of the nodes. They include only the nodes that use direct routing. */
+type Table = { readonly scheduler: string | undefined; readonly nodes: ReadonlyMap<string, Row> };
+
 export class Director implements AsyncDisposable {
   readonly #url: string;
   readonly #qemu: ChildProcess;
@@ -74,8 +79,16 @@ export class Director implements AsyncDisposable {
 
   async booted(): Promise<void> {
     await expect
-      .poll(() => this.#state().catch((error: Error) => `${String(error.cause)}\n${this.log}`), patiently)
-      .toContain('IP Virtual Server');
+      .poll(() => this.run('echo booted').catch((error: Error) => `${String(error.cause)}\n${this.log}`), patiently)
+      .toContain('booted\nexit code 0');
+  }
+
+  /** Runs a shell script in the machine, and returns its output. Rejects if one of its commands fails. */
+  async run(script: string): Promise<string> {
+    const request = { method: 'POST', body: script, signal: AbortSignal.timeout(30_000) };
+    const output = await (await fetch(`${this.#url}/run`, request)).text();
+    if (!output.endsWith('exit code 0\n')) throw new Error(`a director could not run ${script}: ${output}`);
+    return output;
   }
 
   /** A shell command that gives this file to keepalived. */
@@ -83,21 +96,23 @@ export class Director implements AsyncDisposable {
     return `curl --silent --show-error --fail --data-binary @${file} ${this.#url}/reload`;
   }
 
-  /** The weights in the kernel's table, by the address of the node. */
-  async weights(): Promise<Record<string, number>> {
-    const rows = (await this.#state()).matchAll(/-> ([\d.]+):\d+ +Route +(\d+)/g);
-    return Object.fromEntries(rows.map(([, address, weight]) => [address, Number(weight)]));
+  /** Reads the kernel's table. The kernel updates the numbers of bytes only every two seconds. */
+  async table(): Promise<Table> {
+    const text = await this.run('ipvsadm --list --numeric; ipvsadm --list --numeric --stats --exact');
+    // The columns of the statistics are Conns, InPkts, OutPkts, InBytes and OutBytes.
+    const statistics = text.matchAll(/-> ([\d.]+):\d+ +\d+ +\d+ +\d+ +(\d+) +(\d+)/g);
+    const bytes = new Map(statistics.map(([, address, sent, returned]) => [address, Number(sent) + Number(returned)]));
+    const rows = text.matchAll(/-> ([\d.]+):\d+ +Route +(\d+) +(\d+)/g).map(([, address = '', weight, open]) => {
+      return [address, { weight: Number(weight), connections: Number(open), bytes: bytes.get(address) ?? 0 }] as const;
+    });
+    return { scheduler: /^TCP +[\d.:]+ +([a-z]+)/m.exec(text)?.[1], nodes: new Map(rows) };
   }
 
   async hasAddress(address: string): Promise<boolean> {
-    return (await this.#state()).includes(`inet ${address}/`);
+    return (await this.run('ip address show eth0')).includes(`inet ${address}/`);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await kill(this.#qemu);
-  }
-
-  async #state(): Promise<string> {
-    return (await fetch(`${this.#url}/state`, { signal: AbortSignal.timeout(5_000) })).text();
   }
 }

@@ -6,19 +6,20 @@ export PATH=/bin
 mount -t proc proc /proc
 mount -t sysfs sysfs /sys
 mount -t devtmpfs devtmpfs /dev
-modprobe -a virtio_pci virtio_net ip_vs_rr ip_vs_wrr ip_vs_wlc
+# As on a new server, the modules of LVS are not loaded yet.
+echo /bin/modprobe >/proc/sys/kernel/modprobe
+modprobe -a virtio_pci virtio_net
 ip link set lo up
 ip address add "$address" dev eth0
 ip link set eth0 up
-sysctl -w net.ipv4.vs.expire_nodest_conn=1
 
 cd /www/cgi-bin
-# GET shows the addresses and the table of LVS.
-cat >state <<'END'
+# POST runs a script, and returns its output. The last line is its exit code.
+cat >run <<'END'
 #!/bin/sh
 printf 'Content-Type: text/plain\r\n\r\n'
-ip address show eth0
-ipvsadm --list --numeric
+sh -ec "$(head -c "$CONTENT_LENGTH")" 2>&1
+echo "exit code $?"
 END
 # POST replaces the configuration, and starts or reloads keepalived.
 cat >reload <<'END'
@@ -32,5 +33,5 @@ else
 fi
 printf 'Content-Type: text/plain\r\n\r\n'
 END
-chmod +x state reload
+chmod +x run reload
 exec httpd -f -p 8000 -h /www

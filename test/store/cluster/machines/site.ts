@@ -53,9 +53,9 @@ export class SiteNode {
     return this.#programs.map(({ err }) => err).join('');
   }
 
-  /** A new client, whose clock agrees with that of the node. */
-  client(): S3Client {
-    const endpoint = `${this.#tls ? 'https' : 'http'}://${this.machine.address}:9000`;
+  /** A new client, whose clock agrees with that of the node. `host` can be the address of a load balancer. */
+  client(host = this.machine.address): S3Client {
+    const endpoint = `${this.#tls ? 'https' : 'http'}://${host}:9000`;
     const ca = this.#tls ? testCertificate.cert : undefined;
     return new S3Client({ ...key, endpoint, ca, wallMs: () => Date.now() + this.#clockAheadMs });
   }
