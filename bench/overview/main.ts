@@ -1,6 +1,6 @@
 /**
- * Draws the charts of the README and of docs/benchmarks.md from saved results. It measures nothing, but reads what the
- * benchmarks `peers`, `cluster`, `transfers` and `sites` have saved with `--write`.
+ * Draws the charts of the README and of docs/benchmarks.md: `npm run bench -- overview`. It measures nothing, but reads
+ * what the benchmarks `peers`, `cluster`, `transfers` and `sites` have saved with `--write`.
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import { formatFixed, formatWhole } from '../../test/support/statistics.ts';

@@ -127,7 +127,7 @@ describe.skipIf(noBrowser)(`the documentation website${needsBrowser}`, () => {
 
   test('a link to a source file shows the file', async () => {
     await page.goto('/docs/design/commits.html');
-    await page.getByRole('link', { name: 'plan-versions.ts' }).first().click();
+    await page.getByRole('link', { name: 'the check' }).first().click();
     await page.getByRole('heading', { name: 'src/store/catalog/plan-versions.ts' }).waitFor();
     const source = readFileSync(`${root}src/store/catalog/plan-versions.ts`, 'utf8');
     expect(await page.locator('.vp-doc pre').textContent()).toBe(source.trimEnd());
