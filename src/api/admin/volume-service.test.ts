@@ -99,18 +99,6 @@ test('a volume is not forgotten while the only other copy of a block is known to
   expect(progress.at(-1)?.error).toContain('1 object has blocks that no other volume has');
 });
 
-test.each([
-  [1, 'lost'],
-  [2, 'retired'],
-])('with %i copies, an offline volume that is retired at once is %s', async (copies, state) => {
-  const memory = await startMemoryStorage({ volumes: 3, bucketDefaults: { copies, writeQuorum: 1 } });
-  const [leaving] = memory.registry.all() as [RegisteredVolume];
-  leaving.volume = undefined;
-  await Array.fromAsync(serviceOf(memory).retireVolume({ volume: leaving.entry.id }));
-  // Only a lost volume can be added again with its data.
-  expect(leaving.entry.state).toBe(state);
-});
-
 test('a volume that takes no writes hands over its only copies when it is retired', async () => {
   const memory = await startMemoryStorage({ volumes: 2, bucketDefaults: { copies: 1, writeQuorum: 1 } });
   await memory.store.createBucket('models');

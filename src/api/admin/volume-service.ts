@@ -34,8 +34,6 @@ import {
   type VolumeChange,
 } from '../../store/replica/change-volumes.ts';
 import { codeObstacle, type Shrinking } from '../../store/replica/core/code-fit.ts';
-import { inClasses, mayFail, storedOn } from '../../store/replica/core/may-fail.ts';
-import { readHoldings } from '../../store/replica/holdings.ts';
 import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { sharesDiskWith } from '../../store/startup/volumes/volumes.ts';
@@ -199,7 +197,7 @@ async function emptyVolume(
   if (registered.entry.state !== state && registered.entry.state !== 'lost') {
     await refuseIfTooFew(parts, registered, job);
     const to = {
-      state: state === 'retired' ? await retiredState(parts, registered, job) : state,
+      state: state === 'retired' ? retiredState(storage, registered.entry.id) : state,
       reason: operatorReason,
       cause: undefined,
     };
@@ -220,22 +218,13 @@ async function emptyVolume(
 }
 
 /**
- * Chooses the state for a volume that an operator retires. A volume that may have last copies is marked lost instead of
- * retired, because only a lost volume can be added again with its data. With an erasure code, that applies to every
- * offline volume, because its fragments are needed as soon as enough others are missing too. A volume that only
- * takes no writes is drained, because a lost one is no longer read.
+ * Chooses the state for a volume that an operator retires. An offline volume is marked lost, because its node then
+ * closes it at once, and because only a lost volume can be added again with its data. A volume that only takes no
+ * writes is drained, because a lost one is no longer read.
  */
-async function retiredState(
-  { storage }: ServiceParts,
-  registered: RegisteredVolume,
-  job: JobControl,
-): Promise<'draining' | 'retired' | 'lost'> {
-  const { id } = registered.entry;
-  if (storage.registry.isAvailable(id)) return 'retired';
-  if (storage.registry.isReadOnly(id)) return 'draining';
-  const holdings = inClasses(await readHoldings(storage, job), await classesInUse(storage, job));
-  const hasCodes = storage.layouts.allCached().some(({ classId }) => isCodedClass(classId));
-  return hasCodes || mayFail(holdings, { only: storedOn([id]) }) < 0 ? 'lost' : 'retired';
+function retiredState({ registry }: Storage, id: VolumeId): 'draining' | 'retired' | 'lost' {
+  if (registry.isAvailable(id)) return 'retired';
+  return registry.isReadOnly(id) ? 'draining' : 'lost';
 }
 
 /**
@@ -339,7 +328,7 @@ async function replaceVolume(
 async function stateAfter(parts: ServiceParts, old: RegisteredVolume, job: JobControl): Promise<VolumeState> {
   if (old.entry.state !== 'active') return old.entry.state;
   const { state } = await parts.volumeMonitor.look(old, job.signal);
-  return state === 'ok' ? 'draining' : retiredState(parts, old, job);
+  return state === 'ok' ? 'draining' : retiredState(parts.storage, old.entry.id);
 }
 
 async function forgetVolume(parts: ServiceParts, registered: RegisteredVolume, job: JobControl): Promise<void> {

@@ -39,6 +39,23 @@ describe('a machine', () => {
     await expectObjects(newB);
   });
 
+  test('that has a broken disk need not give it up before `volume retire` ends on another node', async () => {
+    await using site = await ServedSite.create(catalog('retired'));
+    const start = (name: string) => site.start(name, { args: [...twoDisks.args, '--lost-after', '1d'] });
+    const [a, b] = await Promise.all([start('a'), start('b'), start('c')]);
+    const expectObjects = await fill(a);
+    await untilSettled(a, { volumes: { length: 6 } });
+    await rm(join(b.directory, 'volumes', 'v1'), { recursive: true });
+    const findGone = async () => (await a.status()).volumes.find(({ state }) => state === 'gone')?.id ?? '';
+    await expect.poll(findGone, waiting).not.toBe('');
+    const broken = await findGone();
+
+    expect(await commandOn(a, 'volume', 'retire', broken)).toMatchObject({ code: 0 });
+    expect(await commandOn(a, 'volume', 'forget', broken, '--yes')).toMatchObject({ code: 0 });
+    await untilSettled(a, { problems: [], volumes: { length: 5 } });
+    await expectObjects(b);
+  });
+
   /** Node b has an empty disk, and repairs so slowly that a replacement keeps running. */
   async function withSwappedDisk(site: ServedSite) {
     const diskOf = (name: string) => join(site.folder, `disk-${name}`);
