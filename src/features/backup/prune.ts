@@ -25,10 +25,10 @@ import type { Repository, WorkOptions } from './repository.ts';
 import { chooseKept, printRetention, type Retention } from './retention.ts';
 import {
   forgetSnapshots,
-  hasSnapshot,
   isActive,
   noteSnapshots,
   otherSeries,
+  presentSnapshots,
   type SeriesSummary,
   type StoreView,
   viewOfStore,
@@ -134,13 +134,14 @@ function requireOwnSnapshots(repository: Repository, view: StoreView, { isSchedu
     new CopysetError('precondition_failed', `Nothing was pruned, because ${url} lacks ${what}`, {
       details: { hint, commands: [command] },
     });
-  if (record.snapshot !== undefined && !hasSnapshot(view, record.snapshot)) {
+  const present = presentSnapshots(view);
+  if (record.snapshot !== undefined && !present.has(record.snapshot)) {
     const hint =
       'bring its files back, or run `copyset backup create`. If you have removed it to make room, add --force';
     throw refusal(`this store's last snapshot, ${shortId(record.snapshot)}`, hint, 'copyset backup create');
   }
   if (!isScheduled) return;
-  const missing = [...noted].filter(([id, isKept]) => isKept && !hasSnapshot(view, id));
+  const missing = [...noted].filter(([id, isKept]) => isKept && !present.has(id));
   if (missing[0] === undefined) return;
   const example = shortId(missing[0][0]);
   const what = `${counted(missing.length, 'snapshot')} that this store has not expired, such as ${example}`;

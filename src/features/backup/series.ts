@@ -87,7 +87,7 @@ export function isActive({ newestMs }: SeriesSummary, nowMs: number): boolean {
   return Math.abs(nowMs - newestMs) < dayMs;
 }
 
-/** Whether the repository has a file of this snapshot, even a damaged one. */
-export function hasSnapshot({ snapshots, damaged }: Listing, id: string): boolean {
-  return snapshots.some((each) => each.id === id) || damaged.some((name) => idOfDocument(name) === id);
+/** The ids of the snapshots of which the repository has a file, even a damaged one. */
+export function presentSnapshots({ snapshots, damaged }: Listing): Set<string> {
+  return new Set([...snapshots.map(({ id }) => id), ...damaged.map(idOfDocument)]);
 }

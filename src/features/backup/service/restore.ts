@@ -9,7 +9,7 @@ import { readRecord } from '../../../store/catalog/stored.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import type { Repository } from '../repository.ts';
 import { type RestoreReport, restoreObjects } from '../restore-objects.ts';
-import { hasSnapshot, viewOfStore } from '../series.ts';
+import { presentSnapshots, viewOfStore } from '../series.ts';
 import { describeSnapshot, type Snapshot, shortId } from '../snapshot.ts';
 import { type BackupJob, progressOf, reportDamage } from './backup-job.ts';
 import type { BackupParts } from './parts.ts';
@@ -70,7 +70,7 @@ async function requireLastSnapshot(parts: BackupParts, repository: Repository, n
   if (newest.atMs >= ((await readRun(parts, 'backup', options))?.goodAtMs ?? 0)) return;
   const view = await viewOfStore(repository, parts.context.kv, options);
   const { snapshot: last, series } = view.record;
-  if (last === undefined || series !== newest.series || hasSnapshot(view, last)) return;
+  if (last === undefined || series !== newest.series || presentSnapshots(view).has(last)) return;
   const problem = `${url} lacks snapshot ${shortId(last)}, the last one of this store`;
   const hint =
     'check that the right disk is mounted and that all nodes see the same files. To restore the older ' +
