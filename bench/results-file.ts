@@ -22,6 +22,7 @@ export type ResultSection =
   | 'edge'
   | 'fleet'
   | 'fleet-simulation'
+  | 'planner'
   | 'teams'
   | 'team-attacks'
   | 'overview';

@@ -58,3 +58,13 @@ test('the repair of a server reads k times what it has lost', () => {
   const { bytes = 0, seconds = 0 } = failures.find(({ level }) => level === 'server')?.repair ?? {};
   expect(seconds).toBeCloseTo(600 + (8 * bytes) / (11 * 50e6), 0);
 });
+
+test.each([
+  ['its own server', { servers: 4, racks: 1 }, 1],
+  ['its own rack', { servers: 12, racks: 4 }, 3],
+  ['the whole site', { servers: 9, racks: 1 }, 9],
+])('the fragments of a lost disk are restored by %s', (_, hardware, servers) => {
+  const { failures } = answerTo({ data: '20TB', erasure: '5+3', 'disk-latency': '0ms', detection: '0s', ...hardware });
+  const { bytes = 0, seconds = 0 } = failures.find(({ level }) => level === 'disk')?.repair ?? {};
+  expect(seconds).toBeCloseTo(bytes / (servers * 100e6), 0);
+});

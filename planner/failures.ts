@@ -37,7 +37,18 @@ export function failureOf(level: Level, stored: Stored): Failure {
   return { level, reads: 'continue', writes, repair: repairOf(level, stored) };
 }
 
-/** The estimate is cautious: it assumes that each server fills one disk at a time, although it fills all of them. */
+/**
+ * The number of servers that can take the copies of a lost disk, or of `lostServers`. If every server or every rack has
+ * its full share of each partition, the copies can only be restored where they were lost.
+ */
+function receiversOf(site: Site, slots: number, lostServers: number): number {
+  const [servers, inRack = 1] = [serversOf(site), ...site.racks];
+  if (lostServers === 0 && slots % servers === 0) return 1;
+  const staysInRack = slots % site.racks.length === 0 && lostServers < inRack;
+  return (staysInRack ? inRack : servers) - lostServers;
+}
+
+/** The estimate assumes that each server fills one disk at a time. A server with many disks is faster than that. */
 function repairOf(level: Level, { site, redundancy, data }: Stored) {
   const { values } = site;
   const [largestRack = 1] = site.racks;
@@ -45,7 +56,7 @@ function repairOf(level: Level, { site, redundancy, data }: Stored) {
   const disks = level === 'disk' ? 1 : servers * values.disksPerServer;
   const { partitions } = fillOf(site, redundancy, level);
   const bytes = (disks * partitions * data * shareOfSlot(redundancy, values)) / partitionCount;
-  const atOnce = Math.min(disks * partitions, serversOf(site) - servers);
+  const atOnce = Math.min(disks * partitions, receiversOf(site, slotsOf(redundancy), servers));
   const readShards = slotsOf(redundancy) - sparesOf(redundancy);
   const { totalSec, trafficBytes } = repairTime({
     dataBytes: bytes,

@@ -8,6 +8,7 @@ const benchmarks = {
   'large-store': 'Compares the costs in a store of millions of objects with those in a small one.',
   overview: 'Draws the charts of the README and of docs/benchmarks.md from saved results.',
   peers: 'Compares Copyset with other object stores.',
+  planner: "Compares the planner's predictions with running stores.",
   scale: 'Counts the work of the nodes of a large site.',
   sites: 'Measures replication over fast and slow links, failover and an edge.',
   teams: 'Measures how teams share one node, and what a hostile team can do to a quiet one.',

@@ -21,6 +21,8 @@ type Shape = {
   readonly isTls?: boolean;
   /** The volumes in each node. */
   readonly volumes?: number;
+  /** Is called for each volume before its node starts. */
+  readonly prepareVolume?: (node: Machine, path: string) => Promise<void>;
   /** More options for a node. */
   readonly flagsOf?: (node: Machine) => readonly string[];
 };
@@ -36,6 +38,7 @@ export async function startCopyset(network: Network, shape: Shape): Promise<Clus
   await writeFile(secret, serviceKey.secretAccessKey);
   for (const node of nodes) {
     const paths = Array.from({ length: volumes }, (_, at) => join(node.local, `volume${at + 1}`));
+    for (const path of paths) await shape.prepareVolume?.(node, path);
     node.launch([
       ...[process.execPath, program, 'serve', '--listen', `0.0.0.0:${s3Port}`, ...flagsOf(node)],
       ...(database ? ['--catalog', database.url] : ['--replicas', '1']),

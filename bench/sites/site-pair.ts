@@ -117,7 +117,7 @@ async function startMinioPair(
   };
 }
 
-function withClients(site: Cluster, cleanUp: AsyncDisposableStack): Site {
+export function withClients(site: Cluster, cleanUp: AsyncDisposableStack): Site {
   const clientOf = ({ address }: Machine) =>
     cleanUp.use(new S3Client({ ...serviceKey, endpoint: `https://${address}:${s3Port}`, ca: site.ca }));
   return { ...site, clients: site.nodes.map(clientOf) as [S3Client, ...S3Client[]] };

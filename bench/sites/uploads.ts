@@ -22,7 +22,7 @@ export type Uploaded = { readonly bucket: string; readonly keys: readonly string
 let uploads = 0;
 
 /** The clients use the nodes of the home in turn. */
-export async function upload({ home }: Pair, bucket: string, batch: Batch): Promise<Uploaded> {
+export async function upload({ home }: Pick<Pair, 'home'>, bucket: string, batch: Batch): Promise<Uploaded> {
   const { objects, bytes, clients, parts } = batch;
   const keys: string[] = [];
   let begun = 0;

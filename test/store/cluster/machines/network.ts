@@ -117,11 +117,11 @@ export class Network {
   }
 
   /**
-   * Limits the machine's link in both directions. Each end queues packets for 20 ms, and then drops them. With
-   * `subnet`, only the packets from and to its addresses are limited, and the limit cannot be changed later.
+   * Limits the machine's link in both directions. With `subnet`, only the packets from and to its addresses are
+   * limited, and the limit cannot be changed later.
    */
   async limit(machine: Machine, megabitsPerSecond: number, subnet?: string): Promise<void> {
-    const bucket = `tbf rate ${megabitsPerSecond}mbit burst 256kb latency 20ms`;
+    const bucket = tokenBucket(megabitsPerSecond);
     const commands = (device: string, side: 'src' | 'dst') =>
       subnet === undefined
         ? `tc qdisc replace dev ${device} root ${bucket}`
@@ -221,6 +221,11 @@ export class Network {
   #addressOf(host: number): string {
     return `198.18.${this.#number}.${host}`;
   }
+}
+
+/** Returns a queueing discipline for `tc` that limits the rate. It queues packets for 20 ms, and then drops them. */
+export function tokenBucket(megabitsPerSecond: number): string {
+  return `tbf rate ${megabitsPerSecond}mbit burst 256kb latency 20ms`;
 }
 
 async function addTo(set: string, senders: readonly Machine[], receivers: readonly Machine[]): Promise<void> {

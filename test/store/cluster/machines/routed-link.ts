@@ -4,11 +4,13 @@
  */
 import { becomeRouter, startDelayLine } from './delay-line.ts';
 import { type Machine, run } from './machine.ts';
-import type { Network } from './network.ts';
+import { type Network, tokenBucket } from './network.ts';
 
 export type LinkShape = {
   /** The rate at which each node can send to the other site, and receive from it. By default there is no limit. */
   readonly nodeMbits?: number;
+  /** The rate that all nodes share, in both directions together. It applies only with `roundTripMs`. */
+  readonly mbits?: number;
   readonly roundTripMs?: number;
   /** The congestion control of TCP. The default is CUBIC, as in Linux. */
   readonly congestion?: string;
@@ -27,7 +29,10 @@ export async function connectSites(near: End, far: End, shape: LinkShape, cleanU
       if (shape.nodeMbits !== undefined) await network.limit(node, shape.nodeMbits, others);
     }
   }
-  if (shape.roundTripMs !== undefined) await delay(near.network, far.network, shape.roundTripMs / 2, cleanUp);
+  if (shape.roundTripMs === undefined) return;
+  const device = await delay(near.network, far.network, shape.roundTripMs / 2, cleanUp);
+  if (shape.mbits !== undefined)
+    await run(['tc', 'qdisc', 'add', 'dev', device, 'root', ...tokenBucket(shape.mbits).split(' ')]);
 }
 
 /** Returns the bytes that each node has exchanged with the other site, in both directions and with IP headers. */
