@@ -138,18 +138,19 @@ async function compareSteps(): Promise<string[]> {
   const table = markdownTable(
     ['what', ...results.keys()],
     [
-      row('first step: readable in the other site after', ({ firstMs }) => seconds(firstMs)),
-      row('later steps: readable after', ({ laterMs }) => seconds(laterMs)),
-      row('later steps: share that crosses the link', ({ sentShare }) => `${formatFixed(100 * sentShare, 1)} %`),
-      row('later steps: time of the save itself', ({ saveMs }) => seconds(saveMs)),
+      ...(['first', 'second', 'third'] as const).flatMap((step) => [
+        row(`${step} step: readable in the other site after`, (steps) => seconds(steps[step].lagMs)),
+        row('share that crosses the link', (steps) => `${formatFixed(100 * steps[step].sentShare, 1)} %`),
+      ]),
+      row('time of the third save itself', ({ third }) => seconds(third.saveMs)),
     ],
   );
   const [ours, theirs] = results.values();
   if (ours === undefined || theirs === undefined) return [table, ...notes];
-  const ratio = theirs.laterMs / ours.laterMs;
+  const ratio = theirs.third.lagMs / ours.third.lagMs;
   return [
     table,
-    `Later steps arrive ${formatFixed(ratio, 1)} times as fast. The goal of 5 is ${verdictOf(ratio >= 5)}.`,
+    `The third step arrives ${formatFixed(ratio, 1)} times as fast. The goal of 5 is ${verdictOf(ratio >= 5)}.`,
   ];
 }
 

@@ -9,14 +9,14 @@ import type { Replicator } from './replicators.ts';
 import { partsOf, type Training } from './training.ts';
 import { arrivalOf } from './workloads.ts';
 
-/** All fields but `firstMs` are means of the second and the third step. */
-export type MeasuredSteps = {
-  readonly firstMs: number;
-  readonly laterMs: number;
+export type MeasuredStep = {
+  readonly lagMs: number;
   readonly saveMs: number;
   /** The bytes that crossed the link in both directions, as a fraction of the weights. */
   readonly sentShare: number;
 };
+
+export type MeasuredSteps = Readonly<Record<'first' | 'second' | 'third', MeasuredStep>>;
 
 export async function measureSteps(replicator: Replicator, link: SlowLink, training: Training): Promise<MeasuredSteps> {
   using source = new S3Client(replicator.source);
@@ -33,7 +33,5 @@ export async function measureSteps(replicator: Replicator, link: SlowLink, train
     if (copy?.body.equals(body) !== true) throw new Error(`the target has a wrong copy of ${key}`);
     return { lagMs, saveMs: savedMs - startedMs, sentShare: (traffic() - before) / body.length };
   };
-  const [first, second, third] = [await save(1), await save(2), await save(3)];
-  const mean = (field: keyof typeof first) => (second[field] + third[field]) / 2;
-  return { firstMs: first.lagMs, laterMs: mean('lagMs'), saveMs: mean('saveMs'), sentShare: mean('sentShare') };
+  return { first: await save(1), second: await save(2), third: await save(3) };
 }

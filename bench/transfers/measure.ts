@@ -23,8 +23,8 @@ const pollMs = 200;
 const restingMs = 1000;
 
 /**
- * The CPU time includes what the store does after its last answer, such as writing a third copy. What the store would
- * have used anyway during that wait is subtracted, because the wait can be much longer than the cell.
+ * The CPU time includes what the store does after its last answer, such as writing a third copy. Waiting for that can
+ * take much longer than the requests, so the CPU time that an idle store uses in such a wait is subtracted.
  */
 export async function measure(store: Store, cell: Cell): Promise<Sample> {
   for (const pid of store.pids) await resetPeak(pid);
