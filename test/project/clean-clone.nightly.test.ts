@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { StoreStatus } from '../../src/clients/admin/contract.ts';
+import { readSection } from '../../tools/docs/markdown.ts';
 import { pythonTool, type Ran, run } from '../api/s3/stock-clients/python-tool.ts';
 import type { Ready } from '../support/dev-process.ts';
 
@@ -63,8 +64,7 @@ test('npm start works in a fresh clone and installs only once', { timeout: insta
 
 test("the README's first commands store an object and lead to a repair", { timeout: installTimeoutMs }, async () => {
   const readme = await readFile(join(folder, 'clone/README.md'), 'utf8');
-  const section = readme.split(/^## /m).find((each) => each.startsWith('Start\n')) ?? '';
-  const [start, ...commands] = indentedLines(section, 4);
+  const [start, ...commands] = indentedLines(readSection('README.md', 'Start'), 4);
   const status = commands.pop() ?? '';
   expect(start).toBe('npm start');
   await using terminal = new Terminal(['start', '--', '--listen', '127.0.0.1:0']);

@@ -7,6 +7,7 @@ import { Agent, get } from 'node:https';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { afterAll, describe, expect, onTestFailed, onTestFinished, test } from 'vitest';
+import { sum } from '../../../planner/model/math.ts';
 import { mapBounded } from '../../../src/base/async/promises.ts';
 import { schedulers } from '../../../src/clients/balancer/lvs.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
@@ -80,7 +81,6 @@ async function expectObject(s3: S3Client, key: string, content: Buffer): Promise
   expect((await s3.get('bucket', key))?.body.equals(content), `the content of ${key}`).toBe(true);
 }
 
-const sum = (numbers: readonly number[]) => numbers.reduce((total, number) => total + number, 0);
 const growth = (before: readonly number[], after: readonly number[]) =>
   after.map((number, at) => number - (before[at] ?? 0));
 
