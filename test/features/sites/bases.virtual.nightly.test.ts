@@ -14,7 +14,7 @@ const fileBytes = 8 * MiB;
 
 beforeAll(async () => {
   sites = await startJoinedSites(['a', 'b'], { differences: 'always', volumes: 1 });
-  for (const bucket of ['steps', 'shards', 'random']) {
+  for (const bucket of ['steps', 'shards', 'random', 'early']) {
     await sites.a.admin.createBucket({ bucket, blockBytes: 2 * MiB });
     await sites.a.admin.replicateBucket({ bucket, sites: ['a', 'b'] });
   }
@@ -25,7 +25,7 @@ async function put(Bucket: string, files: Files): Promise<void> {
   for (const [Key, Body] of Object.entries(files)) await sites.a.client().putObject({ Bucket, Key, Body });
 }
 
-async function putInParts(Bucket: string, files: Files): Promise<void> {
+async function putInParts(Bucket: string, files: Files, beforeCompletion?: () => Promise<void>): Promise<void> {
   const client = sites.a.client();
   for (const [Key, file] of Object.entries(files)) {
     const upload = { Bucket, Key, UploadId: (await client.createMultipartUpload({ Bucket, Key })).UploadId };
@@ -33,7 +33,9 @@ async function putInParts(Bucket: string, files: Files): Promise<void> {
       const { ETag } = await client.uploadPart({ ...upload, PartNumber: at + 1, Body });
       return { ETag, PartNumber: at + 1 };
     });
-    await client.completeMultipartUpload({ ...upload, MultipartUpload: { Parts: await Promise.all(parts) } });
+    const Parts = await Promise.all(parts);
+    await beforeCompletion?.();
+    await client.completeMultipartUpload({ ...upload, MultipartUpload: { Parts } });
   }
 }
 
@@ -113,6 +115,28 @@ test('a random file costs under 101 %, and with `off` a step costs its full size
   await sites.a.stop();
   await sites.a.start({ differences: 'off' });
   expect(await costOf('random', { '3/data': afterStep(first, 6) })).toBeCloseTo(1, 2);
+});
+
+test('a replica that has fetched all parts of a similar file early waits for the next version', async () => {
+  await sites.a.stop();
+  await sites.a.start({ differences: 'auto' });
+  await sites.b.stop();
+  await sites.b.start({ differences: 'auto' });
+  const untilReceived = (bytes: number) => expect.poll(receivedBytes).toBeGreaterThanOrEqual(bytes);
+  const first = randomWeights(10, fileBytes);
+  const second = afterStep(first, 11);
+  await costOf('early', { '1/model': first });
+  const before = await receivedBytes();
+  await putInParts('early', { '2/model': second }, () => untilReceived(before + fileBytes));
+  await expectArrival('early', { '2/model': second });
+
+  // Announced parts are fetched in order, so the third step's parts would arrive before those of the other bucket.
+  const [third, other] = [{ '3/model': afterStep(second, 13) }, { other: seededBytes(12, fileBytes) }];
+  const sent = (await receivedBytes()) + fileBytes;
+  await putInParts('early', third, () => putInParts('random', other, () => untilReceived(sent)));
+  await expectArrival('early', third);
+  await expectArrival('random', other);
+  expect(((await receivedBytes()) - sent) / fileBytes).toBeLessThan(0.05);
 });
 
 test('a replica with `off` takes no samples, whose number would reveal similar files', async () => {

@@ -22,7 +22,6 @@ import { removeParts } from '../../../store/catalog/uploads.ts';
 import { type PlacedRef, walkContent } from '../../../store/object/content/manifest.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { SizedContent } from '../../../store/object/standby-transfer.ts';
-import { minVersionBytes } from './bases/candidates.ts';
 import type { Carrier, Delivery, StoredBase, Task, TaskReport, Whole } from './carrier.ts';
 import type { CarrierPool } from './carrier-pool.ts';
 import { minChargedBytes } from './download.ts';
@@ -66,6 +65,8 @@ const maxAnnouncements = 16_384;
 
 export class Intake {
   readonly pool: CarrierPool;
+  /** Whether the last large version of each bucket had a base. If so, the next one will probably have one too. */
+  readonly hadBase = new BoundedMap<BucketId, boolean>(maxArrivals);
   readonly #context: ObjectContext;
   readonly #carrier: Carrier;
   /** A turn ends only with its slowest block. With twice its window, a carrier does not run dry meanwhile. */
@@ -77,8 +78,6 @@ export class Intake {
   readonly #running = new Map<string, Promise<unknown>>();
   /** The blocks that carriers have verified. */
   readonly #verified = new BoundedMap<string, { readonly arrival: Arrival; readonly atMs: number }>(maxVerifiedBlocks);
-  /** The buckets whose last large version came mostly as differences. */
-  readonly #similar = new BoundedMap<BucketId, true>(maxArrivals);
   readonly #arrivals = new BoundedMap<UploadId, Arrival>(maxArrivals);
 
   constructor(context: ObjectContext, carrier: Carrier, pool: CarrierPool) {
@@ -92,23 +91,10 @@ export class Intake {
    * whole content. `isUnavailableInSource` recognizes the error if the source cannot read a block.
    */
   async receive(order: Order, options: ReceiveOptions): Promise<void> {
-    const totals = { plainBytes: 0, rebuiltBytes: 0 };
-    const onTask = (report: TaskReport) => {
-      totals.plainBytes += report.plainBytes;
-      totals.rebuiltBytes += report.rebuiltBytes;
-      options.onTask?.(report);
-    };
-    await this.#carryAll({ ...order, ...options, onTask });
-    if (totals.rebuiltBytes > totals.plainBytes) this.#similar.set(order.bucketId, true);
-    else if (totals.plainBytes >= minVersionBytes) this.#similar.delete(order.bucketId);
+    await this.#carryAll({ ...order, ...options });
     const { wholeNumber: number } = order;
     if (number !== undefined)
       await this.pool.protect({ ...order, number, isVerified: true }, { signal: options.signal });
-  }
-
-  /** Whether the bucket's next version will probably come as differences, whose bases only the version reveals. */
-  expectsDifferences(bucket: BucketId): boolean {
-    return this.#similar.has(bucket);
   }
 
   /** Works like `receive` for an announced part, while the link is idle. Rejects with `busy` if too many wait. */

@@ -5,13 +5,14 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { runForTeam } from '../../../base/async/current-team.ts';
 import { utf8 } from '../../../base/bytes.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { crc32 } from '../../../base/hash.ts';
 import { classOf } from '../../../store/catalog/records/bucket.ts';
 import type { VersionName, VersionRecord } from '../../../store/catalog/records/version.ts';
 import type { PlacedRef } from '../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../store/object/content/write-session.ts';
 import { BaseFinder } from '../blocks/bases/base-finder.ts';
+import { mayHaveBase } from '../blocks/bases/candidates.ts';
 import { siteReceiver } from '../blocks/bases/site-receiver.ts';
 import type { TaskReport } from '../blocks/carrier.ts';
 import type { Downloader } from '../blocks/download.ts';
@@ -85,6 +86,17 @@ export class ContentFetcher {
     await this.intake
       .receive({ ...order, isBackground: true, isOfVersion: true }, { ...this.#call, findBase, onDealt, onTask })
       .catch((error: unknown) => blame(version, error));
+    await this.#noteBase(version).catch(throwIfBug);
+  }
+
+  /**
+   * Tells the intake whether to leave announced parts for their version. This needs a search even if all blocks came
+   * early. A standby fetches parts in any case, and the home's writes must not wait for its search.
+   */
+  async #noteBase(version: VersionRecord): Promise<void> {
+    const { id, sites } = this.#run.bucket;
+    if (!mayHaveBase(version) || sites?.standby?.site === sites?.self) return;
+    this.intake.hadBase.set(id, this.intake.pool.wantsDifferences && (await this.#bases.hasBase(version)));
   }
 }
 

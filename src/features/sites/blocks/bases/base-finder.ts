@@ -98,6 +98,12 @@ export class BaseFinder {
     }
   }
 
+  /** Whether the receiver has a similar version. Rejects if the samples cannot be read. */
+  async hasBase(version: VersionRecord): Promise<boolean> {
+    const [first] = await this.#options.receiver.blocksIn(version, { from: 0, to: 1 }, this.#call);
+    return first !== undefined && (await this.#choose(version, first)) !== undefined;
+  }
+
   #choose(version: VersionRecord, block: PlacedRef): Choice['base'] {
     const { clock } = this.#options;
     const known = this.#choices.get(idOf(version));
