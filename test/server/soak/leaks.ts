@@ -31,26 +31,29 @@ async function leakedDescriptors(server: Server): Promise<string[]> {
   const targets = await Promise.all((await readdir(folder)).map((fd) => readlink(`${folder}/${fd}`).catch(() => '')));
   const files = targets.filter((target) => /\/(segments|blocks)\//.test(target));
   const isOpenTooOften = (file: string) => files.filter((each) => each === file).length > maxOpensOfFile;
-  const useful = await usefulSockets(server);
+  const sockets = targets.filter((target) => target.startsWith('socket:'));
   const others = targets.length - files.length;
   return [
     ...files.filter((file) => file.endsWith('(deleted)') || isOpenTooOften(file)),
-    ...targets.filter((target) => target.startsWith('socket:') && !useful.has(target)),
+    ...(await uselessSockets(server, sockets)),
     ...(others > maxOtherDescriptors ? [`${others} descriptors besides those of blocks`] : []),
   ];
 }
 
-/** Returns the Unix sockets, the listeners, and the established connections other than those of S3 clients. */
-async function usefulSockets({ pid, endpoint }: Server): Promise<Set<string>> {
+/** Describes the sockets other than Unix sockets, listeners, and established connections that are not for S3. */
+async function uselessSockets({ pid, endpoint }: Server, sockets: readonly string[]): Promise<string[]> {
   const rowsOf = async (table: string) => {
     const text = await readFile(`/proc/${pid}/net/${table}`, 'utf8').catch(() => '');
     return text.split('\n').map((line) => line.trim().split(/\s+/));
   };
   const [established, listening] = ['01', '0A'];
   const isS3 = (address = '') => Number.parseInt(address.slice(-4), 16) === Number(new URL(endpoint).port);
-  const tcp = [...(await rowsOf('tcp')), ...(await rowsOf('tcp6'))].filter(
-    ([, local, , state]) => state === listening || (state === established && !isS3(local)),
-  );
-  const inodes = [...tcp.map((row) => row[9]), ...(await rowsOf('unix')).map((row) => row[6])];
-  return new Set(inodes.map((inode) => `socket:[${inode}]`));
+  const tcp = new Map([...(await rowsOf('tcp')), ...(await rowsOf('tcp6'))].map((row) => [`socket:[${row[9]}]`, row]));
+  const unix = new Set((await rowsOf('unix')).map((row) => `socket:[${row[6]}]`));
+  return sockets.flatMap((socket) => {
+    const [, local, remote, state, queues] = tcp.get(socket) ?? [];
+    if (unix.has(socket) || state === listening || (state === established && !isS3(local))) return [];
+    if (state === undefined) return `${socket}, whose connection is closed`;
+    return `${socket} from ${local} to ${remote}, in TCP state ${state} with the queues ${queues}`;
+  });
 }
