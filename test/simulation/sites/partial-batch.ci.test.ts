@@ -58,3 +58,21 @@ test('a new home that has applied a part of a batch passes it on to a replica fr
     await sites.settled('b', 'c');
     expect(sites.keys('c')).toEqual(['first', ...survivors, 'new']);
   }));
+
+test('a replica that has applied a part of a batch must rejoin a new home from before that batch', () =>
+  tellRoles({}, async (sites) => {
+    await sites.put('first');
+    await sites.settled('a', 'b', 'c');
+    sites.site('c').crash();
+    await sendPartOfBatch(sites, 'last');
+    sites.home.crash();
+    sites.site('b').crash();
+    await sites.site('c').start();
+    await sites.replication('c').takeOver(bucket, { force: true });
+    await sites.write('c', 'new');
+    await sites.site('b').start();
+    expect(await sites.stoppedIn('b')).toContain('copyset bucket rejoin runs');
+    await sites.replication('b').rejoin(bucket);
+    await sites.settled('b', 'c');
+    expect(sites.keys('b')).toEqual(['first', 'new']);
+  }));
