@@ -66,7 +66,8 @@ test.skipIf(missing !== undefined)(
 
     const stop = stack.adopt(new AbortController(), (controller) => controller.abort());
     const loads = Object.keys(placements).map((bucket, at) => ({
-      load: new Load({ seed: at + 1, writers: 2, keysPerWriter: 8, multipartPerMille: 5 }, bucket),
+      // The keys are so many that the last check still sees most writes from the time of the faults.
+      load: new Load({ seed: at + 1, writers: 2, keysPerWriter: 100, multipartPerMille: 5 }, bucket),
       client: (nodes[at] as ServedNode).client,
     }));
     const writing = Promise.all(loads.map(({ load, client }) => load.run(client, stop.signal)));
