@@ -21,7 +21,7 @@ import { printRule } from '../../store/layout/layout.ts';
 import { spaceProblem } from '../../store/startup/catalog/shared-catalog.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import { codeProblems } from './code-problems.ts';
-import { nodeProblems, offlineWithNode } from './site-status.ts';
+import { adviseAdding, nodeProblems, offlineWithNode } from './site-status.ts';
 
 export type ProblemSources = {
   /** Why the last search for lost data has failed, if it has. */
@@ -68,7 +68,7 @@ export function storeProblems({
   const lostNodes = nodes.flatMap(({ name, state, disks }) => (disks === 'lost' && state === 'down' ? name : []));
   return [
     ...(readOnly === undefined ? [] : [readOnly]),
-    ...(lost === undefined ? [searching(searchFailure)] : lostData(lost, buckets, backupUrl)),
+    ...(lost === undefined ? [searching(searchFailure)] : lostData(lost, { buckets, volumes, backupUrl })),
     ...nodeProblems(nodes, volumes),
     ...(topology === undefined ? [] : [issue('node.labels', {}, topology)]),
     ...shortClasses(storage, buckets),
@@ -114,8 +114,10 @@ function searching(failure: CopysetError | undefined): Issue {
   );
 }
 
-function lostData(lost: LostData, all: ProblemSources['buckets'], backupUrl = 'URL'): Issue[] {
+function lostData(lost: LostData, sources: Pick<ProblemSources, 'buckets' | 'volumes' | 'backupUrl'>): Issue[] {
   if (lost.objects === 0) return [];
+  const { buckets: all, volumes, backupUrl = 'URL' } = sources;
+  const retired = volumes.filter((each) => each.state === 'retired' && !each.isLost && !hasSuccessor(each, volumes));
   const buckets = bucketsOf(lost.examples);
   const [bucket = 'BUCKET'] = buckets;
   const into = nameForRestore(
@@ -133,6 +135,7 @@ function lostData(lost: LostData, all: ProblemSources['buckets'], backupUrl = 'U
         (isElsewhere
           ? `First try ${show('copyset site verify --repair')}, which fetches them from other sites. `
           : '') +
+        retired.map((volume) => `${adviseAdding(volume, offer)} `).join('') +
         'Bring back a volume or node that has a ' +
         `copy, or run ${offer(restore)}, or upload these ` +
         `objects again with ${offer(`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +

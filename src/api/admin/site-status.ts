@@ -3,9 +3,10 @@
 import { defaultBalancerWeight } from '../../base/config/balancer-options.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import { describeAbsence, leftOutIssue } from '../../clients/admin/causes.ts';
 import type { VolumeStatus } from '../../clients/admin/contract.ts';
-import { type Issue, issue } from '../../clients/admin/issues.ts';
+import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
 import type { BalancedNode } from '../../clients/admin/node-service.ts';
 import type { Backend, NodeStatus } from '../../clients/admin/site-status.ts';
 import type { NodeState } from '../../store/catalog/nodes.ts';
@@ -129,6 +130,12 @@ export function offlineWithNode(volumes: readonly VolumeStatus[], nodes: readonl
   );
 }
 
+/** Returns a sentence for an issue. A volume that an operator has retired does not return by itself. */
+export function adviseAdding({ id, node, path }: VolumeStatus, offer: Offer): string {
+  const command = offer(`copyset volume add ${shellWord(path)}`, { node });
+  return `If the retired volume ${id} still works, run ${command}${node === undefined ? '' : ` on ${node}`}.`;
+}
+
 /** A node without disks that is down is not a problem, because nothing depends on it. */
 export function nodeProblems(nodes: readonly NodeStatus[], volumes: readonly VolumeStatus[]): Issue[] {
   const offline = offlineWithNode(volumes, nodes);
@@ -153,6 +160,16 @@ export function nodeProblems(nodes: readonly NodeStatus[], volumes: readonly Vol
           `If it is gone for good, run ${offer(`copyset node forget ${name}`)}.`,
       );
     }
+    const own = volumes.filter(({ node, path }) => node === name && !isUrl(path));
+    // Volumes that the site itself has given up return without an operator, and have their own issues until then.
+    if (disks === 'lost' && !own.some(({ isLost }) => isLost))
+      return issue(
+        'node.lost',
+        { node: name },
+        (offer) =>
+          `Node ${name} is running, but stores nothing. ${own.map((each) => adviseAdding(each, offer)).join(' ')} ` +
+          `If the node has new disks, run ${offer(`copyset node replace ${name}`)}.`,
+      );
     if (count === 0) return [];
     if (isLeftOut) return leftOutIssue([name]);
     if (state === 'starting')

@@ -40,6 +40,22 @@ describe('a site', () => {
     await expectObjects(d);
   });
 
+  test('reports a node that returns after an operator has retired its disks', async () => {
+    await using site = await ServedSite.create(catalog('retired'));
+    const start = (name: string) => site.start(name, { args: ['--volumes', '1'] });
+    const [a, , , d] = (await Promise.all(['a', 'b', 'c', 'd'].map(start))) as Four;
+    await untilSettled(a, { volumes: { length: 4 } });
+    const { id = '' } = (await a.status()).volumes.find(({ node }) => node === 'd') ?? {};
+    await d.stop();
+    await expect.poll(problemsOf(a), waiting).toContain('Node d is down');
+    expect(await commandOn(a, 'volume', 'retire', id)).toMatchObject({ code: 0 });
+
+    const returned = await start('d');
+    await expect.poll(problemsOf(returned), waiting).toContain('Node d is running, but stores nothing.');
+    await followAdvice('node.lost', returned.directory, { choose: 'volume add' });
+    await untilSettled(a);
+  });
+
   test('spreads copies over racks when all nodes have one, and waits for a rack that is down', async () => {
     await using site = await ServedSite.create(catalog('racks'));
     const start = (name: string, ...more: string[]) =>

@@ -74,6 +74,20 @@ test('a failing disk is replaced, and a lost one is forgotten', async () => {
   expect((await download(site.client(), Bucket, 'v1/weights')).equals(Body)).toBe(true);
 });
 
+test('a disk that was retired with last copies is added again', async () => {
+  await using site = await TestSite.start('a', { volumes: 4 });
+  await site.admin.createBucket({ bucket: Bucket, copies: 1 });
+  await site.client().putObject({ Bucket, Key: 'weights', Body });
+  const paths = await volumePaths(site);
+  const copies = await Promise.all(paths.map(copiesOn));
+  const path = paths[copies.findIndex(({ size }) => size > 0)] ?? '';
+  await rename(path, `${path}-away`);
+  await untilReported('volume.offline', site.directory);
+  await runCommand(['volume', 'retire', path, '--dir', site.directory]);
+  await followAdvice('data.lost', site.directory, { choose: 'volume add', before: () => rename(`${path}-away`, path) });
+  expect((await download(site.client(), Bucket, 'weights')).equals(Body)).toBe(true);
+});
+
 test('journals come back, or are given up', async () => {
   await using site = await startWithObject({ volumes: 3, lostAfterMs: dayMs });
   const [first = '', second = ''] = (await site.admin.status()).catalog.journals.map(({ path }) => join(path, '..'));
