@@ -1,6 +1,6 @@
 /**
- * What a site knows about one target or edge of its group, so that it can take it over. docs/design/failover.md
- * explains the design.
+ * Describes a target or edge in the site's group. Each site keeps this record so that it can take over from the
+ * hosting site. docs/design/failover.md explains the design.
  */
 import { enumField, idField, recordField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
