@@ -1,8 +1,9 @@
 /** Compares the time until the other site has a write with the plan. */
 import { KiB, MiB } from '../../src/base/units.ts';
 import { median } from '../../test/support/statistics.ts';
+import { addReplicated, timeDelivery } from '../sites/pair-workloads.ts';
 import { startCopysetPair } from '../sites/site-pair.ts';
-import { type Batch, checkArrived, untilArrived, upload } from '../sites/uploads.ts';
+import type { Batch } from '../sites/uploads.ts';
 import { type Comparison, predict } from './comparison.ts';
 
 export type Link = {
@@ -20,20 +21,11 @@ const smallWrite: Batch = { objects: 1, bytes: 4 * KiB, clients: 1 };
 export async function compareLag({ servers, mbits, roundTripMs, files }: Link): Promise<Comparison[]> {
   await using cleanUp = new AsyncDisposableStack();
   const pair = await startCopysetPair({ count: servers, mbits, roundTripMs }, cleanUp);
-  await pair.addBucket(bucket);
-  await pair.replicate(bucket);
-  // The time includes the upload, because replication begins during it.
-  const secondsToDeliver = async (batch: Batch) => {
-    const startedMs = performance.now();
-    const uploaded = await upload(pair, bucket, batch);
-    await untilArrived(pair, uploaded);
-    const seconds = (performance.now() - startedMs) / 1000;
-    await checkArrived(pair, uploaded);
-    return seconds;
-  };
+  await addReplicated(pair, bucket);
   const compare = async (what: string, batch: Batch, repeats: number): Promise<Comparison> => {
     const times: number[] = [];
-    while (times.length < repeats) times.push(await secondsToDeliver(batch));
+    // The time includes the upload, because replication begins during it.
+    while (times.length < repeats) times.push((await timeDelivery(pair, bucket, batch)).totalMs / 1000);
     const { links } = predict({
       sites: 2,
       servers,

@@ -89,10 +89,14 @@ async function loseServer(site: Site, node: Machine): Promise<number> {
 
 /** Returns the volume's id. */
 async function untilVolumeIsGone({ nodes }: Site): Promise<string> {
-  const find = async () =>
-    (await adminOf(nodes[0] as Machine).status({})).volumes.find(({ state }) => state === 'gone');
-  await until('the store to miss a volume', async () => (await find()) !== undefined, { pollMs: 500 });
-  return (await find())?.id ?? '';
+  let id = '';
+  const isGone = async () => {
+    const { volumes } = await adminOf(nodes[0] as Machine).status({});
+    id = volumes.find(({ state }) => state === 'gone')?.id ?? '';
+    return id !== '';
+  };
+  await until('the store to miss a volume', isGone, { pollMs: 500 });
+  return id;
 }
 
 /** These commands end when all blocks have their copies again. */

@@ -24,8 +24,13 @@ const bucket = 'replicated';
 export async function measureTimes(pair: Pair, batch: Batch) {
   await addReplicated(pair, bucket);
   await untilArrived(pair, await upload(pair, bucket, { objects: 1, bytes: 16 * MiB, clients: 1 }));
+  return await timeDelivery(pair, bucket, batch);
+}
+
+/** `totalMs` counts from the start of the upload, and `lagMs` from its end. */
+export async function timeDelivery(pair: Pair, name: string, batch: Batch) {
   const startedMs = performance.now();
-  const uploaded = await upload(pair, bucket, batch);
+  const uploaded = await upload(pair, name, batch);
   const uploadedMs = performance.now();
   await untilArrived(pair, uploaded);
   const arrivedMs = performance.now();
@@ -116,7 +121,7 @@ export async function measureSteadyRate(pair: Pair, durationMs: number): Promise
   return (1000 * (to.bytes - from.bytes)) / (to.ms - from.ms);
 }
 
-async function addReplicated(pair: Pair, name: string, ...flags: readonly string[]): Promise<void> {
+export async function addReplicated(pair: Pair, name: string, ...flags: readonly string[]): Promise<void> {
   await pair.addBucket(name, ...flags);
   await pair.replicate(name);
 }
