@@ -125,10 +125,13 @@ test('a replica that has fetched all parts of a similar file early waits for the
   const untilReceived = (bytes: number) => expect.poll(receivedBytes).toBeGreaterThanOrEqual(bytes);
   const first = randomWeights(10, fileBytes);
   const second = afterStep(first, 11);
-  await costOf('early', { '1/model': first });
+  const unchanged = seededBytes(14, fileBytes + 2 * MiB);
+  await costOf('early', { '1/model': first, '1/tokenizer': unchanged });
   const before = await receivedBytes();
   await putInParts('early', { '2/model': second }, () => untilReceived(before + fileBytes));
   await expectArrival('early', { '2/model': second });
+  await put('early', { '2/tokenizer': unchanged });
+  await expectArrival('early', { '2/tokenizer': unchanged });
 
   // Announced parts are fetched in order, so the third step's parts would arrive before those of the other bucket.
   const [third, other] = [{ '3/model': afterStep(second, 13) }, { other: seededBytes(12, fileBytes) }];
@@ -137,6 +140,13 @@ test('a replica that has fetched all parts of a similar file early waits for the
   await expectArrival('early', third);
   await expectArrival('random', other);
   expect(((await receivedBytes()) - sent) / fileBytes).toBeLessThan(0.05);
+
+  // After a file without a base, parts come early again.
+  await costOf('early', { '4/model': seededBytes(15, fileBytes) });
+  const withParts = (await receivedBytes()) + fileBytes;
+  const fifth = { '5/model': seededBytes(16, fileBytes) };
+  await putInParts('early', fifth, () => untilReceived(withParts));
+  await expectArrival('early', fifth);
 });
 
 test('a replica with `off` takes no samples, whose number would reveal similar files', async () => {

@@ -65,8 +65,8 @@ const maxAnnouncements = 16_384;
 
 export class Intake {
   readonly pool: CarrierPool;
-  /** Whether the last large version of each bucket had a base. If so, the next one will probably have one too. */
-  readonly hadBase = new BoundedMap<BucketId, boolean>(maxArrivals);
+  /** The buckets whose next large version will probably have a base, because the last one had. */
+  readonly similar = new BoundedMap<BucketId, true>(maxArrivals);
   readonly #context: ObjectContext;
   readonly #carrier: Carrier;
   /** A turn ends only with its slowest block. With twice its window, a carrier does not run dry meanwhile. */

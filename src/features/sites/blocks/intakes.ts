@@ -106,7 +106,7 @@ export class Intakes {
     const { stopping: signal, log, isSpaceNeeded } = this.#parts;
     for (const order of orders) {
       const intake = this.of(order.source);
-      const waits = () => mayWait && (this.#differences === 'always' || intake.hadBase.get(order.bucketId));
+      const waits = () => mayWait && (this.#differences === 'always' || intake.similar.has(order.bucketId));
       const isWanted = () => !isSpaceNeeded() && !waits();
       const ended = intake.receiveAnnounced(order, isWanted, { signal }).catch(throwIfBug);
       this.#running.track(ended).catch((error: unknown) => log.error('Cannot fetch an announced part.', { error }));

@@ -12,7 +12,7 @@ import type { VersionName, VersionRecord } from '../../../store/catalog/records/
 import type { PlacedRef } from '../../../store/object/content/manifest.ts';
 import { WriteSession } from '../../../store/object/content/write-session.ts';
 import { BaseFinder } from '../blocks/bases/base-finder.ts';
-import { mayHaveBase } from '../blocks/bases/candidates.ts';
+import { mayHaveBase, minVersionBytes } from '../blocks/bases/candidates.ts';
 import { siteReceiver } from '../blocks/bases/site-receiver.ts';
 import type { TaskReport } from '../blocks/carrier.ts';
 import type { Downloader } from '../blocks/download.ts';
@@ -79,24 +79,29 @@ export class ContentFetcher {
       const base = this.intake.pool.wantsDifferences ? await this.#bases.find(version, block) : undefined;
       return base && { classId: base.classId, ranges: base.ranges };
     };
-    const onTask = ({ savedBytes }: TaskReport) => {
-      onSaved?.(savedBytes);
+    let plainBytes = 0;
+    const onTask = (report: TaskReport) => {
+      plainBytes += report.plainBytes;
+      onSaved?.(report.savedBytes);
       onProgress();
     };
     await this.intake
       .receive({ ...order, isBackground: true, isOfVersion: true }, { ...this.#call, findBase, onDealt, onTask })
       .catch((error: unknown) => blame(version, error));
-    await this.#noteBase(version).catch(throwIfBug);
+    // A version that needed no blocks, such as a copy, does not show that the bucket's files have stopped being
+    // similar.
+    if (await this.#hasBase(version).catch(throwIfBug)) this.intake.similar.set(order.bucketId, true);
+    else if (plainBytes >= minVersionBytes) this.intake.similar.delete(order.bucketId);
   }
 
   /**
-   * Tells the intake whether to leave announced parts for their version. This needs a search even if all blocks came
-   * early. A standby fetches parts in any case, and the home's writes must not wait for its search.
+   * Searches for a base even if all blocks came early. A standby does not search, because it fetches parts in any case,
+   * and the home's writes would wait for the search.
    */
-  async #noteBase(version: VersionRecord): Promise<void> {
-    const { id, sites } = this.#run.bucket;
-    if (!mayHaveBase(version) || sites?.standby?.site === sites?.self) return;
-    this.intake.hadBase.set(id, this.intake.pool.wantsDifferences && (await this.#bases.hasBase(version)));
+  async #hasBase(version: VersionRecord): Promise<boolean> {
+    const { sites } = this.#run.bucket;
+    if (!mayHaveBase(version) || sites?.standby?.site === sites?.self) return false;
+    return this.intake.pool.wantsDifferences && (await this.#bases.hasBase(version));
   }
 }
 
