@@ -426,8 +426,8 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The site has given up a node."
-          description: "Start it, or run `copyset node forget`."
+          summary: "The site has given up a node, or all its volumes are retired."
+          description: "Start it, or run `copyset node forget`. If it is running, add or forget its volumes."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#nodelost
 
       - alert: CopysetNodeLeftOut

@@ -65,11 +65,15 @@ export function storeProblems({
 }: ProblemSources): Issue[] {
   const explained = offlineWithNode(volumes, nodes);
   const ofSpace = spaceProblem(catalog.space);
+  // A volume that an operator has retired while it was offline is lost in the catalog. Only those can be added again.
+  const addable = volumes
+    .filter(({ id, isLost }) => !isLost && storage.registry.get(id as VolumeId)?.entry.state === 'lost')
+    .filter((volume) => !hasSuccessor(volume, volumes));
   const lostNodes = nodes.flatMap(({ name, state, disks }) => (disks === 'lost' && state === 'down' ? name : []));
   return [
     ...(readOnly === undefined ? [] : [readOnly]),
-    ...(lost === undefined ? [searching(searchFailure)] : lostData(lost, { buckets, volumes, backupUrl })),
-    ...nodeProblems(nodes, volumes),
+    ...(lost === undefined ? [searching(searchFailure)] : lostData(lost, buckets, addable, backupUrl)),
+    ...nodeProblems(nodes, volumes, addable),
     ...(topology === undefined ? [] : [issue('node.labels', {}, topology)]),
     ...shortClasses(storage, buckets),
     ...codeProblems(storage, classes, catalog),
@@ -114,10 +118,13 @@ function searching(failure: CopysetError | undefined): Issue {
   );
 }
 
-function lostData(lost: LostData, sources: Pick<ProblemSources, 'buckets' | 'volumes' | 'backupUrl'>): Issue[] {
+function lostData(
+  lost: LostData,
+  all: ProblemSources['buckets'],
+  addable: readonly VolumeStatus[],
+  backupUrl = 'URL',
+): Issue[] {
   if (lost.objects === 0) return [];
-  const { buckets: all, volumes, backupUrl = 'URL' } = sources;
-  const retired = volumes.filter((each) => each.state === 'retired' && !each.isLost && !hasSuccessor(each, volumes));
   const buckets = bucketsOf(lost.examples);
   const [bucket = 'BUCKET'] = buckets;
   const into = nameForRestore(
@@ -135,7 +142,7 @@ function lostData(lost: LostData, sources: Pick<ProblemSources, 'buckets' | 'vol
         (isElsewhere
           ? `First try ${show('copyset site verify --repair')}, which fetches them from other sites. `
           : '') +
-        retired.map((volume) => `${adviseAdding(volume, offer)} `).join('') +
+        adviseAdding(addable, offer) +
         'Bring back a volume or node that has a ' +
         `copy, or run ${offer(restore)}, or upload these ` +
         `objects again with ${offer(`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +

@@ -130,14 +130,24 @@ export function offlineWithNode(volumes: readonly VolumeStatus[], nodes: readonl
   );
 }
 
-/** Returns a sentence for an issue. A volume that an operator has retired does not return by itself. */
-export function adviseAdding({ id, node, path }: VolumeStatus, offer: Offer): string {
-  const command = offer(`copyset volume add ${shellWord(path)}`, { node });
-  return `If the retired volume ${id} still works, run ${command}${node === undefined ? '' : ` on ${node}`}.`;
+/** Returns a sentence and a space for each volume. A volume that an operator has retired does not return by itself. */
+export function adviseAdding(addable: readonly VolumeStatus[], offer: Offer): string {
+  const advise = ({ id, node, path }: VolumeStatus) => {
+    const command = offer(`copyset volume add ${shellWord(path)}`, { node });
+    return `If the retired volume ${id} still works, run ${command}${node === undefined ? '' : ` on ${node}`}. `;
+  };
+  return addable.map(advise).join('');
 }
 
-/** A node without disks that is down is not a problem, because nothing depends on it. */
-export function nodeProblems(nodes: readonly NodeStatus[], volumes: readonly VolumeStatus[]): Issue[] {
+/**
+ * A node without disks that is down is not a problem, because nothing depends on it. `addable` has the retired volumes
+ * that can be added again.
+ */
+export function nodeProblems(
+  nodes: readonly NodeStatus[],
+  volumes: readonly VolumeStatus[],
+  addable: readonly VolumeStatus[],
+): Issue[] {
   const offline = offlineWithNode(volumes, nodes);
   return nodes.flatMap(({ name, state, address, disks, absence, isLeftOut }) => {
     const count = offline.filter(({ node }) => node === name).length;
@@ -162,14 +172,7 @@ export function nodeProblems(nodes: readonly NodeStatus[], volumes: readonly Vol
     }
     const own = volumes.filter(({ node, path }) => node === name && !isUrl(path));
     // Volumes that the site itself has given up return without an operator, and have their own issues until then.
-    if (disks === 'lost' && !own.some(({ isLost }) => isLost))
-      return issue(
-        'node.lost',
-        { node: name },
-        (offer) =>
-          `Node ${name} is running, but stores nothing. ${own.map((each) => adviseAdding(each, offer)).join(' ')} ` +
-          `If the node has new disks, run ${offer(`copyset node replace ${name}`)}.`,
-      );
+    if (disks === 'lost' && !own.some(({ isLost }) => isLost)) return emptyNode(name, own, addable);
     if (count === 0) return [];
     if (isLeftOut) return leftOutIssue([name]);
     if (state === 'starting')
@@ -181,6 +184,17 @@ export function nodeProblems(nodes: readonly NodeStatus[], volumes: readonly Vol
         `the copies that it has missed.${describeAbsence(absence)}`,
     );
   });
+}
+
+function emptyNode(name: string, retired: readonly VolumeStatus[], addable: readonly VolumeStatus[]): Issue {
+  const ownAddable = retired.filter((volume) => addable.includes(volume));
+  return issue(
+    'node.lost',
+    { node: name },
+    (offer) =>
+      `Node ${name} is running, but all its volumes are retired. ${adviseAdding(ownAddable, offer)}` +
+      `To do without them, run ${retired.map(({ id }) => offer(`copyset volume forget ${id}`)).join(' and ')}.`,
+  );
 }
 
 /**

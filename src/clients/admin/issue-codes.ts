@@ -153,10 +153,11 @@ export const issueCodes = {
     after: '5m',
     per: [],
   }),
-  'node.lost': problem('The site has given up a node.', 'Start it, or run `copyset node forget`.', {
-    after: '1m',
-    see: 'change-nodes.md#when-a-node-is-down',
-  }),
+  'node.lost': problem(
+    'The site has given up a node, or all its volumes are retired.',
+    'Start it, or run `copyset node forget`. If it is running, add or forget its volumes.',
+    { after: '1m', see: 'change-nodes.md#when-a-node-is-down' },
+  ),
   'node.left_out': problem(
     'A node has been missing since the catalog was recovered.',
     'Let it join again with a new invitation and `--force`, or run `copyset node replace`.',

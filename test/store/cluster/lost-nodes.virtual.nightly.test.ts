@@ -51,9 +51,14 @@ describe('a site', () => {
     expect(await commandOn(a, 'volume', 'retire', id)).toMatchObject({ code: 0 });
 
     const returned = await start('d');
-    await expect.poll(problemsOf(returned), waiting).toContain('Node d is running, but stores nothing.');
+    await expect.poll(problemsOf(returned), waiting).toContain('Node d is running, but all its volumes are retired.');
     await followAdvice('node.lost', returned.directory, { choose: 'volume add' });
     await untilSettled(a);
+
+    // A volume that was retired while it worked cannot be added again.
+    expect(await commandOn(a, 'volume', 'retire', id)).toMatchObject({ code: 0 });
+    const { message } = await followAdvice('node.lost', a.directory, { choose: 'volume forget' });
+    expect(message).not.toContain('volume add');
   });
 
   test('spreads copies over racks when all nodes have one, and waits for a rack that is down', async () => {
