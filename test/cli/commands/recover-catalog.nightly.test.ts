@@ -1,4 +1,5 @@
 /** The tests of each kind of damage check its diagnosis. This file has the cases that belong to none of them. */
+import { globSync, rmSync } from 'node:fs';
 import { cp, glob, readFile, rm, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
@@ -50,8 +51,9 @@ describe('a single server', { timeout: 60_000 }, () => {
   const start = () => TestSite.start('a', { volumes: 3 });
   const run = ({ directory }: TestSite, ...words: string[]) => runCommand(['catalog', ...words, '--dir', directory]);
 
-  async function remove({ directory }: TestSite, pattern: string): Promise<void> {
-    for await (const path of glob(join(directory, pattern))) await rm(path, { recursive: true });
+  /** The server runs in this process, so its first scrub cannot see some files gone and the others still there. */
+  function remove({ directory }: TestSite, pattern: string): void {
+    for (const path of globSync(join(directory, pattern))) rmSync(path, { recursive: true });
   }
 
   async function damageSnapshots({ directory }: TestSite, volumes: string): Promise<void> {
@@ -68,7 +70,7 @@ describe('a single server', { timeout: 60_000 }, () => {
 
   test('leaves the check of its database to the command', async () => {
     await using site = await start();
-    await remove(site, 'catalog');
+    remove(site, 'catalog');
     const verify = async (journalsOnly: boolean) =>
       (await Array.fromAsync(site.admin.verifyCatalog({ journalsOnly }))).at(-1)?.state;
     expect([await verify(true), await verify(false)]).toEqual(['done', 'failed']);
@@ -101,7 +103,7 @@ describe('a single server', { timeout: 60_000 }, () => {
 
   test('has nothing to rebuild or restore from if its database and journals are deleted', async () => {
     await using site = await start();
-    await remove(site, '{catalog,volumes/*/journal/*}');
+    remove(site, '{catalog,volumes/*/journal/*}');
     // Verification must not give up the open database, which is the last copy.
     expect(await run(site, 'verify')).toMatchObject({ code: 3 });
     await expectDiagnosis('unsafe_to_stop', site.directory);
@@ -119,7 +121,7 @@ describe('a single server', { timeout: 60_000 }, () => {
     await using site = await start();
     await using other = await start();
     await Promise.all([site.stop(), other.stop()]);
-    await remove(site, 'catalog');
+    remove(site, 'catalog');
     await cp(join(other.directory, 'catalog'), join(site.directory, 'catalog'), { recursive: true });
     await expectDiagnosis('database_mismatch', site.directory);
     await truncate(join(site.directory, 'catalog/catalog.sqlite'));
