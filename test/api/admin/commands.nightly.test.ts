@@ -6,6 +6,7 @@ import { setDefaultCACertificates } from 'node:tls';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { commands } from '../../../src/cli/program.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
+import { writeIamExport } from '../../support/iam-export.ts';
 import { runCommand } from '../../support/run-command.ts';
 import { testCertificate } from '../../support/test-certificate.ts';
 import { type RemoteStore, startRemoteStore } from './remote-store.ts';
@@ -18,6 +19,7 @@ beforeAll(async () => {
   setDefaultCACertificates([testCertificate.cert]);
   store = await startRemoteStore({ volumes: 4 });
   powerless = await store.keyWith({ Action: 's3:*' });
+  await writeIamExport(inFolder('iam.zip'), { users: { ann: { secretKey: 'secret-of-ann', status: 'enabled' } } });
 });
 afterAll(() => store[Symbol.asyncDispose]());
 
@@ -36,10 +38,12 @@ const lines: Readonly<Record<string, string>> = {
   'bucket set': 'models --md5-etags off',
   'bucket replicate': 'models --sites a,b',
   'key create': 'ann --admin full',
+  'key import': 'EXPORT --yes',
   'key set': 'KEY --admin full',
   'role create': 'ops --admin full',
   'role set': 'ops --admin full',
   'volume set': 'v1 --kind nvme',
+  'checkpoint commit': 's3://models/a/step-1 --step 1',
   'hub rm': 'team/model --yes',
   cp: 's3://models/a s3://models/b',
   sync: 's3://models/a s3://models/b',
@@ -60,6 +64,7 @@ const argumentExamples: Readonly<Record<string, string>> = {
   prefix: 's3://models/a',
   pattern: 's3://models',
   run: 's3://models/a',
+  folder: 's3://models/a',
   checkpoint: 's3://models/a/step-1',
   lock: 's3://models/a',
   path: '/dev/null/none',
@@ -70,8 +75,10 @@ const argumentExamples: Readonly<Record<string, string>> = {
   state: 'on',
 };
 
-/** The extender runs until it is stopped. */
-const clients = commands.filter(({ name, options }) => options.includes('adminUrl') && !name.startsWith('extender'));
+/** The extender runs until it is stopped, and `backup rm` works on the repository without any server. */
+const clients = commands.filter(
+  ({ name, options }) => options.includes('adminUrl') && !/^(extender|backup rm)/.test(name),
+);
 const local = [
   /^catalog (rebuild|migrate|accept-loss|restore|replace-etcd)$/,
   /^node (init|join|invite|rekey|reconnect)$/,
@@ -82,7 +89,7 @@ test.each(clients)('$name calls the admin API, or says that it needs the directo
   const { name } = command;
   const required = command.arguments.filter(({ optional }) => !optional);
   const args = lines[name] ?? required.map((each) => argumentExamples[each.name] ?? 'x').join(' ');
-  const { code, err } = await run(powerless, `${name} ${args}`.trim());
+  const { code, err } = await run(powerless, `${name} ${args.replace('EXPORT', inFolder('iam.zip'))}`.trim());
   expect(err).toContain(local.some((each) => each.test(name)) ? 'Run it on the server' : 'does not allow admin:');
   expect(code).toBe(2);
   expect(existsSync(inFolder('nowhere'))).toBe(false);
