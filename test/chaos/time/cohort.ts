@@ -2,6 +2,7 @@
  * Two buckets of specimens that age together. None may expire early, and those that are due must expire in every site.
  */
 import type { Random } from '../../../src/base/random.ts';
+import { MiB } from '../../../src/base/units.ts';
 import { findText } from '../../support/client.ts';
 import { attempt, command, eventually, readyNode, watchRollbacks } from '../checks/deferred.ts';
 import { OwnBucket, timestampedName } from '../clients/own-bucket.ts';
@@ -24,6 +25,12 @@ import {
 /** `early` and `late` have a sentence for each specimen whose state does not fit the day. */
 type Mismatches = { readonly early: string[]; readonly late: string[] };
 
+/**
+ * This much data expires on day 2. A drill looks for it in the size of the volumes, so it must dwarf what the tenants
+ * write and delete meanwhile, which can include an upload of more than 5 MiB.
+ */
+export const bulkBytesIn = ({ plan }: World): number => (plan.drill === undefined ? 3 : 24) * MiB;
+
 export class Cohort {
   readonly home: Site;
   readonly plain: SpecimenBucket;
@@ -39,7 +46,7 @@ export class Cohort {
     const [code] = Object.values(home.plan.codes ?? {});
     await command(world, node, `bucket create ${plain.name} ${code === undefined ? '' : `--erasure ${code}`}`);
     await versioned.must('PUT', '', undefined, { 'x-amz-bucket-object-lock-enabled': 'true' });
-    await fillPlain(cohort.plain, calendar);
+    await fillPlain(cohort.plain, calendar, bulkBytesIn(world));
     await fillVersioned(cohort.#versioned, calendar);
     const sites = [...new Set([home, ...world.deployment.sites])].map(({ name }) => name);
     if (sites.length === 1) return cohort;

@@ -3,7 +3,6 @@
  * misses others. The days are written out and not computed, so that the test shares no mistake with the store.
  */
 import type { Random } from '../../../src/base/random.ts';
-import { MiB } from '../../../src/base/units.ts';
 import { expireAfter, type Headers, lifecycleOf, type OwnBucket, rule, versionIdOf } from '../clients/own-bucket.ts';
 import type { Calendar } from './calendar.ts';
 
@@ -22,8 +21,6 @@ export type Specimen = {
 type Fate = Partial<Pick<Specimen, 'safeDay' | 'dueDay' | 'hiddenDay'>>;
 type Shape = { readonly bytes?: number; readonly headers?: Headers };
 
-/** This much data expires on day 2, which is enough to show on the volumes. */
-export const bulkBytes = 3 * MiB;
 /** No rule covers these versions. A client tries to delete them at every stop. */
 export const attackedPrefix = 'besieged/';
 /** Rules hide these objects, then delete their versions, and at last remove their markers. */
@@ -87,8 +84,8 @@ export class SpecimenBucket {
   }
 }
 
-/** Fills a bucket that has no versioning. */
-export async function fillPlain(plain: SpecimenBucket, calendar: Calendar): Promise<void> {
+/** Fills a bucket that has no versioning. An object of `bulkBytes` expires on day 2. */
+export async function fillPlain(plain: SpecimenBucket, calendar: Calendar, bulkBytes: number): Promise<void> {
   const sizes = '<ObjectSizeGreaterThan>100</ObjectSizeGreaterThan><ObjectSizeLessThan>200</ObjectSizeLessThan>';
   const abort = '<DaysAfterInitiation>3</DaysAfterInitiation>';
   const rules = lifecycleOf(

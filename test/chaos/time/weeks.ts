@@ -14,11 +14,10 @@ import { SnapshotWatch } from '../restores/snapshots.ts';
 import { now } from '../timeline.ts';
 import type { World } from '../world.ts';
 import { Calendar, confirmDates, fewStops, hasTrueDate, maxRunDays, noon, stops } from './calendar.ts';
-import { Cohort } from './cohort.ts';
+import { bulkBytesIn, Cohort } from './cohort.ts';
 import { type Credential, checkCredential, issueCredentials } from './credentials.ts';
 import { Deletes } from './deletes.ts';
 import { liveBytesOf, untilBackedUp, untilCompacted, untilCompared, untilScrubbed } from './scheduled-jobs.ts';
-import { bulkBytes } from './specimens.ts';
 
 const lastDay = Math.max(...stops);
 
@@ -130,11 +129,10 @@ export class Weeks {
     await this.#deletes?.untilTombstoneIsDropped();
   }
 
-  /** The expired copies take much more space than the tenants write meanwhile. */
   async #untilSpaceIsFree(site: Site): Promise<void> {
     await eventually(this.#world, 'collection of expired data', async () => {
       const freedBytes = (this.#fullBytes.get(site) ?? 0) - (await liveBytesOf(site));
-      return freedBytes > bulkBytes / 4 ? undefined : `${site.name} has freed only ${freedBytes} bytes.`;
+      return freedBytes > bulkBytesIn(this.#world) / 2 ? undefined : `${site.name} has freed only ${freedBytes} bytes.`;
     });
     await untilCompacted(this.#world, site);
   }
