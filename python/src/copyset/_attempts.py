@@ -4,11 +4,9 @@ import random
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import TypeVar
 
 from ._errors import Unavailable
 
-_T = TypeVar("_T")
 _FIRST_PAUSE = 0.05
 _MAX_PAUSE = 1.0
 
@@ -25,7 +23,7 @@ def attempts(timeout: float) -> Iterator[None]:
         yield
 
 
-def patiently(request: Callable[[], _T], timeout: float) -> _T:
+def patiently[T](request: Callable[[], T], timeout: float) -> T:
     """Repeats a request until the store has been unavailable for `timeout` seconds."""
     # The time begins with the first failure, because a large request may have taken longer than that.
     with suppress(Unavailable):

@@ -4,7 +4,7 @@ import warnings
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any, Literal
 
 from ._attempts import attempts, patiently
@@ -97,7 +97,7 @@ def _checkpoint_of(row: dict[str, Any]) -> Checkpoint:
         state=row["state"],
         files=row["files"],
         bytes=row["bytes"],
-        committed_at=datetime.fromtimestamp(row["committedAtMs"] / 1000, timezone.utc),
+        committed_at=datetime.fromtimestamp(row["committedAtMs"] / 1000, UTC),
         durable_in=tuple(row["durableIn"]),
         is_due=row["isDue"],
         kept_because=row.get("keptBecause"),

@@ -2,11 +2,10 @@
 
 import uuid
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from ._errors import Error
 
-_T = TypeVar("_T")
 Gather = Callable[[list[Any]], list[Any]]
 
 
@@ -23,7 +22,7 @@ class Group:
         self.rank = members.index(identity)
         self.size = len(members)
 
-    def each(self, step: Callable[[], _T]) -> _T:
+    def each[T](self, step: Callable[[], T]) -> T:
         """Runs the step in every process, and returns the result of this one."""
         try:
             result = step()
@@ -35,7 +34,7 @@ class Group:
                 raise failure
         return result
 
-    def collect(self, step: Callable[[], _T]) -> list[_T]:
+    def collect[T](self, step: Callable[[], T]) -> list[T]:
         """Runs the step in every process, and returns all results."""
         return self._gather([self.each(step)])
 

@@ -1,6 +1,6 @@
 /**
  * Installs the npm package, the wheel and the website by the commands of their pages. The system is a minimal Debian
- * without a network, the sources or a compiler. It gets only Node and npm, and the wheels that ours depends on.
+ * without a network, the sources or a compiler. It gets only Node, npm, Python and the wheels that ours depends on.
  */
 import { mkdtemp, readFile, realpath, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -28,6 +28,8 @@ function documented(start: string, page = installPage): string {
 describe.skipIf(missing !== undefined)(`an empty system${missing === undefined ? '' : `, skipped: ${missing}`}`, () => {
   let folder: string;
   let daemon: DockerDaemon;
+  /** The folder of this machine's Python. Debian's is too old for the wheel. */
+  let python: string;
 
   const inside = (script: string, ...args: readonly string[]) =>
     daemon.docker('exec', 'empty', 'bash', '-euc', script, ...args);
@@ -43,7 +45,9 @@ describe.skipIf(missing !== undefined)(`an empty system${missing === undefined ?
     const download = '"$1" -m pip download --quiet --dest wheels "$2" && rm wheels/copyset-*';
     await shell(folder, download, join(uv.path, '../python'), join(dist, files.wheel));
     const npm = join(await realpath((await shell('/', 'command -v npm')).trim()), '../..');
+    python = (await shell(root, 'python3 -c "import sys; print(sys.base_prefix)"')).trim();
     const volumes = [
+      `${python}:${python}:ro`,
       `${dist}:/dist`,
       `${folder}/wheels:/wheels`,
       `${npm}:/npm:ro`,
@@ -77,7 +81,9 @@ describe.skipIf(missing !== undefined)(`an empty system${missing === undefined ?
   });
 
   test('the wheel runs the examples of its page against that store', async () => {
-    await inside(`python3 -m venv /env && . /env/bin/activate && ${documented('pip install', pythonPage)}`);
+    await inside(
+      `${python}/bin/python3 -m venv /env && . /env/bin/activate && ${documented('pip install', pythonPage)}`,
+    );
     await inside(`copyset bucket create runs && copyset bucket create results
       copyset cp /etc/hostname s3://runs/large/step-7/.metadata`);
     const key = JSON.parse(await inside('cat /var/lib/copyset/root-key.json')) as Record<string, string>;

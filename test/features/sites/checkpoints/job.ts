@@ -10,7 +10,7 @@ import type { S3Target } from '../../../support/client.ts';
 
 /** Debian's PyTorch is older than `torch.distributed.checkpoint`, so it comes from conda-forge. */
 export async function installTorch(): Promise<PythonTool | Missing> {
-  const programs = await programsOf('pytorch', ['python=3.12', 'pytorch-cpu=2.*', 's3fs', 'numpy']);
+  const programs = await programsOf('pytorch', ['python=3.14', 'pytorch-cpu=2.*', 's3fs', 'numpy']);
   return 'missing' in programs ? programs : { python: join(programs.bin, 'python') };
 }
 

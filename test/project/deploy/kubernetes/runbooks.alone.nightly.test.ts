@@ -215,7 +215,7 @@ describeOnKubernetes('The runbooks for Kubernetes', (namespace) => {
       name: 'inference',
       image: `copyset:${version}`,
       command: [realpathSync(client.python), '-c', readFileSync(join(import.meta.dirname, 'load_model.py'), 'utf8')],
-      env: [{ name: 'PYTHONPATH', value: `${tools}/transformers/lib/python3.12/site-packages` }],
+      env: [{ name: 'PYTHONPATH', value: `${tools}/transformers/lib/python3.14/site-packages` }],
       envFrom: [{ secretRef: { name: 'copyset-key-inference' } }],
       volumeMounts: [{ name: 'tools', mountPath: tools, readOnly: true }],
       securityContext: { runAsUser: 0 },

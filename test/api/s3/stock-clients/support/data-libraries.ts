@@ -4,11 +4,11 @@ import { type Missing, output } from './presence.ts';
 
 /** Fixed versions, because DuckDB loads only an extension of its own version. */
 const packages = [
-  'pyarrow==26.0.1',
-  'deltalake==1.7.0',
-  's3fs==2026.9.0',
-  'duckdb==1.5.5',
-  'duckdb-extension-httpfs==1.5.5',
+  'pyarrow==27.0.0',
+  'deltalake==1.8.0',
+  's3fs==2027.1.0',
+  'duckdb==2.0.0',
+  'duckdb-extension-httpfs==2.0.0',
 ];
 
 export function dataLibraries(): Promise<PythonTool | Missing> {
