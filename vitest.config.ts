@@ -20,7 +20,8 @@ function project(name: keyof typeof setupFiles, groupOrder: number, include: str
     sequence: { groupOrder },
     pool: 'forks',
     env: { COPYSET_POISON_MEMORY: '1' },
-    execArgv: [`--import=${new URL('bin/resolve-sources.mjs', import.meta.url).href}`],
+    // bin/runtime.mjs says why the first flag is needed.
+    execArgv: ['--no-turbo-fast-api-calls', `--import=${new URL('bin/resolve-sources.mjs', import.meta.url).href}`],
     setupFiles: ['tools/test/setup.ts', ...setupFiles[name]],
     testTimeout: timeoutMs,
     hookTimeout: timeoutMs,

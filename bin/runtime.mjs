@@ -2,7 +2,6 @@
  * Finds a suitable Node and runs the program with it. This file and the scripts that use it must be parsable by Node 14,
  * so that users of an old Node get a clear message.
  */
-import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import os from 'node:os';
 import { fileURLToPath } from 'node:url';
@@ -12,12 +11,10 @@ export const root = fileURLToPath(new URL('..', import.meta.url));
 /** Exit code for missing requirements, as in src/cli. */
 export const missingRequirement = 3;
 
-/**
- * The first version that can run Copyset; the SQLite in earlier ones can damage the catalog. A clone installs a suitable
- * version with npm, for which an older Node is enough.
- */
-const firstNode = '24.15';
-const isClone = existsSync(`${root}package-lock.json`);
+/** The first major version of Node that can run Copyset. */
+const firstNode = 26;
+
+const runningNode = Number.parseInt(process.versions.node, 10);
 
 const packagedNode = `${root}node_modules/node/bin/node`;
 
@@ -49,9 +46,15 @@ const heapGrowthPercent = 40;
 
 /**
  * Without it, every 64 MiB of new buffers start a full collection, which takes a quarter of the CPU time of a download
- * from a storage engine. Only Node 24 gets it, because Node does not start with a flag that V8 has dropped.
+ * from a storage engine.
  */
 const fewerCollections = '--external-memory-accounted-in-global-limit';
+
+/**
+ * V8 aborts the process if the caller of a fast API call is deoptimized during the call. In Node 26.15, that can happen
+ * in `Buffer.compare`, which allocates memory for short arrays and may thereby start a garbage collection.
+ */
+const noFastApiCalls = '--no-turbo-fast-api-calls';
 
 /** Lets later starts skip compilation. Node ignores it if the folder is not writable. */
 const compileCache = `${root}node_modules/.cache/copyset`;
@@ -65,29 +68,20 @@ export function fail(line) {
   process.exit(missingRequirement);
 }
 
-function isAtLeast(version) {
-  const [wantedMajor, wantedMinor = 0] = version.split('.').map(Number);
-  const [major, minor] = process.versions.node.split('.').map(Number);
-  return major > wantedMajor || (major === wantedMajor && minor >= wantedMinor);
-}
-
 /** Exits with a message on an unsupported system. */
 export function checkMachine() {
   if (process.platform === 'win32') fail('Windows is not supported; use Linux or macOS (WSL 2 counts as Linux).');
   if (!['linux', 'darwin'].includes(process.platform))
     fail(`${process.platform} is not supported; use Linux or macOS.`);
-  const needed = isClone ? '20' : firstNode;
-  if (!isAtLeast(needed)) fail(`Node ${process.versions.node} is too old; install Node ${needed} or newer.`);
+  if (runningNode < firstNode) fail(`Node ${process.versions.node} is too old; install Node ${firstNode} or newer.`);
 }
 
-/** The Node that was installed as a package, or the current one if it is new enough. */
+/** Returns the pinned Node of a clone or of the Debian package, and otherwise the current one. */
 export function findNode() {
-  if (existsSync(packagedNode)) return packagedNode;
-  if (isAtLeast(firstNode)) return process.execPath;
-  return fail(`Copyset needs a newer Node than ${process.versions.node}. \`npm ci\` in ${root} installs one.`);
+  return existsSync(packagedNode) ? packagedNode : process.execPath;
 }
 
-/** Replaces this process by the script if Node supports that; otherwise runs it as a child process. */
+/** Replaces this process by the script. */
 export function runScript(script, args) {
   const node = findNode();
   const flags = [
@@ -96,36 +90,10 @@ export function runScript(script, args) {
     `--min-semi-space-size=${youngGenerationMiB}`,
     `--heap-growing-percent=${heapGrowthPercent}`,
   ];
-  if (node === packagedNode || process.versions.node.startsWith('24.')) flags.push(fewerCollections);
+  // Only Node 26 gets these flags, because Node does not start with a flag that V8 has dropped.
+  if (node === packagedNode || runningNode === 26) flags.push(fewerCollections, noFastApiCalls);
   if (script.endsWith('.ts')) flags.push(`--import=${new URL('resolve-sources.mjs', import.meta.url).href}`);
   const argv = [...flags, root + script, ...args];
   const env = { ...allocator, UV_THREADPOOL_SIZE: poolThreads, NODE_COMPILE_CACHE: compileCache, ...process.env };
-  if (process.execve) process.execve(node, [node, ...argv], env);
-  followChild(spawn(node, argv, { stdio: 'inherit', env }));
-}
-
-/** Forwards signals to the child and ends like it. A terminal sends Ctrl-C to both processes itself. */
-function followChild(child) {
-  const signals = ['SIGTERM', 'SIGHUP', 'SIGINT'];
-  for (const signal of signals) {
-    process.on(signal, () => {
-      if (signal !== 'SIGINT' || !process.stdin.isTTY) child.kill(signal);
-    });
-  }
-  const watchdog = startWatchdog(child);
-  child.on('error', (error) => fail(`cannot start ${child.spawnfile}: ${error.message}`));
-  child.on('exit', (code, signal) => {
-    watchdog.kill('SIGKILL');
-    for (const each of signals) process.removeAllListeners(each);
-    if (signal === null) process.exit(code);
-    process.kill(process.pid, signal);
-  });
-}
-
-/** SIGKILL cannot be forwarded. The watchdog's input ends when this process dies, and it then kills the child. */
-function startWatchdog(child) {
-  const script = `read line; kill -KILL ${child.pid}`;
-  const watchdog = spawn('/bin/sh', ['-c', script], { stdio: ['pipe', 'ignore', 'ignore'], detached: true });
-  // The command also runs in a container without a shell.
-  return watchdog.on('error', () => undefined);
+  process.execve(node, [node, ...argv], env);
 }

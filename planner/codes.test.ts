@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { allCodes, codeFits, printCode, spaceFactor } from '../src/base/erasure-code.ts';
 import { rawBytesOf, serversOf } from './capacity.ts';
@@ -12,7 +12,7 @@ function answerTo(raw: RawInputs) {
   return jsonOf(planFor(question), question, {});
 }
 
-test('a site that is planned for a code has the space, survives the failure, and is accepted by the store', () => {
+test('a site planned for a code has the space, survives the failure, and is accepted by the store', async () => {
   const hardware = fc.record({
     data: fc.integer({ min: 1, max: 500 }).map((size) => `${size}TB`),
     'disks-per-server': fc.integer({ min: 1, max: 24 }),
@@ -26,7 +26,7 @@ test('a site that is planned for a code has the space, survives the failure, and
     expect(1.299 * site.values.data * spaceFactor(code)).toBeLessThan(0.85 * rawBytesOf(site));
     expect(failures.find(({ level }) => level === raw.survive)?.reads).toBe('continue');
   });
-  fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 50 });
 });
 
 /** docs/planner/README.md calculates this case. */

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { disksOf, rawBytesOf, serversOf } from './capacity.ts';
 import { jsonOf } from './details.ts';
@@ -22,8 +22,8 @@ const hardware = fc.record({
 
 const rounding = 1 + 1e-9;
 
-test('what it recommends has room for all copies, before and after the failure of the largest part', () => {
-  fc.assert(
+test('what it recommends has room for all copies, before and after the failure of the largest part', async () => {
+  await fc.assert(
     fc.property(hardware, (raw) => {
       const { design, fill, failures } = planOf(raw);
       for (const site of design.sites) {
@@ -60,9 +60,9 @@ test("a server's memory counts its share of the indexes, and all of etcd unless 
   expect(planOf({ ...site, data: '10TB', 'object-size': '10MB' }).memory.indexBytes).toBe(80e6);
 });
 
-test('more data never takes fewer disks', () => {
+test('more data never takes fewer disks', async () => {
   const disksFor = (raw: RawInputs) => sumOf(planOf(raw).design.sites, disksOf);
-  fc.assert(
+  await fc.assert(
     fc.property(hardware, (raw) => {
       expect(disksFor({ ...raw, data: `${2 * Number.parseInt(raw.data, 10)}TB` })).toBeGreaterThanOrEqual(
         disksFor(raw),
@@ -71,9 +71,9 @@ test('more data never takes fewer disks', () => {
   );
 });
 
-test('one server fewer is not enough, in any number of racks', () => {
+test('one server fewer is not enough, in any number of racks', async () => {
   const large = fc.record({ data: fc.integer({ min: 100, max: 3000 }).map((size) => `${size}TB`) });
-  fc.assert(
+  await fc.assert(
     fc.property(hardware, large, (small, { data }) => {
       const raw = { ...small, data, 'disks-per-server': 12, survive: 'rack', 'min-servers-per-rack': 1 };
       const servers = sumOf(planOf(raw).design.sites, serversOf) - 1;
@@ -92,9 +92,9 @@ test('the summary says how many servers it takes in fewer and in more racks', ()
   expect(summary).toMatch(/^You need 18 servers in 6 racks.* 20 servers in 4 racks or 16 servers in 16 racks/s);
 });
 
-test('every number is finite: what is overloaded or too small says how much', () => {
+test('every number is finite: what is overloaded or too small says how much', async () => {
   const existing = fc.record({ servers: fc.integer({ min: 10, max: 100 }), racks: fc.integer({ min: 1, max: 10 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(hardware, existing, fc.integer({ min: 1, max: 100 }), (raw, there, load) => {
       const question = questionFrom([[{ ...raw, ...there, read: `${load}GB/s` }, 'given']]);
       const json = JSON.stringify(jsonOf(planFor(question), question, {}), (key, value: unknown) =>

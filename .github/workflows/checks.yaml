@@ -12,7 +12,7 @@ jobs:
     timeout-minutes: 60
     # The tests install packages of Debian 12, and need root for namespaces and loop devices.
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init --cgroupns=host --volume /tmp --volume /dev:/dev
     steps:
       - uses: actions/checkout@v5

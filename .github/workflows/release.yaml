@@ -16,7 +16,7 @@ jobs:
     timeout-minutes: 90
     # The build needs Debian 12, and starts a Docker daemon of its own.
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init --cgroupns=host --volume /tmp
     outputs:
       artifact: ${{ steps.upload.outputs.artifact-id }}

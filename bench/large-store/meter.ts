@@ -38,7 +38,7 @@ export class Meter {
 
   /** Waits for background work to end, but at most `maxMs`. Returns the cores that are still in use. */
   async untilQuiet(maxMs: number, signal: AbortSignal): Promise<number> {
-    for (const endMs = performance.now() + maxMs; ; ) {
+    for (const endMs = performance.now() + maxMs; ;) {
       const before = this.cpuSeconds();
       await wait(quiet.windowMs, undefined, { signal });
       const cores = (this.cpuSeconds() - before) / (quiet.windowMs / 1000);

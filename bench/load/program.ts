@@ -55,7 +55,7 @@ export function loadProgram(cacheFolder: string, { compiler = 'cc' } = {}): Load
   if (!existsSync(built)) {
     mkdirSync(cacheFolder, { recursive: true });
     const unfinished = `${built}.${process.pid}`;
-    const args = ['-O2', '-o', unfinished, source, '-lssl', '-lcrypto'];
+    const args = ['-std=gnu23', '-O2', '-o', unfinished, source, '-lssl', '-lcrypto'];
     const { error, status } = spawnSync(compiler, args, { stdio: ['ignore', 2, 2] });
     if (error !== undefined || status !== 0) return { command: nodeProgram, isNative: false };
     renameSync(unfinished, built); // atomic, because another process may be compiling, too

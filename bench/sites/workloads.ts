@@ -121,7 +121,7 @@ async function timed({ target, sync }: Ends, keys: readonly string[], write: () 
  */
 export async function arrivalOf(target: S3Client, keys: readonly string[]): Promise<number> {
   const deadlineMs = performance.now() + maxWaitMs;
-  for (let missing = keys; ; ) {
+  for (let missing = keys; ;) {
     const head = { method: 'HEAD', target: `/${bucket}/${missing.at(-1)}` };
     while ((await target.ask(head)).status !== 200) {
       if (performance.now() > deadlineMs) throw new Error(`${missing.at(-1)} did not arrive within ${maxWaitMs} ms`);

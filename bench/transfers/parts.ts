@@ -43,7 +43,7 @@ export async function checksumOf(part: string, kind: Crc): Promise<string> {
 /** Removes up to this many bytes from the front of the list, and returns them. */
 export function takeBytes(buffers: Buffer[], bytes: number): Buffer[] {
   const taken: Buffer[] = [];
-  for (let left = bytes; left > 0 && buffers.length > 0; ) {
+  for (let left = bytes; left > 0 && buffers.length > 0;) {
     const first = buffers.shift() as Buffer;
     if (first.byteLength > left) buffers.unshift(first.subarray(left));
     taken.push(first.subarray(0, left));

@@ -93,7 +93,7 @@ export async function setKept({ bucket, key }: ObjectRef, isKept: boolean, signa
   await mark({ key: firstKey });
   // Other tools may have tagged any file of the folder.
   if (isKept || !key.endsWith('/') || (await readProgress()).checkpoint?.isTagged !== true) return;
-  for (let after: Cursor | undefined = {}; after !== undefined; ) {
+  for (let after: Cursor | undefined = {}; after !== undefined;) {
     const page: Listing = await listObjects({ bucket, prefix: key, after }, signal);
     await mapBounded(page.objects, tagsAtOnce, mark);
     after = page.next;

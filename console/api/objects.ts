@@ -128,7 +128,7 @@ export async function deletePrefix(
   { signal, onDeleted }: { readonly signal: AbortSignal; readonly onDeleted: (count: number) => void },
 ): Promise<number> {
   const deleteWhere = async (isDue: (object: ListedObject) => boolean) => {
-    for (let after: Cursor | undefined = {}; after !== undefined; ) {
+    for (let after: Cursor | undefined = {}; after !== undefined;) {
       const page: Listing = await listObjects({ bucket, prefix, after }, signal);
       const objects = page.objects.filter(isDue);
       await deleteObjects(bucket, objects, signal);

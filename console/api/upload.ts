@@ -64,7 +64,7 @@ async function storedParts({ bucket, key, uploadId, signal }: FileUpload): Promi
   if (uploadId === undefined) return undefined;
   const parts = new Map<number, Part>();
   try {
-    for (let after: string | undefined = '0'; after !== undefined; ) {
+    for (let after: string | undefined = '0'; after !== undefined;) {
       const query = { uploadId, 'part-number-marker': after };
       const root: Element = await withRetries(signal, () => s3Xml('GET', { bucket, key, query, signal }));
       for (const part of childrenOf(root, 'Part')) {

@@ -29,7 +29,7 @@ Version: ${version}
 Architecture: ${stdout.trim()}
 Installed-Size: ${kibibytes}
 Maintainer: The Copyset developers <copyset@localhost>
-Depends: adduser, libc6 (>= 2.34), libstdc++6
+Depends: adduser, libatomic1, libc6 (>= 2.34), libstdc++6
 Section: net
 Priority: optional
 Description: replicated S3 object store

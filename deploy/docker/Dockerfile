@@ -5,6 +5,9 @@ COPY copyset_*.deb /tmp/copyset.deb
 RUN dpkg-deb --extract /tmp/copyset.deb /copyset
 
 FROM debian:12-slim
+# Node needs this library. The base image of a release has it already, so that build needs no network.
+RUN dpkg --status libatomic1 >/dev/null 2>&1 || \
+  { apt-get update && apt-get install --yes --no-install-recommends libatomic1 && rm -r /var/lib/apt/lists/*; }
 COPY --from=unpacked /copyset/usr /usr
 RUN useradd --uid 1000 --no-create-home copyset && install -d -o copyset -g copyset -m 0700 /data
 USER copyset

@@ -10,7 +10,7 @@ const binGrowth = 1.001;
 /** Zipf p_i ~ i^-alpha: every rank by itself up to 100,000, then bins of 0.1 % in rank. */
 function zipfPopularity(objects: number, alpha: number): PopularityClass[] {
   const classes = range(Math.min(objects, exactRanks)).map((index) => ({ count: 1, share: (index + 1) ** -alpha }));
-  for (let from = exactRanks; from < objects; ) {
+  for (let from = exactRanks; from < objects;) {
     const to = Math.min(objects, Math.ceil(from * binGrowth));
     classes.push({ count: to - from, share: ((from + to + 1) / 2) ** -alpha });
     from = to;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   addressKey,
@@ -24,8 +24,8 @@ test('an address is encoded as name, class and fragment in 36 bytes', () => {
   expect(encodeAddress(one)).toHaveLength(blockAddressBytes);
 });
 
-test('addresses can be decoded again; keys and bytes sort alike', () => {
-  fc.assert(
+test('addresses can be decoded again; keys and bytes sort alike', async () => {
+  await fc.assert(
     fc.property(address, address, (left, right) => {
       expect(decodeAddress(encodeAddress(left))).toEqual(left);
       const [leftKey, rightKey] = [addressKey(left), addressKey(right)];

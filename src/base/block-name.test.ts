@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   type BlockName,
@@ -28,8 +28,8 @@ test('a name with another algorithm is refused, not compared', () => {
   expect(() => hasName([utf8('abc')], `${digest}12` as BlockName)).toThrow('another hash than BLAKE3');
 });
 
-test('names can be decoded again; text and bytes sort alike', () => {
-  fc.assert(
+test('names can be decoded again; text and bytes sort alike', async () => {
+  await fc.assert(
     fc.property(name, name, (left, right) => {
       expect(decodeBlockName(encodeBlockName(left))).toBe(left);
       const byText = left < right ? -1 : left > right ? 1 : 0;
@@ -38,8 +38,8 @@ test('names can be decoded again; text and bytes sort alike', () => {
   );
 });
 
-test('the partition is the first ten bits, so names sort by partition', () => {
-  fc.assert(
+test('the partition is the first ten bits, so names sort by partition', async () => {
+  await fc.assert(
     fc.property(name, name, (left, right) => {
       const [high = 0, low = 0] = encodeBlockName(left);
       expect(partitionOf(left)).toBe((high << 2) | (low >> 6));

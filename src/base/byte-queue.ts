@@ -24,7 +24,7 @@ export class ByteQueue {
   }
 
   append(bytes: Uint8Array): void {
-    for (let at = 0; at < bytes.byteLength; ) {
+    for (let at = 0; at < bytes.byteLength;) {
       if (this.#roomBytes === 0) this.#addPage(bytes.byteLength);
       const page = this.#pages.at(-1) as Uint8Array;
       const part = partOf(bytes, at, this.#roomBytes);

@@ -65,7 +65,7 @@ const tiny = { bytes: KiB, maxPieces: 64 };
 export async function* copiesOf(source: ByteSource): AsyncGenerator<PooledBuffer> {
   const sink = new Copier();
   try {
-    for (let hasEnded = false; !hasEnded; ) {
+    for (let hasEnded = false; !hasEnded;) {
       hasEnded = (await source.receive(sink)) === 'ended';
       const bytes = sink.take();
       if (bytes !== undefined) yield unpooled(bytes);

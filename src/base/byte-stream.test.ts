@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { ByteReader, ByteWriter, decodeVarint } from './byte-stream.ts';
 
@@ -6,8 +6,8 @@ const values = fc.array(fc.oneof(fc.nat(Number.MAX_SAFE_INTEGER), fc.uint8Array(
   maxLength: 40,
 });
 
-test('a reader returns what was written', () => {
-  fc.assert(
+test('a reader returns what was written', async () => {
+  await fc.assert(
     fc.property(values, (written) => {
       const writer = new ByteWriter();
       for (const value of written) {
@@ -37,8 +37,8 @@ test('a record that is too short is reported as damaged', () => {
   );
 });
 
-test('a number that fills its bytes is decoded from them', () => {
-  fc.assert(
+test('a number that fills its bytes is decoded from them', async () => {
+  await fc.assert(
     fc.property(fc.nat(Number.MAX_SAFE_INTEGER), (value) => {
       expect(decodeVarint(new ByteWriter().varint(value).finish())).toBe(value);
     }),
@@ -52,13 +52,13 @@ test('a number above the safe integers is reported as damaged', () => {
   expect(() => tooLarge.varint()).toThrow(expect.objectContaining({ code: 'format.damaged' }));
 });
 
-test('within() writes the same bytes as block()', () => {
+test('within() writes the same bytes as block()', async () => {
   const textCodec = { write: (writer: ByteWriter, text: string) => writer.text(text) };
   const pairCodec = {
     write: (writer: ByteWriter, [text, bytes]: [string, Uint8Array]) => writer.within(textCodec, text).block(bytes),
   };
   const nested = fc.tuple(fc.string({ unit: 'binary', maxLength: 200 }), fc.uint8Array({ maxLength: 20_000 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(nested, { maxLength: 5 }), (items) => {
       const inPlace = new ByteWriter().byte(7);
       const before = new ByteWriter().byte(7);

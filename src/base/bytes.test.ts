@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   compareBytes,
@@ -21,8 +21,8 @@ const bytes = fc.uint8Array({ maxLength: 8 });
 /** Few different bytes and many 0xff, so that common prefixes and range ends occur often. */
 const edgy = fc.array(fc.constantFrom(0x00, 0x61, 0xfe, 0xff), { maxLength: 5 }).map((list) => Uint8Array.from(list));
 
-test('text can be encoded and decoded, including a leading byte order mark', () => {
-  fc.assert(
+test('text can be encoded and decoded, including a leading byte order mark', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (text) => {
       expect(fromUtf8(utf8(text))).toBe(text);
     }),
@@ -34,8 +34,8 @@ test.each([[[0xff]], [[0xc0, 0xaf]], [[0xed, 0xa0, 0x80]], [[0x61, 0xe2, 0x82]]]
   expect(fromUtf8(Uint8Array.from(list))).toBeUndefined();
 });
 
-test('hex can be encoded and decoded; an odd number of digits is rejected', () => {
-  fc.assert(
+test('hex can be encoded and decoded; an odd number of digits is rejected', async () => {
+  await fc.assert(
     fc.property(bytes, (some) => {
       expect(fromHex(hex(some))).toEqual(some);
     }),
@@ -44,8 +44,8 @@ test('hex can be encoded and decoded; an odd number of digits is rejected', () =
   for (const wrong of ['0', '0g', ' 00', '00\n']) expect(fromHex(wrong)).toBeUndefined();
 });
 
-test('byte strings sort by unsigned bytes, a prefix first', () => {
-  fc.assert(
+test('byte strings sort by unsigned bytes, a prefix first', async () => {
+  await fc.assert(
     fc.property(edgy, edgy, (left, right) => {
       const at = left.findIndex((byte, index) => byte !== right[index]);
       const expected = at === -1 ? left.length - right.length : (left[at] ?? -1) - (right[at] ?? -1);
@@ -61,8 +61,8 @@ test('byte order differs from the order of JavaScript strings', () => {
   expect(compareBytes(utf8(halfWidth), utf8(smile))).toBeLessThan(0);
 });
 
-test('prefixEnd ends the range of the keys with the prefix', () => {
-  fc.assert(
+test('prefixEnd ends the range of the keys with the prefix', async () => {
+  await fc.assert(
     fc.property(edgy, edgy, (prefix, key) => {
       const end = prefixEnd(prefix);
       const inRange = compareBytes(prefix, key) <= 0 && (end === undefined || compareBytes(key, end) < 0);
@@ -71,8 +71,8 @@ test('prefixEnd ends the range of the keys with the prefix', () => {
   );
 });
 
-test('slicePieces slices like a single string, without copying', () => {
-  fc.assert(
+test('slicePieces slices like a single string, without copying', async () => {
+  await fc.assert(
     fc.property(fc.array(bytes), fc.nat({ max: 30 }), fc.nat({ max: 30 }), (pieces, from, to) => {
       const cut = slicePieces(pieces, from, to);
       expect(concatBytes(...cut)).toEqual(concatBytes(...pieces).slice(from, Math.max(from, to)));

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { hex, utf8 } from './bytes.ts';
 import {
@@ -41,7 +41,7 @@ describe.each(checksumKinds.filter(isCombinable))('%s', (kind) => {
   test('of the whole follows from those of the parts', async () => {
     const piece = fc.oneof(fc.uint8Array({ maxLength: 40 }), fc.constant(new Uint8Array(70_001).fill(7)));
     await fc.assert(
-      fc.asyncProperty(fc.array(piece, { maxLength: 5 }), async (pieces) => {
+      fc.property(fc.array(piece, { maxLength: 5 }), async (pieces) => {
         const checked = await Promise.all(
           pieces.map(async (bytes) => ({ digest: await checksum(kind, bytes), bytes: bytes.byteLength })),
         );

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { crc64 } from 'hash-wasm';
 import { expect, test } from 'vitest';
 import { assemble } from '../../test/support/assemble.ts';
@@ -24,7 +24,7 @@ test('bodies that take turns, in pieces of any size in shared memory, get the CR
     .tuple(fc.nat(KiB), fc.oneof(fc.nat(600 * KiB), ...sizesNearLimits))
     .map(([from, size]) => memory.subarray(from, from + size));
   await fc.assert(
-    fc.asyncProperty(fc.array(piece, { maxLength: 5 }), async (pieces) => {
+    fc.property(fc.array(piece, { maxLength: 5 }), async (pieces) => {
       const [body, other] = await Promise.all([startCrc64(), startCrc64()]);
       for (const bytes of pieces) {
         body.update(bytes);

@@ -1,5 +1,5 @@
 import { crc32 as zlibCrc32 } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { concatBytes, hex, utf8 } from './bytes.ts';
 import {
@@ -58,8 +58,8 @@ describe.each(
     expect(crc(bytes)).toBe(expected);
   });
 
-  test('can be continued, and agrees with the other implementations', () => {
-    fc.assert(
+  test('can be continued, and agrees with the other implementations', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array()), (pieces) => {
         const inPieces = pieces.reduce((sum, piece) => crc(piece, sum), 0);
         expect(inPieces).toBe(slow(concatBytes(...pieces)));
@@ -67,8 +67,8 @@ describe.each(
     );
   });
 
-  test('detects every single flipped bit', () => {
-    fc.assert(
+  test('detects every single flipped bit', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 1 }), fc.nat(), (bytes, bit) => {
         const flipped = bytes.slice();
         const at = (bit >> 3) % bytes.length;
@@ -105,8 +105,8 @@ describe.each(blake3Forms)('BLAKE3, %s', (_, digest) => {
     expect(hex(digest([Uint8Array.from({ length: bytes }, (_byte, at) => at % 251)]))).toBe(expected);
   });
 
-  test('is the same for any division into pieces, and in WASM', () => {
-    fc.assert(
+  test('is the same for any division into pieces, and in WASM', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array()), (pieces) => {
         expect(hex(digest(pieces))).toBe(hex(slowBlake3([concatBytes(...pieces)])));
         const interleaved = [digest.start(), digest.start()];

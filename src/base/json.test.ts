@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parseJsonWithin } from './json.ts';
 
@@ -9,9 +9,9 @@ function measure(value: unknown): { readonly maxDepth: number; readonly maxValue
   return { maxDepth: 1 + Math.max(0, ...inner.map((each) => each.maxDepth)), maxValues };
 }
 
-test('accepts a text exactly up to its depth and its number of values, whatever its strings contain', () => {
+test('accepts a text exactly up to its depth and its number of values, whatever its strings contain', async () => {
   const tricky = fc.string({ unit: fc.constantFrom('"', '\\', '[', '{', ',', ']') });
-  fc.assert(
+  await fc.assert(
     fc.property(tricky, fc.jsonValue(), (name, value) => {
       const text = JSON.stringify([name, value]);
       const limits = measure(JSON.parse(text));

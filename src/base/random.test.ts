@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { pick, type Random, seededRandom, shuffled, systemRandom } from './random.ts';
 
@@ -6,8 +6,8 @@ describe.each<[string, Random]>([
   ['system', systemRandom],
   ['seeded', seededRandom(7)],
 ])('%s random', (_, random) => {
-  test('stays within its bounds', () => {
-    fc.assert(
+  test('stays within its bounds', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 2 ** 31 }), (below) => {
         const drawn = random.integer(below);
         expect(Number.isInteger(drawn) && drawn >= 0 && drawn < below).toBe(true);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { defaultS3Limits } from '../api/s3/limits.ts';
 import { MiB } from '../base/units.ts';
@@ -11,8 +11,8 @@ function sum({ s3Api, ...own }: MemoryShares): number {
   return [...Object.values(own), ...Object.values(s3Api)].reduce((all, bytes) => all + bytes, -own.blockAnswerBytes);
 }
 
-test('the shares add up to the budget, and most of it is for bodies', () => {
-  fc.assert(
+test('the shares add up to the budget, and most of it is for bodies', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 64 * MiB, max: 2 ** 40 }), (memoryBytes) => {
       const shares = divideMemory(memoryBytes, defaultS3Limits);
       expect(sum(shares)).toBe(memoryBytes);

@@ -95,7 +95,7 @@ async function openBytes(): Promise<number> {
 
 /** Waits until the number does not change any more, because parts may still be arriving. */
 async function settledBytes(): Promise<number> {
-  for (let before = -1; ; ) {
+  for (let before = -1; ;) {
     const bytes = await openBytes();
     if (bytes === before) return bytes;
     before = bytes;

@@ -59,7 +59,7 @@ export async function runShare(
   onOutcome: (outcome: SeedOutcome) => void,
   program: URL,
 ): Promise<void> {
-  for (let left = seeds; left.length > 0; ) {
+  for (let left = seeds; left.length > 0;) {
     const { done, cause } = await runThread(left, onOutcome, program);
     const [broken, ...others] = left.slice(done);
     if (broken !== undefined) onOutcome({ seed: broken, failure: `its thread ended in the middle: ${cause}` });

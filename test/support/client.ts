@@ -131,7 +131,7 @@ export class S3Client {
 
   async list(bucket: string): Promise<Listed[]> {
     const listed: Listed[] = [];
-    for (let query = 'list-type=2'; query !== ''; ) {
+    for (let query = 'list-type=2'; query !== '';) {
       const { body } = await this.#expectOk({ method: 'GET', target: `/${bucket}?${query}` });
       const text = body.toString();
       for (const [, entry = ''] of text.matchAll(/<Contents>(.*?)<\/Contents>/gs)) listed.push(listedIn(entry));
@@ -144,7 +144,7 @@ export class S3Client {
   /** Returns the XML of each version and delete marker. */
   async listVersions(bucket: string): Promise<string[]> {
     const versions: string[] = [];
-    for (let query = 'versions='; ; ) {
+    for (let query = 'versions='; ;) {
       const page = (await this.#expectOk({ method: 'GET', target: `/${bucket}?${query}` })).body.toString();
       versions.push(...(page.match(/<(Version|DeleteMarker)>.*?<\/\1>/gs) ?? []));
       if (findText(page, 'IsTruncated') !== 'true') return versions;

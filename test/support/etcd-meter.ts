@@ -13,7 +13,10 @@ export class EtcdMeter {
   readonly total: Work = { transactions: 0, watches: 0, visitedKeys: 0, bytes: 0 };
   /** Each transaction waits for this function, and fails if it resolves with `refuse`. */
   beforeTransaction: (() => Promise<'refuse' | undefined>) | undefined;
-  readonly #server = createServer().on('stream', (stream, headers) => void this.#forward(stream, headers));
+  readonly #server = createServer().on(
+    'stream',
+    (stream: ServerHttp2Stream, headers) => void this.#forward(stream, headers),
+  );
   readonly #upstream;
 
   private constructor(target: string) {

@@ -1,6 +1,6 @@
 /** Gives a real MinIO users, groups and service accounts, and compares what it and Copyset allow them. */
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect } from 'vitest';
 import { type Ask, S3Client, type S3Target } from './client.ts';
 
@@ -45,7 +45,11 @@ const randomPolicy = fc
   .map((lists) => lists.flat());
 const randomUsers = Array.from({ length: 8 }, (_, at) => `random${at}`);
 /** Those of the users, and then those of their service accounts. */
-const randomPolicies = fc.sample(randomPolicy, { numRuns: 2 * randomUsers.length, seed: 1, unbiased: true });
+const randomPolicies = await fc.sample(randomPolicy, {
+  numRuns: 2 * randomUsers.length,
+  seed: 1,
+  plugins: [fc.unbiased()],
+});
 
 /** These keys must keep their everyday rights. */
 const working = ['ann', 'bob', 'ann-app', 'bob-app', 'root-app', 'reader@example.com'];
@@ -174,7 +178,8 @@ export async function compareRights(endpoints: { readonly minio: string; readonl
     const minio = { ...key, endpoint: endpoints.minio };
     const copyset = { ...key, endpoint: endpoints.copyset };
     const needed = working.includes(accessKeyId) ? everyday : [];
-    for (const request of [...needed, ...fc.sample(anyRequest, { numRuns: 200, seed, unbiased: true })]) {
+    const random = await fc.sample<Ask>(anyRequest, { numRuns: 200, seed, plugins: [fc.unbiased()] });
+    for (const request of [...needed, ...random]) {
       const [before, after] = await Promise.all([allows(minio, request), allows(copyset, request)]);
       const text = `${accessKeyId}: ${request.method} ${request.target} ${request.headers?.join() ?? ''}`;
       if (after) used.add(accessKeyId);

@@ -104,7 +104,7 @@ export class HangingDirectory {
 }
 
 function writeUntilFull(file: number): void {
-  for (let bytes = 1024 * 1024; bytes >= 512; ) {
+  for (let bytes = 1024 * 1024; bytes >= 512;) {
     try {
       writeSync(file, Buffer.alloc(bytes, 0xff));
     } catch (error) {

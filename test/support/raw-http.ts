@@ -25,7 +25,7 @@ export class RawConnection {
 
   private constructor(socket: Socket) {
     this.#socket = socket;
-    socket.on('data', (bytes) => this.#arrive(bytes));
+    socket.on('data', (bytes: Buffer) => this.#arrive(bytes));
     socket.on('error', () => undefined); // a broken connection counts as its end
     socket.on('close', () => this.#arrive(undefined));
   }

@@ -40,7 +40,7 @@ export async function copiesOn(volume: string): Promise<Map<string, CopyOnDisk>>
 async function* framesOf(segment: string): AsyncGenerator<Frame> {
   await using file = await open(segment);
   const head = Buffer.alloc(frameHeaderBytes + storedHeaderBytes);
-  for (let at = alignBytes; ; ) {
+  for (let at = alignBytes; ;) {
     const { bytesRead } = await file.read(head, 0, head.byteLength, at);
     if (bytesRead < frameHeaderBytes) return;
     if (head.toString('latin1', 0, 4) !== 'CSF1') {

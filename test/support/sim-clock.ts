@@ -125,7 +125,7 @@ class TimerHeap {
 
   add(timer: Timer): void {
     this.#timers.push(timer);
-    for (let at = this.#timers.length - 1; at > 0; ) {
+    for (let at = this.#timers.length - 1; at > 0;) {
       const parent = (at - 1) >> 1;
       if (!this.#swapIfBefore(at, parent)) return;
       at = parent;
@@ -147,7 +147,7 @@ class TimerHeap {
   }
 
   #sink(): void {
-    for (let at = 0; ; ) {
+    for (let at = 0; ;) {
       const left = 2 * at + 1;
       if (left >= this.#timers.length) return;
       const child =

@@ -3,10 +3,10 @@ import assert from 'node:assert';
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import Slugger from 'github-slugger';
-import MarkdownIt from 'markdown-it';
+import MarkdownIt, { type Token } from 'markdown-it';
 import { root } from '../process.ts';
 
-export type Token = ReturnType<MarkdownIt['parse']>[number];
+export type { Token };
 export type Target = { readonly path: string; readonly anchor: string };
 
 const parser = new MarkdownIt({ html: true });
@@ -33,7 +33,7 @@ export function linksOf(document: string): Target[] {
   return parseDocument(document)
     .flatMap((block) => block.children ?? [])
     .flatMap((token) => token.attrGet('href') ?? token.attrGet('src') ?? [])
-    .flatMap((href) => resolveLink(document, href) ?? []);
+    .flatMap((href) => resolveLink(document, String(href)) ?? []);
 }
 
 /** The anchors of a document's headings, as GitHub and most editors spell them. */

@@ -11,7 +11,7 @@ import {
   TypeFlags,
   type TypeReference,
   type Symbol as TypeSymbol,
-} from 'typescript/unstable/sync';
+} from 'typescript/sync';
 import { present } from '../../src/base/assert.ts';
 import { operationNames } from '../../src/clients/admin/operations.ts';
 import { root } from '../process.ts';
@@ -24,7 +24,7 @@ type Schema = Readonly<Record<string, unknown>>;
 export function printResultSchemas(): string {
   using cleanup = new DisposableStack();
   const api = cleanup.adopt(new API({ cwd: root }), (each) => each.close());
-  const [project] = api.updateSnapshot({ openProjects: [`${root}tools/docs/tsconfig.results.json`] }).getProjects();
+  const [project] = api.createSnapshot({ openProjects: [`${root}tools/docs/tsconfig.results.json`] }).getProjects();
   const { checker, program } = present(project, 'the TypeScript project');
   const file = present(program.getSourceFile(`${root}src/clients/admin/contract.ts`), 'the contract');
   const module = present(checker.getSymbolAtLocation(file), 'the module of the contract');

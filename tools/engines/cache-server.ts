@@ -44,7 +44,7 @@ export async function startCacheServer(
 
 async function launchAt(port: number, program: string, args: readonly string[]): Promise<ChildProcess> {
   const child = spawn(program, args, { stdio: 'ignore' });
-  for (const start = performance.now(); performance.now() < start + readyWithinMs; ) {
+  for (const start = performance.now(); performance.now() < start + readyWithinMs;) {
     const end = child.exitCode ?? child.signalCode;
     if (end !== null) throw new Error(`${program} ended with ${end}`);
     if (await accepts(port)) return child;

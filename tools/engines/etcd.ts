@@ -154,7 +154,7 @@ async function askSecurely(url: string, options: readonly string[]): Promise<str
 }
 
 export async function waitUntilReady(child: ChildProcess, askHealth: () => Promise<string>): Promise<void> {
-  for (const start = performance.now(); performance.now() < start + readyWithinMs; ) {
+  for (const start = performance.now(); performance.now() < start + readyWithinMs;) {
     if (child.exitCode !== null) throw new Error(`etcd ended with exit code ${child.exitCode}`);
     const answer = await askHealth().catch(() => '');
     if (answer.includes('"true"')) return;

@@ -9,9 +9,8 @@ import { cp, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { hdfsServers } from '../../test/api/s3/stock-clients/support/java-libraries.ts';
+import { hdfsServers, whyNoJava } from '../../test/api/s3/stock-clients/support/java-libraries.ts';
 import { freePorts, kill } from './child.ts';
-import { installIfPossible, whyNotInstalled } from './debian.ts';
 import type { Engine } from './engine.ts';
 import { packageName, type Security, writeConfiguration, writeKeyStore } from './hdfs-configuration.ts';
 
@@ -53,14 +52,8 @@ export type HdfsOptions = {
 const readyWithinMs = 300_000;
 const pollMs = 200;
 
-const packages = [
-  ['java', 'openjdk-17-jdk-headless'],
-  ['mvn', 'maven'],
-] as const;
-
 export const hdfs: Engine = {
-  whyMissing: () =>
-    packages.map(([program, name]) => whyNotInstalled(program, name)).find((reason) => reason !== undefined),
+  whyMissing: whyNoJava,
   start: async () => {
     const running = await startHdfs();
     return { options: { volumes: [running.volume] }, stop: () => running.stop() };
@@ -69,8 +62,6 @@ export const hdfs: Engine = {
 
 /** Installs HDFS if possible. Returns undefined if it is available, otherwise the reason. */
 export async function whyNoHdfs(): Promise<string | undefined> {
-  const reason = packages.map(([program, name]) => installIfPossible(program, name)).find((each) => each !== undefined);
-  if (reason !== undefined) return reason;
   const libraries = await hdfsServers();
   return 'missing' in libraries ? libraries.missing : undefined;
 }
@@ -237,7 +228,7 @@ class Hdfs implements RunningHdfs {
   }
 
   async #until(server: string, isTrue: () => Promise<boolean>): Promise<void> {
-    for (const start = performance.now(); !(await isTrue()); ) {
+    for (const start = performance.now(); !(await isTrue());) {
       const failed = [...this.#servers].find(([, { exitCode }]) => exitCode !== null);
       if (failed === undefined && performance.now() < start + readyWithinMs) {
         await new Promise((resolve) => setTimeout(resolve, pollMs));
@@ -277,7 +268,7 @@ class Hdfs implements RunningHdfs {
 
 type Variables = Readonly<Record<string, string>>;
 
-/** The first two lines make the JVMs start fast. Without the last option every call of WebHDFS fails on Java 17. */
+/** The first two lines make the JVMs start fast. Without the last option every call of WebHDFS fails. */
 const javaOptions = [
   ...['-Xmx256m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-XX:-UsePerfData', '-Xshare:auto'],
   ...['-XX:+UnlockDiagnosticVMOptions', '-XX:-BytecodeVerificationRemote'],

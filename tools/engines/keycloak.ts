@@ -7,12 +7,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Agent, fetch } from 'undici';
 import { installOnce } from '../../test/api/s3/stock-clients/support/install.ts';
+import { whyNoJava } from '../../test/api/s3/stock-clients/support/java-libraries.ts';
 import { type Missing, output } from '../../test/api/s3/stock-clients/support/presence.ts';
 import { testCertificate } from '../../test/support/test-certificate.ts';
 import { freePort } from './child.ts';
-import { installIfPossible } from './debian.ts';
 
-const version = '26.4.7';
+const version = '26.7.3';
 /** These options make Java start faster. */
 const env = { ...process.env, JAVA_OPTS: '-Xmx1g -XX:+UseSerialGC -XX:TieredStopAtLevel=1' };
 
@@ -29,7 +29,7 @@ export type RunningKeycloak = AsyncDisposable & {
 };
 
 export async function installKeycloak(): Promise<{ readonly folder: string } | Missing> {
-  const missing = installIfPossible('java', 'openjdk-17-jdk-headless') ?? installIfPossible('mvn', 'maven');
+  const missing = whyNoJava();
   if (missing !== undefined) return { missing };
   return await installOnce('keycloak', version, async (folder) => {
     const artifact = `-Dartifact=org.keycloak:keycloak-quarkus-dist:${version}:tar.gz`;

@@ -1,5 +1,5 @@
 /** Vitest loads this file before the tests. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 const seed = process.env.TEST_PROPERTY_SEED;
 if (seed !== undefined) fc.configureGlobal({ seed: Number(seed) });

@@ -24,10 +24,10 @@ const rules: readonly Rule[] = [
 
 const verdictsFile = `${root}node_modules/.cache/recheck.json`;
 
-/** Leaves out generated files. */
+/** Leaves out generated files and installed packages. */
 async function readTree(files: string): Promise<Source[]> {
   const sources: Source[] = [];
-  for await (const path of glob(files, { cwd: root })) {
+  for await (const path of glob(files, { cwd: root, exclude: ['*/node_modules'] })) {
     if (!path.includes('/generated/')) sources.push(parseSource(path, await readFile(root + path, 'utf8')));
   }
   return sources.sort((left, right) => (left.path < right.path ? -1 : 1));

@@ -1,5 +1,5 @@
 name: Prepare
-description: Installs micromamba and the Debian packages that every job needs
+description: Installs micromamba, the compilers and the Debian packages that every job needs
 runs:
   using: composite
   steps:
@@ -12,3 +12,8 @@ runs:
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
         init-shell: none
+    - shell: bash
+      run: |
+        micromamba create --yes --quiet --prefix /opt/languages --channel conda-forge \
+          gcc=16 go-nocgo=1.27 maven=3.10 openjdk=25 "python=$(cat .python-version)"
+        echo /opt/languages/bin >>"$GITHUB_PATH"

@@ -28,7 +28,7 @@ function readerOf(bucket: string, signal: AbortSignal): BucketReader {
   return {
     async *list(prefix, isDeep) {
       if (!(await can({ action: 's3:ListBucket', bucket, prefix }))) return;
-      for (let after: Cursor | undefined = {}; after !== undefined; ) {
+      for (let after: Cursor | undefined = {}; after !== undefined;) {
         const page: Listing = await listObjects({ bucket, prefix, after, ...(!isDeep && { delimiter: '/' }) }, signal);
         yield page;
         after = page.next;

@@ -230,7 +230,7 @@ export async function forward(store: ObjectStore, head: RequestHead, sending: Se
 async function readAhead(source: ByteSource, bytes: number): Promise<AsyncIterable<PooledBuffer>> {
   const rest = copiesOf(source);
   const first: PooledBuffer[] = [];
-  for (let missing = bytes; missing > 0; ) {
+  for (let missing = bytes; missing > 0;) {
     const next = await rest.next();
     if (next.done === true) break;
     first.push(next.value);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { uriEncode } from '../../clients/s3/sigv4/canonical.ts';
@@ -29,8 +29,8 @@ const key = fc
   .filter((text) => !text.includes('\0') && fromUtf8(utf8(text)) === text);
 
 describe('keys', () => {
-  test('are decoded, whichever characters the client encodes', () => {
-    fc.assert(
+  test('are decoded, whichever characters the client encodes', async () => {
+    await fc.assert(
       fc.property(key, (text) => {
         expect(keyOf(`/bucket/${uriEncode(text, { keepSlash: true })}`)).toBe(text);
         expect(keyOf(`/bucket/${uriEncode(text, { keepSlash: false })}`)).toBe(text);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../base/bytes.ts';
 import { toFailure } from './errors.ts';
@@ -20,8 +20,8 @@ function refusal(text: string): string {
 /** Characters that XML 1.0 allows. */
 const text = fc.string({ unit: 'grapheme', maxLength: 40 });
 
-test('written text can be read back, including line breaks', () => {
-  fc.assert(
+test('written text can be read back, including line breaks', async () => {
+  await fc.assert(
     fc.property(text, (value) => {
       const original = `${value}\r\n\t<&>"'`;
       expect(

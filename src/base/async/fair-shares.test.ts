@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FairShares, type Requester, type ShareRequest } from './fair-shares.ts';
 
@@ -62,7 +62,7 @@ test('the shares of two busy requesters become equal', () => {
   expect(Math.abs(early - held.length / 2)).toBeLessThanOrEqual(2);
 });
 
-test('any order of calls keeps the limits, and every request is granted in the end', () => {
+test('any order of calls keeps the limits, and every request is granted in the end', async () => {
   const step = fc.record({
     bytes: fc.integer({ min: 1, max: 80 }),
     next: fc.constantFrom('keep', 'release', 'cancel'),
@@ -75,7 +75,7 @@ test('any order of calls keeps the limits, and every request is granted in the e
       },
     ),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const shares = new FairShares(options);
       const held: ShareRequest[] = [];

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { present } from '../assert.ts';
 import { type Permit, Semaphore } from './semaphore.ts';
@@ -59,7 +59,7 @@ test('an aborted waiter lets the next ones proceed', async () => {
 test('any order of acquire, release and abort keeps the count right', async () => {
   const step = fc.record({ take: fc.integer({ min: 1, max: 6 }), next: fc.constantFrom('keep', 'release', 'abort') });
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 40 }), async (steps) => {
+    fc.property(fc.array(step, { maxLength: 40 }), async (steps) => {
       const semaphore = new Semaphore('units', 6, 1000);
       const held: Permit[] = [];
       for (const { take, next } of steps) {

@@ -51,7 +51,7 @@ const pausesOfLongComputation = 3;
 export async function computeInSteps<T>(computation: Iterator<unknown, T>, { signal }: CallOptions = {}): Promise<T> {
   const steps = new Steps();
   using held = new DisposableStack();
-  for (let pauses = 0; ; ) {
+  for (let pauses = 0; ;) {
     if (steps.isPauseDue()) {
       if (++pauses === pausesOfLongComputation) held.use(await longComputations().acquire(1, { signal }));
       await steps.pause({ signal });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { KiB } from '../units.ts';
 import type { Option } from './option.ts';
@@ -71,8 +71,8 @@ describe('values', () => {
     expect(type.read(text)).toEqual(expected);
   });
 
-  test('printed sizes and durations can be read again', () => {
-    fc.assert(
+  test('printed sizes and durations can be read again', async () => {
+    await fc.assert(
       fc.property(fc.nat({ max: 2 ** 40 }), (value) => {
         expect(bytes(0, 2 ** 40).read(bytes(0, 0).print(value))).toBe(value);
         expect(duration(0, 2 ** 40).read(duration(0, 0).print(value))).toBe(value);

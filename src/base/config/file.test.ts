@@ -1,7 +1,7 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { isCopysetError } from '../errors.ts';
 import { parseConfig, readConfigFile } from './file.ts';
@@ -91,9 +91,9 @@ describe('a configuration file', () => {
     );
   });
 
-  test('any content is read or rejected as invalid', () => {
+  test('any content is read or rejected as invalid', async () => {
     const odd = 'ab: -\n\t"[]{}&*!|>%@#,0?'.split('');
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string({ unit: fc.constantFrom(...odd), maxLength: 60 }), (text) => {
         try {
           parse(text);

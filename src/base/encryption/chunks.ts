@@ -49,7 +49,7 @@ export class ChunkEncryptor {
    * that lies within one chunk is read before the first piece, so the pieces may overwrite it.
    */
   *update(plain: Uint8Array): Generator<Uint8Array> {
-    for (let at = 0; at < plain.byteLength; ) {
+    for (let at = 0; at < plain.byteLength;) {
       const beginsChunk = this.#cipher === undefined;
       if (this.#cipher === undefined) {
         const nonce = nonceOf(this.#salt, this.#bytes / chunkBytes);

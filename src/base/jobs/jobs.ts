@@ -166,7 +166,7 @@ export class Jobs {
   /** Yields the progress until the job ends, each time with the new findings. */
   async *follow(id: string, options: CallOptions = {}): AsyncGenerator<JobProgress> {
     const job = this.#job(id);
-    for (let shown = 0; ; ) {
+    for (let shown = 0; ;) {
       throwIfAborted(options.signal);
       const { progress } = job;
       const findings = job.findings.slice(shown);

@@ -17,5 +17,4 @@ export type ReadyNode = Pick<
 export type ReadyMember = Pick<RunningServer, 'endpoint' | 'metrics'>;
 
 export type FromNode<Ready = ReadyNode | ReadyMember> =
-  | { readonly kind: 'ready'; readonly server: Ready }
-  | { readonly kind: 'failed'; readonly error: WireError };
+  { readonly kind: 'ready'; readonly server: Ready } | { readonly kind: 'failed'; readonly error: WireError };

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { seededRandom, shuffled } from '../../base/random.ts';
 import { assignFiles, type File, type PreviousShard, type Worker } from './assign-files.ts';
@@ -54,8 +54,8 @@ const anyFiles = fc
   .map((list) => list.map(([size, holders], at) => fileOn(`f${at}`, size ** 3, holders)));
 const tolerance = 1.1 + 1e-9;
 
-test('no worker exceeds its share by more than the largest file, whatever the sizes', () => {
-  fc.assert(
+test('no worker exceeds its share by more than the largest file, whatever the sizes', async () => {
+  await fc.assert(
     fc.property(anyFiles, anyWorkers, (files, workers) => {
       const slack = Math.max(0, ...files.map(({ bytes }) => bytes)) + files.length;
       for (const shard of plan(files, workers)) expect(bytesOf(shard.files)).toBeLessThanOrEqual(shard.share + slack);
@@ -63,8 +63,8 @@ test('no worker exceeds its share by more than the largest file, whatever the si
   );
 });
 
-test('only the files of a worker that left move, whatever the sizes', () => {
-  fc.assert(
+test('only the files of a worker that left move, whatever the sizes', async () => {
+  await fc.assert(
     fc.property(anyFiles, anyWorkers, (files, workers) => {
       const before = plan(files, workers);
       expect(movesBetween(before, plan(files, workers, before))).toEqual([]);
@@ -74,8 +74,8 @@ test('only the files of a worker that left move, whatever the sizes', () => {
   );
 });
 
-test('a worker that joins gets its share, and no other file moves', () => {
-  fc.assert(
+test('a worker that joins gets its share, and no other file moves', async () => {
+  await fc.assert(
     fc.property(smallFiles, anyWorkers, (files, workers) => {
       const before = plan(files, workers.slice(1));
       const after = plan(files, workers, before);
@@ -87,9 +87,9 @@ test('a worker that joins gets its share, and no other file moves', () => {
   );
 });
 
-test('no worker gets over 1.1 times its share while workers, weights and files change', () => {
+test('no worker gets over 1.1 times its share while workers, weights and files change', async () => {
   const steps = fc.array(fc.tuple(fc.option(smallFiles), anyWorkers, fc.nat(1)), { maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(smallFiles, steps, (first, changes) => {
       let files = first;
       let shards: ReturnType<typeof plan> = [];

@@ -208,7 +208,7 @@ async function fill(
 async function readEarlier(earlier: FileHandle, remote: RemoteFile, write: Write): Promise<void> {
   const { size } = await earlier.stat();
   if (size > remote.bytes) return;
-  for (let at = 0; at < size; ) {
+  for (let at = 0; at < size;) {
     const buffer = Buffer.allocUnsafe(Math.min(pieceBytes, size - at));
     const { bytesRead } = await earlier.read(buffer, 0, buffer.byteLength, at);
     if (bytesRead === 0) return;
@@ -218,7 +218,7 @@ async function readEarlier(earlier: FileHandle, remote: RemoteFile, write: Write
 }
 
 async function writeAt(file: FileHandle, bytes: Uint8Array, offset: number): Promise<void> {
-  for (let done = 0; done < bytes.byteLength; )
+  for (let done = 0; done < bytes.byteLength;)
     done += (await file.write(bytes, done, bytes.byteLength - done, offset + done)).bytesWritten;
 }
 

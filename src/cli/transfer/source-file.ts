@@ -27,7 +27,7 @@ export class SourceFile {
   }
 
   async *#read(from: number, to: number): AsyncGenerator<Uint8Array> {
-    for (let at = from; at < to; ) {
+    for (let at = from; at < to;) {
       const buffer = Buffer.allocUnsafe(Math.min(chunkBytes, to - at));
       const { bytesRead } = await this.#file.read(buffer, 0, buffer.byteLength, at);
       if (bytesRead === 0) throw this.#changed();

@@ -1,5 +1,5 @@
 import { isAbsolute, relative, resolve } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { isCopysetError } from '../../base/errors.ts';
 import { pathBelow } from './target-directory.ts';
@@ -13,11 +13,11 @@ test('a key becomes a path in the directory, or is rejected', () => {
   expect(() => pathBelow('/to', 'é'.repeat(128))).toThrow('longer than 255 bytes');
 });
 
-test('no key leads outside the directory, and no two keys to the same path', () => {
+test('no key leads outside the directory, and no two keys to the same path', async () => {
   const part = fc.oneof(fc.constantFrom('..', '.', '', 'a', '/', '\\', '...', ' ', '%2e%2e', '~'), fc.string());
   const key = fc.array(part, { maxLength: 6 }).map((parts) => parts.join('/'));
   const paths = new Map<string, string>();
-  fc.assert(
+  await fc.assert(
     fc.property(key, (text) => {
       try {
         const path = resolve(pathBelow('/root/to', text));

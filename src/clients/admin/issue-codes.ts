@@ -9,15 +9,7 @@ export type Severity = 'problem' | 'warning';
 
 /** The labels of the gauge `copyset_issue` that say what an issue is about. */
 export type SubjectLabel =
-  | 'node'
-  | 'volume'
-  | 'member'
-  | 'site'
-  | 'target'
-  | 'webhook'
-  | 'edge'
-  | 'background_job'
-  | 'bucket';
+  'node' | 'volume' | 'member' | 'site' | 'target' | 'webhook' | 'edge' | 'background_job' | 'bucket';
 
 type Alerting = {
   /** The severity of the alert. */

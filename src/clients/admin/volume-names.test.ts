@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { volumeNames, withVolumeNames } from './volume-names.ts';
 
@@ -22,10 +22,12 @@ test.each([
   expect(namesOf(paths.split(' '))).toEqual(names.split(' '));
 });
 
-test('no two volumes have the same name', () => {
+test('no two volumes have the same name', async () => {
   const parts = fc.array(fc.constantFrom('a', 'b', 'c', 'two words'), { minLength: 1, maxLength: 3 });
   const path = fc.tuple(fc.constantFrom('', '!'), parts).map(([former, each]) => `${former}/${each.join('/')}`);
-  fc.assert(fc.property(fc.array(path, { maxLength: 8 }), (paths) => new Set(namesOf(paths)).size === paths.length));
+  await fc.assert(
+    fc.property(fc.array(path, { maxLength: 8 }), (paths) => new Set(namesOf(paths)).size === paths.length),
+  );
 });
 
 test('ids in a message become names, but paths and the names of blocks stay', () => {

@@ -75,7 +75,7 @@ export class Verifier {
 
   async add(bytes: Uint8Array): Promise<void> {
     const { kind, parts } = this.#fingerprint;
-    for (let rest = bytes; rest.byteLength > 0; ) {
+    for (let rest = bytes; rest.byteLength > 0;) {
       const partEnd = parts?.[this.#partDigests.length]?.to ?? Number.POSITIVE_INFINITY;
       const piece = rest.subarray(0, Math.min(rest.byteLength, partEnd - this.#bytes));
       this.#hasher ??= await startChecksum(kind);

@@ -54,7 +54,7 @@ class Client implements WebHdfs {
 
   async *list(path: string, options: CallOptions = {}): AsyncGenerator<readonly HdfsEntry[]> {
     const request = { method: 'GET', operation: 'LISTSTATUS_BATCH', path } as const;
-    for (let startAfter: string | undefined; ; ) {
+    for (let startAfter: string | undefined; ;) {
       const answer = await this.#requests.ask({ ...request, query: { startAfter } }, options);
       const { entries, isLast } = readDirectoryPage(answer);
       const last = entries.at(-1)?.name;
@@ -75,7 +75,7 @@ class Client implements WebHdfs {
   async *read(path: string, range: HdfsRange = { from: 0 }, options: CallOptions = {}): AsyncGenerator<Uint8Array> {
     const { from, to } = range;
     const failed: FailedNodes = new Set();
-    for (let at = from; at !== to; ) {
+    for (let at = from; at !== to;) {
       const { chunks, first } = await this.#readFrom(path, { from: at, to }, { ...options, failed });
       try {
         for (let next = first; next.done !== true; next = await chunks.next()) {

@@ -591,7 +591,7 @@ function isInScope(key: Uint8Array, scope: Snapshot['scope']): boolean {
 }
 
 async function* pagesOf(kv: Kv, { from, to }: KeyRange, options: CallOptions): AsyncGenerator<readonly Put[]> {
-  for (let start = from; ; ) {
+  for (let start = from; ;) {
     const { entries, more } = await kv.range({ from: start, to, limit: recordsPerPage }, options);
     yield entries;
     const last = entries.at(-1);

@@ -60,7 +60,7 @@ export class Sweep {
 
   /** `ids` name packs, and the `segments` among them. */
   async remove(ids: readonly string[], segments: ReadonlySet<string> = new Set()): Promise<void> {
-    for (let at = 0; at < ids.length; ) {
+    for (let at = 0; at < ids.length;) {
       const step = await this.#retire(ids.slice(at, at + filesPerStep.usual));
       await this.#readNeeds();
       await this.#access.commit();

@@ -83,7 +83,7 @@ async function* filesOutside(run: RunReader, skipped: ReadonlySet<string>): Asyn
   let { from, to } = versionsIn(bucket.id, folder);
   let previousKey = '';
   let limit = recordsPerPage.afterSeek;
-  for (let records = 0; records < maxRecords; ) {
+  for (let records = 0; records < maxRecords;) {
     const { entries, more } = await context.kv.range({ from, to, limit }, call);
     for (const { key, value } of entries) {
       await run.step();

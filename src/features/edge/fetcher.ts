@@ -137,7 +137,7 @@ export class Fetcher {
   /** Yields the blocks that a range of the version needs. Between two pages, it holds no node of the manifest. */
   async *pagesOf(located: Located, { from, to }: Range, options: PageOptions): AsyncGenerator<Page> {
     const steps = new Steps(this.#options.clock);
-    for (let page: Page | undefined; page?.isLast !== true; ) {
+    for (let page: Page | undefined; page?.isLast !== true;) {
       if (steps.isPauseDue()) await steps.pause(options);
       page = await this.firstPageOf(located, { from: page?.end ?? from, to }, options);
       yield page;

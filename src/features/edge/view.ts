@@ -200,7 +200,7 @@ export class View {
   async #round(listener: ViewListener, options: CallOptions, { noteProgress }: RoundControl): Promise<void> {
     const waiting = new Map<PromiseWithResolvers<void>, string | undefined>();
     try {
-      for (let hasMore = true; hasMore; ) {
+      for (let hasMore = true; hasMore;) {
         for (const [bucket, waiter] of this.#next) waiting.set(waiter, bucket);
         this.#next.clear();
         await this.#deleteDropped(listener, options);

@@ -172,7 +172,7 @@ async function* pagesOf(
   team: string,
   options: CallOptions,
 ): AsyncGenerator<readonly Entry[]> {
-  for (let { from, to } = eventsOfTeam({ webhook, team }); ; ) {
+  for (let { from, to } = eventsOfTeam({ webhook, team }); ;) {
     const { entries, more } = await kv.range({ from, to, limit: pageSize }, options);
     const last = entries.at(-1);
     if (last !== undefined) yield entries;

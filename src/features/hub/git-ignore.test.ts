@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import ignore from 'ignore';
 import { expect, test } from 'vitest';
 import { computeAtOnce } from '../../base/computation.ts';
@@ -9,14 +9,14 @@ const ignored = (rules: string, paths: readonly string[]) => [
   ...computeAtOnce(ignoredPaths(rules, paths, new StepBudget())),
 ];
 
-test('agrees with the library `ignore`', () => {
+test('agrees with the library `ignore`', async () => {
   const joined = (names: fc.Arbitrary<string>) =>
     fc.array(names, { minLength: 1, maxLength: 3 }).map((all) => all.join('/'));
   const maybe = (text: string) => fc.constantFrom('', '', text);
   const name = fc.constantFrom('a', 'b', 'ab', '*', '?', 'a*', '*b', '*a*', '**', '[ab]', '[a-c]b', '\\#', 'a.b');
   const rule = fc.tuple(maybe('!'), maybe('/'), joined(name), maybe('/'), maybe(' ')).map((parts) => parts.join(''));
   const path = joined(fc.constantFrom('a', 'b', 'ab', 'ba', 'bb', '#', 'a.b'));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(rule, { maxLength: 4 }), fc.uniqueArray(path), (rules, paths) => {
       const reference = ignore({ ignorecase: false }).add(rules);
       expect(ignored(rules.join('\r\n'), paths)).toEqual(paths.filter((each) => reference.ignores(each)));

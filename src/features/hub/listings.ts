@@ -14,7 +14,7 @@ const limit = 1000;
 
 /** Begins after the key or the folder `from`. */
 export async function* pagesOf({ store, name, options }: HubBucket, prefix: string, delimiter: string, from = '') {
-  for (let after: string | undefined = from; after !== undefined; ) {
+  for (let after: string | undefined = from; after !== undefined;) {
     const page: ListPage = await store.list(name, { prefix, delimiter, after, limit }, options);
     yield page;
     after = page.next;

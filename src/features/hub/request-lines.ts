@@ -23,7 +23,7 @@ export async function* readLines(source: BodySource, maxLineBytes: number): Asyn
   for await (const buffer of source) {
     const bytes = asBuffer(copyOf(buffer.bytes));
     buffer.release();
-    for (let from = 0; from < bytes.byteLength; ) {
+    for (let from = 0; from < bytes.byteLength;) {
       if (steps.isPauseDue()) await steps.pause();
       const end = bytes.indexOf('\n', from) + 1 || bytes.byteLength;
       pieces.push(bytes.subarray(from, end));

@@ -67,7 +67,7 @@ async function findObject({ kv, bucket, signal }: Search, key: string): Promise<
 
 async function* filesBelow({ kv, bucket, clock, signal }: Search, prefix: string, mayEnd: () => boolean) {
   const steps = new Steps(clock);
-  for (let after: string | undefined = ''; after !== undefined; ) {
+  for (let after: string | undefined = ''; after !== undefined;) {
     const page = await listKeys(kv, bucket, { prefix, delimiter: '', after, limit: keysPerPage }, { signal });
     for (const file of page.versions) {
       if (steps.isPauseDue()) await steps.pause({ signal });

@@ -181,7 +181,7 @@ export class Targets {
     const { kv, isCoordinator } = this.#parts;
     const list = () => collectRecords(kv, targetCodec, allTargets, options);
     const isRemoved = absenceCheck(kv, list, options);
-    for (let { from } = allTargetStates; isCoordinator(); ) {
+    for (let { from } = allTargetStates; isCoordinator();) {
       const [first] = (await kv.range({ ...allTargetStates, from, limit: 1 }, options)).entries;
       if (first === undefined) return;
       const id = targetOfState(first.key);

@@ -272,7 +272,7 @@ function deserializeCause(cause: SerializedCause): unknown {
 
 /** The common part of MessagePort, Worker and parentPort. */
 export type Port = {
-  postMessage(value: unknown, transferred?: readonly ArrayBuffer[]): void;
+  postMessage(value: unknown, transferred: ArrayBuffer[]): void;
   on(event: 'message', listener: (value: unknown) => void): unknown;
 };
 

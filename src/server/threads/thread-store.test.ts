@@ -39,7 +39,7 @@ function put(body: Body, signal?: AbortSignal) {
 function sharedBody(count: number, slabBytes: number) {
   const counts = { drawn: 0, released: 0 };
   async function* buffers(): AsyncGenerator<PooledBuffer> {
-    for (; counts.drawn < count; ) {
+    for (; counts.drawn < count;) {
       counts.drawn += 1;
       const bytes = new Uint8Array(new SharedArrayBuffer(slabBytes)).fill(counts.drawn);
       const release = () => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { isCopysetError } from '../../base/errors.ts';
 import { type Action, emptyContext, type Resource } from './action.ts';
@@ -161,9 +161,9 @@ describe('invalid policies are rejected with the reason', () => {
 describe('patterns', () => {
   const matchesPattern = (pattern: string, text: string) => matches(pattern, text, emptyContext);
 
-  test('a text matches itself, and with any part replaced by a star', () => {
+  test('a text matches itself, and with any part replaced by a star', async () => {
     const text = fc.string({ unit: fc.constantFrom('a', 'b', '/'), maxLength: 12 });
-    fc.assert(
+    await fc.assert(
       fc.property(text, text, text, (before, between, after) => {
         expect(matchesPattern(before + between + after, before + between + after)).toBe(true);
         expect(matchesPattern(`${before}*${after}`, before + between + after)).toBe(true);
@@ -172,10 +172,10 @@ describe('patterns', () => {
     );
   });
 
-  test('agrees with the equivalent regular expression', () => {
+  test('agrees with the equivalent regular expression', async () => {
     const pattern = fc.string({ unit: fc.constantFrom('a', 'b', '*', '?'), maxLength: 8 });
     const text = fc.string({ unit: fc.constantFrom('a', 'b'), maxLength: 8 });
-    fc.assert(
+    await fc.assert(
       fc.property(pattern, text, (wanted, given) => {
         const expected = new RegExp(`^${wanted.replaceAll('*', '.*').replaceAll('?', '.')}$`).test(given);
         expect(matchesPattern(wanted, given)).toBe(expected);

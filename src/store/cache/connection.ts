@@ -51,7 +51,7 @@ export class CacheConnection<Reply> {
       const complete = protocol.toReply(frame);
       if (complete !== undefined) this.#pending.shift()?.resolve(complete.reply);
     });
-    this.#socket.on('data', (chunk) => {
+    this.#socket.on('data', (chunk: Buffer) => {
       try {
         frames.push(chunk);
       } catch (error) {
@@ -113,7 +113,7 @@ class FrameReader {
 
   /** Parses a chunk. Throws if the bytes violate the protocol, in which case the connection must be closed. */
   push(chunk: Buffer): void {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       at = this.#missingBytes === 0 ? this.#readLine(chunk, at) : this.#readValue(chunk, at);
     }
   }

@@ -148,7 +148,7 @@ export class ServerHealth {
 
   async #probeUntilAnswered(): Promise<void> {
     const { tier, server, clock, log, probePeriodMs, closing } = this.#options;
-    for (let isLogged = false; !closing.aborted; ) {
+    for (let isLogged = false; !closing.aborted;) {
       try {
         await this.#probe();
         this.#problem = undefined;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { present } from '../../base/assert.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -64,7 +64,7 @@ function useSieve(sieve: Sieve<number>, key: number, bytes = 1): number[] {
 }
 
 describe('SIEVE', () => {
-  test('evicts as described in the paper and stays within its capacity', () => {
+  test('evicts as described in the paper and stays within its capacity', async () => {
     const step = fc.record({ key: fc.nat(12), bytes: fc.integer({ min: 1, max: 12 }) });
     const property = fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const [sieve, model] = [new Sieve<number>(10), new SlowSieve(10)];
@@ -79,10 +79,10 @@ describe('SIEVE', () => {
         expect(sieve.usedBytes).toBeLessThanOrEqual(10);
       }
     });
-    fc.assert(property);
+    await fc.assert(property);
   });
 
-  test('a scan of any length evicts no used entries, even if they fill all but two places', () => {
+  test('a scan of any length evicts no used entries, even if they fill all but two places', async () => {
     const property = fc.property(fc.integer({ min: 1, max: 98 }), fc.integer({ min: 1, max: 2000 }), (hot, scan) => {
       const sieve = new Sieve<number>(100);
       for (let key = 0; key < hot; key++) useSieve(sieve, key);
@@ -90,7 +90,7 @@ describe('SIEVE', () => {
       for (let key = 0; key < scan; key++) useSieve(sieve, 1000 + key);
       for (let key = 0; key < hot; key++) expect(sieve.has(key)).toBe(true);
     });
-    fc.assert(property);
+    await fc.assert(property);
   });
 
   test('entries that are no longer used make room for a new working set', () => {

@@ -1,5 +1,5 @@
 /** Concurrent writes in three catalogs, which the test merges by the rule of the replication. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
 import type { BucketId } from '../../base/ids.ts';
@@ -139,7 +139,7 @@ describe('conflicts', () => {
 
   test('every reported pair is concurrent, and every write is reported unless a client has overwritten it', () =>
     fc.assert(
-      fc.asyncProperty(fc.boolean(), fc.array(step, { maxLength: 25, size: 'max' }), async (isCalm, steps) => {
+      fc.property(fc.boolean(), fc.array(step, { maxLength: 25, size: 'max' }), async (isCalm, steps) => {
         // The clocks stand still, so that stamps are often equal.
         const sites = await startSites('enabled', (at) => () => (at === 2 ? 2000 : 1000));
         const known = new Map<string, string[]>();

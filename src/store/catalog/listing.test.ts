@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { compareBytes, utf8 } from '../../base/bytes.ts';
 import type { BucketId } from '../../base/ids.ts';
@@ -68,7 +68,7 @@ function model(keys: readonly string[], { prefix, delimiter, after }: KeyQuery):
 async function allPages(kv: Kv, query: KeyQuery): Promise<Shown> {
   const keys: string[] = [];
   const prefixes: string[] = [];
-  for (let after: string | undefined = query.after; after !== undefined; ) {
+  for (let after: string | undefined = query.after; after !== undefined;) {
     const page = await listKeys(kv, bucket, { ...query, after });
     const count = page.versions.length + page.commonPrefixes.length;
     expect(count).toBeLessThanOrEqual(query.limit);
@@ -108,7 +108,7 @@ function counted(inner: Kv) {
 describe('a listing', () => {
   test('agrees with a simple model in pages of any size', async () => {
     await fc.assert(
-      fc.asyncProperty(keySets, queries, async (keys, query) => {
+      fc.property(keySets, queries, async (keys, query) => {
         expect(await allPages(await kvWith(keys), query)).toEqual(model(keys, query));
       }),
       { numRuns: 300 },

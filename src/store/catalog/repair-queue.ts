@@ -92,7 +92,7 @@ export async function* scanRepairsIn(
   isWanted: (partition: number) => boolean,
   options: CallOptions = {},
 ): AsyncGenerator<Scanned<RepairRecord>> {
-  for (let { from } = allRepairs; ; ) {
+  for (let { from } = allRepairs; ;) {
     const { entries, more } = await kv.range({ from, to: allRepairs.to, limit: probeEntries }, options);
     for (const entry of entries) yield { ...entry, record: repairCodec.decode(entry.value) };
     const last = entries.at(-1);

@@ -62,7 +62,7 @@ export async function* scanPages(
   options: CallOptions = {},
 ): AsyncGenerator<readonly Entry[]> {
   const limit = Math.min(range.pageSize ?? scanPageSize, scanPageSize);
-  for (let from = range.from; ; ) {
+  for (let from = range.from; ;) {
     const { entries, more } = await kv.range({ from, to: range.to, limit }, options);
     yield entries;
     if (!more) return;
@@ -73,7 +73,7 @@ export async function* scanPages(
 /** Returns the names that follow the prefix of a range in its keys, where a zero ends them. Each costs one read. */
 export async function namesIn(kv: Kv, { from: prefix, to }: KeyRange, options: CallOptions): Promise<string[]> {
   const names: string[] = [];
-  for (let from = prefix; ; ) {
+  for (let from = prefix; ;) {
     const [first] = (await kv.range({ from, to, limit: 1 }, options)).entries;
     if (first === undefined) return names;
     const end = first.key.indexOf(0, prefix.length);
@@ -155,7 +155,7 @@ export async function commitEach<C extends Commit>(
   options: CallOptions = {},
 ): Promise<C[]> {
   const committed: C[] = [];
-  for (let left = [...changes]; left.length > 0; ) {
+  for (let left = [...changes]; left.length > 0;) {
     const batch = firstThatFit(left, kv.limits.maxOpsPerCommit);
     const result = await kv.commit(
       {

@@ -1,14 +1,14 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { BucketRecord, UnseenWrite } from './records/bucket.ts';
 import { findUnseenWrite, withUnseenWrites } from './unseen-writes.ts';
 
 const bucketWith = (unseenWrites: readonly UnseenWrite[]) => ({ unseenWrites }) as BucketRecord;
 
-test('the list stays short, and covers the keys of the last addition with its id', () => {
+test('the list stays short, and covers the keys of the last addition with its id', async () => {
   const key = fc.string({ unit: fc.constantFrom('a', 'b', '/', '😀', '😁'), minLength: 1, maxLength: 8 });
   const additions = fc.array(fc.array(key, { maxLength: 60, size: 'max' }), { maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(additions, (batches) => {
       let list: UnseenWrite[] = [];
       for (const [at, keys] of batches.entries()) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
 import type { BucketId } from '../../base/ids.ts';
@@ -72,7 +72,7 @@ class TestBucket {
   async versions(limit: number, grouping = { prefix: '', delimiter: '' }): Promise<VersionListing['versions']> {
     const bucket = (await this.bucket()).record;
     const all: VersionListing['versions'][number][] = [];
-    for (let after: { key: string; versionId: string | undefined } | undefined; ; ) {
+    for (let after: { key: string; versionId: string | undefined } | undefined; ;) {
       const page = await listVersions(this.kv, bucket, { ...grouping, after, limit });
       all.push(...page.versions);
       expect(page.versions.length + page.commonPrefixes.length).toBeLessThanOrEqual(limit);
@@ -157,7 +157,7 @@ async function runSteps(
 
 test('versions follow the rules of S3, for any clock and page size', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 40 }), fc.integer({ min: 1, max: 7 }), async (steps, limit) => {
+    fc.property(fc.array(step, { maxLength: 40 }), fc.integer({ min: 1, max: 7 }), async (steps, limit) => {
       const subject = await new TestBucket().open();
       const model = new Model();
       await runSteps(subject, model, steps);

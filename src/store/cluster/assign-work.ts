@@ -82,7 +82,7 @@ export function collectorsOf(nodes: readonly NodeState[], slices: number): strin
     isLive && heartbeat.collectsSlices === true && heartbeat.hasWrongClock !== true;
   const others = nodes.filter((node) => node !== coordinator && isFit(node) && !areCutOff(node, coordinator));
   const collectors = [coordinator.name];
-  for (let free = others; collectors.length < slices; ) {
+  for (let free = others; collectors.length < slices;) {
     if (free.length === 0) free = [coordinator, ...others];
     const withoutVolumes = free.filter(({ heartbeat }) => (heartbeat.volumes ?? []).length === 0);
     const candidates = withoutVolumes.length > 0 ? withoutVolumes : free;

@@ -108,8 +108,7 @@ export type Commit = {
  * The result of a commit. If it was not committed, `failed` is the index of the first expectation that did not hold.
  */
 export type CommitResult =
-  | { readonly committed: true; readonly revision: Revision }
-  | { readonly committed: false; readonly failed: number };
+  { readonly committed: true; readonly revision: Revision } | { readonly committed: false; readonly failed: number };
 
 /**
  * Selects at most `limit` entries with keys in [from, to), in ascending order. Without `to`, there is no upper bound.

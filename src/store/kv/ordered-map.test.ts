@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { ascend, find, insert, type OrderedMap, remove } from './ordered-map.ts';
 
@@ -28,8 +28,8 @@ function sorted(model: ReadonlyMap<string, number>, from: string, to: string | u
   return inside.sort(([left], [right]) => (left < right ? -1 : 1)).map(([, value]) => value);
 }
 
-test('behaves like a plain map in key order and stays balanced', () => {
-  fc.assert(
+test('behaves like a plain map in key order and stays balanced', async () => {
+  await fc.assert(
     fc.property(steps, fc.nat(150), fc.option(fc.nat(150), { nil: undefined }), (list, low, high) => {
       const { map, model } = build(list);
       const [from, to] = [String.fromCharCode(low), high === undefined ? undefined : String.fromCharCode(high)];

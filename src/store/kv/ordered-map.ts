@@ -44,7 +44,7 @@ export function remove<T>(map: OrderedMap<T>, key: string): OrderedMap<T> {
 export function* ascend<T>(map: OrderedMap<T>, { from, to }: Bounds): Generator<T> {
   // The stack holds the nodes that come after the subtree of `node`. Recursion would create a generator for each node.
   const stack: Node<T>[] = [];
-  for (let node = map; ; ) {
+  for (let node = map; ;) {
     for (; node !== undefined; node = node.key < from ? node.right : node.left) if (node.key >= from) stack.push(node);
     const next = stack.pop();
     if (next === undefined || (to !== undefined && next.key >= to)) return;

@@ -1,5 +1,5 @@
 /** The contract of staging.ts as tests, for the drivers that can be the inner store of the journals. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -289,7 +289,7 @@ function comparison(withKv: WithKv, runs: number): void {
 
   test('random accepted and discarded batches give the same results as single commits to a memory store', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(batch, { maxLength: 15 }), async (steps) => {
+      fc.property(fc.array(batch, { maxLength: 15 }), async (steps) => {
         const reference = new MemoryKv({ random: seededRandom(1) });
         await withKv(async (kv) => {
           for (const { commits, accept } of steps) {

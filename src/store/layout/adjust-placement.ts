@@ -159,7 +159,7 @@ function takeBest(placement: Placement, offers: readonly Offer[], priceOf: (offe
 
 function exchangeByPaths(placement: Placement, costOf: CostOf, mayMove: boolean): void {
   const maxCost = mayMove ? Number.POSITIVE_INFINITY : 0;
-  for (let path = shortestPath(placement, costOf, maxCost); path !== undefined; ) {
+  for (let path = shortestPath(placement, costOf, maxCost); path !== undefined;) {
     for (const exchange of path) {
       assert(placement.fits(exchange), 'a shortest path leaves copysets in order');
       placement.set(exchange);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { codedClassId, fragmentCount, parseCode } from '../../base/erasure-code.ts';
 import { changed, clusterOf, flatVolume, flatVolumes, volumeId, volumesOnNodes } from './cluster-arbitrary.ts';
@@ -59,7 +59,7 @@ describe('the slots of a coded class', () => {
     expect(back.moving.size).toBe(1024);
   });
 
-  test('forget no holder, and keep the volumes that stay, through any changes', () => {
+  test('forget no holder, and keep the volumes that stay, through any changes', async () => {
     const property = fc.property(clusterOf({ min: 4, max: 10, changes: 3 }), (cluster) => {
       let { volumes } = cluster;
       let before = plan('4+2', volumes);
@@ -72,7 +72,7 @@ describe('the slots of a coded class', () => {
         before = after;
       }
     });
-    fc.assert(property, { numRuns: 5 });
+    await fc.assert(property, { numRuns: 5 });
   });
 });
 

@@ -1,5 +1,5 @@
 /** Generates random clusters and changes of them for property tests of layouts. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { partitionCount } from '../../base/block-name.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { type ClassLayout, type Copyset, copysetOfPartition, type DomainPath, type LayoutVolume } from './layout.ts';

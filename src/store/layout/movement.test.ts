@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   type ClusterChange,
@@ -19,14 +19,14 @@ const slowMs = 60_000;
 
 test(
   'with as many racks as copies, adding, draining or losing a volume moves at most 10 % more than the lower bound',
-  () => {
+  async () => {
     const cluster = fc.record({
       copies: fc.integer({ min: 1, max: 5 }),
       moreRacks: fc.integer({ min: 0, max: 7 }),
       perRack: fc.integer({ min: 2, max: 5 }),
       change: clusterOf({ min: 3, max: 3, changes: 1 }).map(({ changes }) => changes[0] as ClusterChange),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(cluster, ({ copies, moreRacks, perRack, change }) => {
         const all = racked(copies + moreRacks, perRack);
         const volumes = change.kind === 'add' ? all.slice(0, -1) : all;
@@ -49,8 +49,8 @@ function racked(racks: number, perRack: number): LayoutVolume[] {
 
 test(
   'no placement with the same domains and shares moves less data',
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(clusterOf({ min: 3, max: 14, changes: 2 }), (cluster) => {
         for (const stage of stagesOf(cluster).slice(1)) {
           const { previous, layout, volumes } = stage;
@@ -133,8 +133,8 @@ function cheapestSet(tree: SpreadTree, prices: readonly number[], old: readonly 
 
 test(
   'volumes that stay in a copyset keep their slot',
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(clusterOf({ min: 6, max: 30, changes: 3 }), (cluster) => {
         for (const { previous, layout } of stagesOf(cluster).slice(1)) {
           const old = copysetsByPartition(previous as ClassLayout);

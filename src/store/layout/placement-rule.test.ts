@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { changed, clusterOf, copysetsByPartition, flatVolumes } from './cluster-arbitrary.ts';
 import type { ClassLayout, LayoutVolume, PlacementRule } from './layout.ts';
@@ -30,8 +30,8 @@ function countOf(found: readonly string[], kind: string): number {
 
 test(
   'every copyset follows the rule as far as there are volumes, also after changes, and all volumes have their share',
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(clusterOf({ min: 3, max: 20, changes: 3 }), rules, (cluster, rule) => {
         const copies = Math.max(
           cluster.copies,

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { partitionCount } from '../../base/block-name.ts';
 import {
@@ -24,8 +24,8 @@ const clusters = clusterOf({ min: 3, max: 60, changes: 3 });
 
 test(
   'copysets contain no volume twice, and share failure domains only if necessary',
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(clusters, (cluster) => {
         for (const { volumes, layout } of stagesOf(cluster)) {
           const used = volumes.filter(({ weight }) => weight > 0);
@@ -50,8 +50,8 @@ test(
 
 test(
   'no copy could move to an emptier volume without sharing a failure domain',
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(clusters, (cluster) => {
         for (const { volumes, layout } of stagesOf(cluster)) {
           const used = volumes.filter(({ weight }) => weight > 0);
@@ -94,9 +94,9 @@ function emptierPlaces(volumes: readonly LayoutVolume[], pairs: readonly number[
 
 test(
   'unless failure domains prevent it, volumes get data by weight, within 5 % or one partition',
-  () => {
+  async () => {
     const weights = fc.array(fc.integer({ min: 1, max: 50 }), { minLength: 3, maxLength: 60 });
-    fc.assert(
+    await fc.assert(
       fc.property(weights, fc.integer({ min: 1, max: 5 }), (given, copies) => {
         const volumes = given.map((weight, index) => flatVolume(index + 1, weight));
         const balance = balanceOf(planned(volumes, copies), volumes);
@@ -126,9 +126,9 @@ function idealPairs(weights: readonly number[], copies: number): number[] {
 
 test(
   'until a partition has moved, reads look everywhere a block can be',
-  () => {
+  async () => {
     const arrivals = fc.array(fc.boolean(), { minLength: 6, maxLength: 6 });
-    fc.assert(
+    await fc.assert(
       fc.property(clusterOf({ min: 3, max: 12, changes: 6 }), arrivals, (cluster, arrives) => {
         let { volumes } = cluster;
         let layout = planned(volumes, cluster.copies);

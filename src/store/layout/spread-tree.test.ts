@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { clusterOf, flatVolumes } from './cluster-arbitrary.ts';
 import { domainLevels, type LayoutVolume } from './layout.ts';
@@ -19,8 +19,8 @@ function subsetsOf(count: number, size: number): number[][] {
   );
 }
 
-test('the valid sets are exactly those with the best spread', () => {
-  fc.assert(
+test('the valid sets are exactly those with the best spread', async () => {
+  await fc.assert(
     fc.property(clusterOf({ min: 1, max: 8, changes: 0 }), ({ volumes, copies }) => {
       const tree = spreadTree(volumes, copies);
       const sets = subsetsOf(volumes.length, tree.size);
@@ -31,8 +31,8 @@ test('the valid sets are exactly those with the best spread', () => {
   );
 });
 
-test('a subset is valid exactly if it is part of a valid set', () => {
-  fc.assert(
+test('a subset is valid exactly if it is part of a valid set', async () => {
+  await fc.assert(
     fc.property(clusterOf({ min: 2, max: 7, changes: 0 }), ({ volumes, copies }) => {
       const tree = spreadTree(volumes, copies);
       const whole = subsetsOf(volumes.length, tree.size).filter((set) => fits(tree, set));
@@ -43,8 +43,8 @@ test('a subset is valid exactly if it is part of a valid set', () => {
   );
 });
 
-test('the number of members in a group stays within its limits, which differ by at most one', () => {
-  fc.assert(
+test('the number of members in a group stays within its limits, which differ by at most one', async () => {
+  await fc.assert(
     fc.property(clusterOf({ min: 1, max: 60, changes: 0 }), ({ volumes, copies }) => {
       const tree = spreadTree(volumes, copies);
       for (const { min, max } of tree.groups) expect([0, 1]).toContain(max - min);

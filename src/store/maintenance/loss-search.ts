@@ -200,7 +200,7 @@ export class LossSearch {
 
   async #search(initial: Risk, job: JobControl): Promise<void> {
     try {
-      for (let risk = initial; !(await this.#searchWhileSteady(risk, job)) && this.#isAtRisk; ) {
+      for (let risk = initial; !(await this.#searchWhileSteady(risk, job)) && this.#isAtRisk;) {
         const holdings = await summarizeHoldings(this.#storage, job);
         risk = await findRisk(this.#storage, { signal: job.signal, holdings });
       }

@@ -79,7 +79,7 @@ export async function findMissingSince(
   let moved: Set<number> | undefined;
   // Stop at a fixed revision, because a busy site never runs out of changes.
   const { revision: end } = await storage.repair.kv.status(options);
-  for (let from = after; from < end; ) {
+  for (let from = after; from < end;) {
     const changes = await storage.repair.kv.changes(from, changesPerPage, options);
     if (changes.some(movesPartitions)) await storage.layouts.refreshAll(options);
     for (const change of changes) {

@@ -26,7 +26,7 @@ async function removeOrphanCounts(kv: Kv, call: CallOptions): Promise<void> {
   const known = new Set((await listBuckets(kv, call)).map(({ id }) => id));
   const isDeleted = absenceCheck(kv, () => listBuckets(kv, call), call);
   const all = rangeOf('contentCount');
-  for (let { from } = all; ; ) {
+  for (let { from } = all; ;) {
     const [first] = (await kv.range({ from, to: all.to, limit: 1 }, call)).entries;
     if (first === undefined) return;
     const id = hex(first.key.subarray(1, 1 + idBytes)) as BucketId;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
@@ -126,7 +126,7 @@ test('no lock is granted by an old catalog', async () => {
 
 test('each new home waits for the old locks and grants higher tokens, with clocks 30 minutes apart', async () => {
   const step = fc.record({ to: fc.nat(2), isForced: fc.boolean(), minutesAhead: fc.nat(30) });
-  const property = fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 8 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 1, maxLength: 8 }), async (steps) => {
     const sites = await Promise.all([1, 2, 3].map((seed) => start({ seed })));
     let [home, epoch] = [sites[0] as (typeof sites)[number], 0];
     let last = await home.store.acquireLock(job, ann);

@@ -102,7 +102,7 @@ describe('the object store over memory drivers', () => {
       keys.toSorted((left, right) => Buffer.compare(Buffer.from(left), Buffer.from(right))),
     );
     const seen: string[] = [];
-    for (let after: string | undefined = ''; after !== undefined; ) {
+    for (let after: string | undefined = ''; after !== undefined;) {
       const part = await storage.store.list('models', { ...query, delimiter: '/', after, limit: 1 });
       seen.push(...part.objects.map(({ key }) => key), ...part.commonPrefixes);
       after = part.next;

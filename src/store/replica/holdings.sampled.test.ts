@@ -1,5 +1,5 @@
 /** Whatever `mayFail` allows to fail is made to fail, and all objects are read. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { startPlacedStorage } from '../../../test/support/placed-storage.ts';
@@ -90,6 +90,10 @@ test.each([false, true])('a write that has missed a disk counts until it is repa
 
 test('after random changes, all objects stay readable without whatever may fail', { timeout: 600_000 }, async () => {
   const steps = fc.array(fc.tuple(fc.constantFrom(...actions), fc.nat(6)), { minLength: 2, maxLength: 5 });
-  const property = fc.asyncProperty(fc.boolean(), steps, async (...story) => void (await failWhatMayFail(...story)));
+  const property = fc.property(
+    fc.boolean(),
+    steps,
+    async (isCoded, story) => void (await failWhatMayFail(isCoded, story)),
+  );
   await fc.assert(property, { numRuns: sized({ sample: 3, full: 100 }) });
 });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { nameBlock, partitionOf } from '../../base/block-name.ts';
 import { utf8 } from '../../base/bytes.ts';
@@ -43,7 +43,7 @@ async function registryWith(held: readonly (readonly number[])[]): Promise<Volum
 test('a scan yields each block once, in order, with its volumes and latest write', async () => {
   const edges = fc.tuple(fc.nat(1024), fc.nat(1024), fc.boolean());
   await fc.assert(
-    fc.asyncProperty(holdings, edges, async (held, [from, other, single]) => {
+    fc.property(holdings, edges, async (held, [from, other, single]) => {
       const to = single ? from + 1 : other;
       const inventory = new BlockInventory(await registryWith(held), systemClock);
       const found = await Array.fromAsync(inventory.scan({ from, to }));
@@ -62,14 +62,14 @@ test('a scan yields each block once, in order, with its volumes and latest write
   );
 });
 
-test('merges pages of any length without missing or duplicate items', () => {
+test('merges pages of any length without missing or duplicate items', async () => {
   const listed = fc.array(
     fc.record({ indices: fc.subarray([...blocks.keys()]), pageSize: fc.integer({ min: 1, max: 7 }) }),
     {
       maxLength: 4,
     },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(listed, (lists) => {
       const left = lists.map(({ indices, pageSize }, volume) => ({ id: `v${volume}` as VolumeId, indices, pageSize }));
       const merged: InventoryItem[] = [];
@@ -105,7 +105,7 @@ test('a sample has all blocks of the partitions that it reports, and ends when i
   const inventory = new BlockInventory(registry, systemClock);
   const wantedSets = fc.oneof(fc.uniqueArray(fc.nat(1023)), fc.constant([...Array(1024).keys()]));
   await fc.assert(
-    fc.asyncProperty(wantedSets, async (wanted) => {
+    fc.property(wantedSets, async (wanted) => {
       const seen: string[] = [];
       const { listed } = await inventory.sample(wanted, ({ address }) => seen.push(address.name));
       const expected = many.map(({ address }) => address.name).filter((name) => listed.has(partitionOf(name)));

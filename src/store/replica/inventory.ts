@@ -255,7 +255,7 @@ export function mergeLists(lists: readonly ListedPage[]): InventoryItem[] {
   // The sort is stable, and merges runs that are already sorted.
   copies.sort((left, right) => compareBlocks(left.stat.address, right.stat.address));
   const items: InventoryItem[] = [];
-  for (let at = 0, copy = copies[0]; copy !== undefined; ) {
+  for (let at = 0, copy = copies[0]; copy !== undefined;) {
     const address = { ...copy.stat.address, fragment: 0 };
     const stored: StoredAt[] = [];
     let [newestWriteMs, totalBytes] = [0, 0];

@@ -125,7 +125,7 @@ describe('after a layout change', () => {
   test('the next pass notices moves that were committed without a response', async () => {
     await drain(first());
     let lost = 0;
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       schedule.force('commit', 'unknown');
       isDone = await move().then(
         () => true,

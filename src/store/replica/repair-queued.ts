@@ -211,7 +211,7 @@ async function urgentFirst(
 ): Promise<void> {
   const { lanes = 1, signal } = options;
   const bounds = { ...repairBounds, bytesOf: () => 0 };
-  for (let spare = 0; Number.isFinite(spare); ) {
+  for (let spare = 0; Number.isFinite(spare);) {
     let next = Number.POSITIVE_INFINITY;
     const isDue = (found: number) => {
       if (found > spare) next = Math.min(next, found);

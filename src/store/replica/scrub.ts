@@ -107,7 +107,7 @@ async function* listCopies(
   start: BlockAddress | undefined,
   options: CallOptions,
 ): AsyncGenerator<BlockStat> {
-  for (let after = start; ; ) {
+  for (let after = start; ;) {
     const query = { after, limit: pageSize };
     const page = await withVolumeTimeout(clock, options, (call) => volume.list(query, call));
     for (const stat of page) {

@@ -3,7 +3,7 @@
  * docs/formats/stored-form.md, if possible with a different checksum implementation than the program.
  */
 import { crc32 } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { nameBlock } from '../../base/block-name.ts';
 import { concatBytes, equalBytes } from '../../base/bytes.ts';
@@ -63,7 +63,7 @@ describe('a block of version 4', () => {
     expect(equalBytes(await readBlockChunks(volume, address), payload)).toBe(true);
     const end = fc.nat(payloadBytes);
     await fc.assert(
-      fc.asyncProperty(end, end, async (one, other) => {
+      fc.property(end, end, async (one, other) => {
         const range = { from: Math.min(one, other), to: Math.max(one, other) };
         const read = await readBlockRange(volume, address, range, { payloadBytes });
         expect(equalBytes(read, payload.subarray(range.from, range.to))).toBe(true);
@@ -74,7 +74,7 @@ describe('a block of version 4', () => {
 
   test('detects every flipped bit of payload and table', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.nat((payloadBytes + 12) * 8 - 1), async (bit) => {
+      fc.property(fc.nat((payloadBytes + 12) * 8 - 1), async (bit) => {
         const flipped = stored.slice();
         const at = 128 + (bit >> 3);
         flipped[at] = (flipped[at] as number) ^ (1 << (bit & 7));

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { nameBlock } from '../../base/block-name.ts';
 import { concatBytes, equalBytes, hex, utf8 } from '../../base/bytes.ts';
@@ -54,9 +54,9 @@ describe('the stored form', () => {
     expect(stored.byteLength).toBe(storedBytesOf(bytes));
   });
 
-  test('is the same for any division of the payload', () => {
+  test('is the same for any division of the payload', async () => {
     const payload = seededRandom(1).bytes(2 * chunkBytes + 500);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.nat(payload.byteLength), { maxLength: 4 }), (cuts) => {
         const bounds = [0, ...cuts.sort((left, right) => left - right), payload.byteLength];
         const pieces = bounds.slice(1).map((to, at) => payload.subarray(bounds[at], to));
@@ -156,8 +156,8 @@ describe('the chunks of a range', () => {
   const { stored } = store(payload);
   const end = fc.nat(payload.byteLength);
 
-  test('cover it, match their checksums, and are no more than needed', () => {
-    fc.assert(
+  test('cover it, match their checksums, and are no more than needed', async () => {
+    await fc.assert(
       fc.property(end, end, (one, other) => {
         const [from, to] = [Math.min(one, other), Math.max(one, other)];
         const span = chunkSpan(payload.byteLength, from, to);

@@ -130,7 +130,7 @@ export function checksumTable(payload: readonly Uint8Array[], known: readonly nu
   const table = shortLivedBuffer(tableBytesOf(totalBytes(payload)));
   let [at, crc] = [0, 0];
   for (const piece of payload) {
-    for (let from = 0; from < piece.byteLength; ) {
+    for (let from = 0; from < piece.byteLength;) {
       const part = piece.subarray(from, from + chunkBytes - (at % chunkBytes));
       const chunk = Math.floor(at / chunkBytes);
       crc = known[chunk] ?? crc32(part, at % chunkBytes === 0 ? 0 : crc);

@@ -306,7 +306,7 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
 
       // It lists them page by page.
       const pages: BlockAddress[] = [];
-      for (let after: BlockAddress | undefined; ; ) {
+      for (let after: BlockAddress | undefined; ;) {
         const page = await volume.list({ after, limit: 7 });
         pages.push(...page.map(({ address }) => address));
         if (page.length < 7) break;

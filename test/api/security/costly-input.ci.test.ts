@@ -45,7 +45,7 @@ async function expectShortTurns(socket: Socket, { bulk, flood }: { bulk: Buffer;
   while (readBytes() < goal) await nextTurn();
   socket.write(flood);
   const first = readBytes();
-  for (let before = first; before - first < MiB; ) {
+  for (let before = first; before - first < MiB;) {
     await nextTurn();
     const after = readBytes();
     expect(after - before).toBeLessThan(768 * KiB);

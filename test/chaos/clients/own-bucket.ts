@@ -93,7 +93,7 @@ export class OwnBucket {
   }
 
   async *pagesOfVersions(): AsyncGenerator<ListedVersion[]> {
-    for (let query = '?versions='; ; ) {
+    for (let query = '?versions='; ;) {
       const page = (await this.must('GET', query)).body.toString();
       yield (page.match(/<(Version|DeleteMarker)>.*?<\/\1>/gs) ?? []).map(parseVersion);
       if (findText(page, 'IsTruncated') !== 'true') return;

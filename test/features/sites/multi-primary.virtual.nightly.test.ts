@@ -44,7 +44,7 @@ async function read({ s3 }: Site, Bucket: string, Key: string, VersionId?: strin
 /** Lists the versions with one request for each. */
 async function versionsIn({ s3 }: Site, Bucket: string, Prefix = ''): Promise<string[]> {
   const found: string[] = [];
-  for (let marker = {}; ; ) {
+  for (let marker = {}; ;) {
     const page = await s3.listObjectVersions({ Bucket, Prefix, MaxKeys: 1, ...marker });
     for (const { Key, VersionId } of [...(page.Versions ?? []), ...(page.DeleteMarkers ?? [])])
       found.push(`${Key} ${VersionId}`);

@@ -17,8 +17,8 @@ const needed = {
 };
 /** The packages that each system has beyond the minimum. Neither has a compiler. */
 const systems = {
-  'debian:12-slim': ['ca-certificates'],
-  'debian:server': ['adduser', 'ca-certificates', 'dbus', 'python3-venv', 'systemd', 'systemd-sysv'],
+  'debian:12-slim': ['ca-certificates', 'libatomic1'],
+  'debian:server': ['adduser', 'ca-certificates', 'dbus', 'libatomic1', 'python3-venv', 'systemd', 'systemd-sysv'],
 };
 const hasCgroupV1 = existsSync('/sys/fs/cgroup/systemd');
 const boot = `${hasCgroupV1 ? '' : 'mount -o remount,rw /sys/fs/cgroup && '}exec /sbin/init`;

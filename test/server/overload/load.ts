@@ -111,7 +111,7 @@ export async function offer(target: LoadTarget, options: OfferOptions): Promise<
   let sent = 0;
   await Promise.all(
     askers.map(async (asker, number) => {
-      for (let dueMs = startMs + (everyMs * number) / askers.length; dueMs < endMs; ) {
+      for (let dueMs = startMs + (everyMs * number) / askers.length; dueMs < endMs;) {
         const pauseMs = dueMs - performance.now();
         if (pauseMs > 0) await new Promise((resolve) => setTimeout(resolve, pauseMs));
         const sinceMs = performance.now();

@@ -31,7 +31,7 @@ export function filesThrough(files: Files, carry: Carrier): RepositoryFiles {
     },
     get: (name, range) => carry({ verb: 'get', name }, () => files.get(name)?.slice(range?.from, range?.to)),
     async *list(folder) {
-      for (let last: string | undefined = ''; last !== undefined; ) {
+      for (let last: string | undefined = ''; last !== undefined;) {
         const after: string = last;
         const page = await carry({ verb: 'list', name: folder }, () => pageAfter(`${folder}/`, after));
         for (const { name, bytes } of page) yield { name: name.slice(folder.length + 1), bytes };

@@ -111,7 +111,7 @@ class Story {
   async #liveWithFaults(): Promise<void> {
     const random = this.#random;
     await this.#addStore();
-    for (let left = jobsPerSeed; left > 0; ) {
+    for (let left = jobsPerSeed; left > 0;) {
       await sleep(random.float() * pauseMs * pick(random, [0.005, 0.3, 0.6]));
       if (this.#jobs.running.size >= maxRunningJobs) continue;
       // Clones have the same schedule, and replicas get the same writes.

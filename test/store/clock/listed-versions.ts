@@ -12,7 +12,7 @@ const pageSize = 300;
 
 export async function listVersions(client: S3Client, bucket: string): Promise<ListedVersion[]> {
   const listed: ListedVersion[] = [];
-  for (let from = ''; ; ) {
+  for (let from = ''; ;) {
     const { status, body } = await client.ask({ method: 'GET', target: `/${bucket}?${queryFrom(from)}` });
     const text = body.toString();
     if (status !== 200) throw new Error(`the versions cannot be listed: ${text}`);

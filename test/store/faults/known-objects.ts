@@ -60,7 +60,7 @@ export class KnownObjects {
    */
   async putUntilRefused(bytes: number): Promise<void> {
     let inDoubt = 0;
-    for (let refused = 0; refused < 10; ) {
+    for (let refused = 0; refused < 10;) {
       const attempt = await this.#tryPut(bytes);
       if (isInDoubt(attempt) && ++inDoubt === 1) continue;
       if (attempt.answer.status === 200) this.#expectStored(attempt);

@@ -26,7 +26,7 @@ export async function blocksOf(
     const { size } = await handle.stat();
     const header = size < partBytes ? await read(0, headerBytesOf(await read(0, signatureBytes)) ?? 0) : undefined;
     const sections = (header && sectionsOf(parseHeader(header), defaultObjectLimits.largeTensorBytes)) ?? [];
-    for (let from = 0; from < size; ) {
+    for (let from = 0; from < size;) {
       const to = Math.min(size, blockEnd(sections, blockBytes, from));
       blocks.set((await blake3(await read(from, to))) + blake3Code, file);
       from = to;

@@ -18,7 +18,7 @@ import { type Member, noLeaderError } from './member.ts';
 import { checkKey, checkTransaction, type Outcome, readRange, transact } from './transaction.ts';
 import { bytesField, GrpcError, notModelled, numberField, textOf } from './wire.ts';
 
-export const etcdVersion = '3.7.4';
+export const etcdVersion = '3.7.5';
 const grpcOverheadBytes = 512 * 1024;
 /** etcd serves the watches that are behind at this interval, with at most this many revisions. */
 const watchBatch = { everyMs: 100, revisions: 1_000 };

@@ -144,7 +144,7 @@ function writeFile(file: string | number, data: string | Uint8Array, given?: Tex
   const options = { flag: 'w', ...optionsOf(given) };
   const bytes = typeof data === 'string' ? Buffer.from(data, options.encoding as BufferEncoding) : data;
   withFile(file, options, (descriptor) => {
-    for (let done = 0; done < bytes.byteLength; ) done += descriptor.write(bytes.subarray(done));
+    for (let done = 0; done < bytes.byteLength;) done += descriptor.write(bytes.subarray(done));
     if (options.flush) descriptor.beginSync()();
   });
 }

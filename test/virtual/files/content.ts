@@ -28,7 +28,7 @@ export class MemoryContent implements Content {
 
   read(into: Uint8Array, position: number): number {
     const length = Math.max(0, Math.min(into.byteLength, this.size - position));
-    for (let done = 0; done < length; ) {
+    for (let done = 0; done < length;) {
       const start = (position + done) % pageBytes;
       const page = this.#cached.pages[Math.floor((position + done) / pageBytes)] ?? zeros;
       done += page.copy(into, done, start, Math.min(pageBytes, start + length - done));

@@ -55,10 +55,11 @@ function sidebarItem(entry: Entry): DefaultTheme.SidebarItem {
 
 function linkToPages(markdown: MarkdownRenderer): void {
   markdown.core.ruler.after('inline', 'link-to-pages', ({ tokens, env }) => {
-    const document = env.relativePath === pageOf(homePath) ? homePath : env.relativePath;
+    const page = String(env.relativePath);
+    const document = page === pageOf(homePath) ? homePath : page;
     for (const token of tokens.flatMap((block) => block.children ?? [])) {
       const href = token.attrGet('href');
-      const target = href === null ? undefined : resolveLink(document, href);
+      const target = href === null ? undefined : resolveLink(document, String(href));
       if (target !== undefined) token.attrSet('href', `/${pageOf(target.path)}${target.anchor && `#${target.anchor}`}`);
     }
   });

@@ -26,7 +26,7 @@ export function readContents(): Section[] {
 
 function readPage(item: readonly Token[]): Page {
   const href = item[0]?.attrGet('href');
-  const target = href ? resolveLink(contentsPath, href) : undefined;
+  const target = href ? resolveLink(contentsPath, String(href)) : undefined;
   if (target === undefined) throw new Error(`${contentsPath}: begin "${textOf(item)}" with a link to its page`);
   const linkEnd = item.findIndex(({ type }) => type === 'link_close');
   return { text: textOf(item.slice(0, linkEnd)), path: target.path };

@@ -70,7 +70,7 @@ export class FormReader {
     const file = this.#file as Part;
     const after = this.#parts.indexOf(file) + 1;
     let hasMore = true;
-    for (let bytesAfter = 0; ; ) {
+    for (let bytesAfter = 0; ;) {
       yield* file.pieces.splice(0);
       if (!hasMore) return this.#parts.slice(after).map(({ name }) => name);
       const before = this.#parsedBytes;

@@ -185,7 +185,7 @@ export class Pacer {
   }
 
   async #send(bytes: Uint8Array, sink: BodySink): Promise<void> {
-    for (let sent = 0; sent < bytes.byteLength; ) {
+    for (let sent = 0; sent < bytes.byteLength;) {
       const paid = await this.#payToSend(bytes.byteLength - sent);
       await sink.send(bytes.subarray(sent, sent + paid));
       sent += paid;
@@ -193,7 +193,7 @@ export class Pacer {
   }
 
   async #sendFile(span: FileSpan, sendFile: (span: FileSpan) => Awaitable<number>): Promise<number> {
-    for (let sent = 0; sent < span.bytes; ) {
+    for (let sent = 0; sent < span.bytes;) {
       const paid = await this.#payToSend(span.bytes - sent);
       const more = await sendFile({ ...span, position: span.position + sent, bytes: paid });
       sent += more;

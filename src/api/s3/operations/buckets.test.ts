@@ -85,7 +85,7 @@ describe('buckets', () => {
     const names = ['page-1', 'page-1-1', 'page-1.1', 'page-11', 'page-2'];
     for (const name of names) await s3Api.put(`/${name}`, '');
     const listed: string[][] = [];
-    for (let token: string | undefined = ''; token !== undefined; ) {
+    for (let token: string | undefined = ''; token !== undefined;) {
       const { text } = await s3Api.get(`/?continuation-token=${token}&max-buckets=2&prefix=page-`);
       expect(elementTexts(text, 'Prefix')).toEqual(['page-']);
       listed.push(elementTexts(text, 'Name'));

@@ -153,7 +153,7 @@ describe('ListObjectVersions', () => {
   test.each([1, 2, 3, 5])('pages of %d contain every key once', async (size) => {
     const seen: string[] = [];
     let [before, after] = ['', ''];
-    for (let isTruncated = true; isTruncated; ) {
+    for (let isTruncated = true; isTruncated;) {
       const { text } = await s3Api.get(`/versions?${before}max-keys=${size}&${after}versions`);
       seen.push(...entries(text));
       isTruncated = elementTexts(text, 'IsTruncated')[0] === 'true';

@@ -11,7 +11,7 @@ test.each(['NextVersionIdMarker', 'VersionId'])(
       await s3.storage.store.changeBucket('bucket', { versioning });
       for (const key of ['a', 'b']) await s3.put(`/bucket/${key}`, versioning);
     }
-    for (let after: string | undefined = ''; after !== undefined; ) {
+    for (let after: string | undefined = ''; after !== undefined;) {
       const { text } = await s3.get(withCanonicalQuery(`/bucket?versions&max-keys=2${after}`));
       const ids = elementTexts(text, 'VersionId');
       for (const [at, key] of elementTexts(text, 'Key').entries())

@@ -73,7 +73,7 @@ test.each([
   const { ask, addVersions } = await start();
   await addVersions([...names, 'z']);
   const listed: string[] = [];
-  for (let next: string | undefined = ''; next !== undefined; ) {
+  for (let next: string | undefined = ''; next !== undefined;) {
     const { text } = await ask('GET', `/bucket?${query}${next}`);
     const page = [...elementTexts(text, 'Key'), ...elementTexts(text, 'Prefix').slice(1)];
     expect(page).not.toEqual([]);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { sha256Hex, sign, signedChunks, unsignedChunks } from '../../../../test/support/s3-signer.ts';
 import { concatBytes, equalBytes, utf8 } from '../../../base/bytes.ts';
@@ -122,8 +122,8 @@ describe('the examples of the S3 documentation', () => {
 });
 
 describe.each(forms)('the $name form', ({ options, frame }) => {
-  test('is decoded in the same way however it is split', () => {
-    fc.assert(
+  test('is decoded in the same way however it is split', async () => {
+    await fc.assert(
       fc.property(someChunks, fc.array(fc.nat(), { maxLength: 8 }), (chunks, places) => {
         const data = concatBytes(...chunks);
         const decoded = decode(cutAt(frame(chunks), places), { ...options(), decodedBytes: data.byteLength });
@@ -163,11 +163,11 @@ describe.each(forms)('the $name form', ({ options, frame }) => {
 describe('attacks', () => {
   const chunks = [utf8('hello'), utf8('world')];
 
-  test('a changed byte of a signed body is detected, or has no effect', () => {
+  test('a changed byte of a signed body is detected, or has no effect', async () => {
     const bytes = signedChunks(seed, chunks, crc);
     const options = () => ({ signatures: new ChunkSignatures(seed), trailers: [crc[0]], decodedBytes: 10 });
     const intact = decode([bytes], options());
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(bytes.byteLength - 1), fc.integer({ min: 1, max: 255 }), (at, change) => {
         const changed = new Uint8Array(bytes);
         changed[at] = (changed[at] as number) ^ change;

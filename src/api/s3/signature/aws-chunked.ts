@@ -97,7 +97,7 @@ export class ChunkDecoder {
 
   /** Processes all of `bytes`, which are used only during the call. It must not be called again after an error. */
   push(bytes: Uint8Array, sink: ByteSink): void {
-    for (let at = 0; at < bytes.byteLength; ) {
+    for (let at = 0; at < bytes.byteLength;) {
       if (this.#state === 'data') {
         const piece = partOf(bytes, at, this.#leftInChunk);
         at += piece.byteLength;

@@ -37,8 +37,7 @@ export type Declaration = {
 };
 
 export type NamespacesChange =
-  | { readonly declare: Declaration }
-  | { readonly note: NamespaceEntry & { readonly by: string } };
+  { readonly declare: Declaration } | { readonly note: NamespaceEntry & { readonly by: string } };
 
 export const noNamespaces: HubNamespaces = { entries: [] };
 /** No access key has this name. */

@@ -31,7 +31,7 @@ export function cacheOn(clients: readonly S3Client[]): CacheClient {
   if (clients.length === 0) throw new CopysetError('request.invalid', 'the cache needs at least one host');
   let current = 0;
   const call = async <T>(work: (client: S3Client) => Promise<T>, { storesValue = false } = {}): Promise<T> => {
-    for (const failures: CopysetError[] = []; ; ) {
+    for (const failures: CopysetError[] = []; ;) {
       const at = current;
       try {
         return await work(clients[at] as S3Client);

@@ -1,17 +1,17 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { amzDate, parseAmzDate } from './canonical.ts';
 
-test('every time in the years 100 to 9999 can be formatted and parsed', () => {
+test('every time in the years 100 to 9999 can be formatted and parsed', async () => {
   const second = fc.integer({ min: Date.UTC(100, 0) / 1000, max: Date.UTC(9999, 11, 31, 23, 59, 59) / 1000 });
-  fc.assert(
+  await fc.assert(
     fc.property(second, (seconds) => {
       expect(parseAmzDate(amzDate(seconds * 1000))).toBe(seconds * 1000);
     }),
   );
 });
 
-test('only valid dates and times are accepted', () => {
+test('only valid dates and times are accepted', async () => {
   const digits = (length: number) => fc.stringMatching(new RegExp(`^\\d{${length}}$`));
   const near = (values: readonly string[]) => fc.constantFrom(...values);
   const date = fc.tuple(
@@ -20,7 +20,7 @@ test('only valid dates and times are accepted', () => {
     near(['00', '01', '28', '29', '30', '31', '32']),
   );
   const time = fc.tuple(near(['00', '23', '24', '99']), near(['00', '59', '60']), near(['00', '59', '60']));
-  fc.assert(
+  await fc.assert(
     fc.property(date, time, (day, hour) => {
       const text = `${day.join('')}T${hour.join('')}Z`;
       const atMs = parseAmzDate(text);

@@ -1,5 +1,5 @@
 import { createHmac } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { hex } from '../../../base/bytes.ts';
 import { deriveSigningKey, SigningKey, SigningKeyCache } from './signing-key.ts';
@@ -32,10 +32,10 @@ test('only keys passed to keep() are cached', () => {
   expect(cache.size).toBe(0);
 });
 
-test('signatures equal those of node:crypto for any text', () => {
+test('signatures equal those of node:crypto for any text', async () => {
   const key = fc.uint8Array({ minLength: 32, maxLength: 32 });
   const texts = fc.array(fc.oneof(fc.string({ unit: 'binary' }), fc.string({ maxLength: 2000 })), { maxLength: 5 });
-  fc.assert(
+  await fc.assert(
     fc.property(key, texts, (bytes, all) => {
       const signing = new SigningKey(bytes);
       for (const text of [...all, ...all.toReversed()])

@@ -1,12 +1,12 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { canonicalPath, canonicalQueryText, percentDecode, uriEncode } from './canonical.ts';
 
 const text = fc.string({ unit: 'binary', maxLength: 40 }).filter((each) => fromUtf8(utf8(each)) === each);
 
-test('encoded text can be decoded and is already canonical', () => {
-  fc.assert(
+test('encoded text can be decoded and is already canonical', async () => {
+  await fc.assert(
     fc.property(text, fc.boolean(), (original, keepSlash) => {
       const encoded = uriEncode(original, { keepSlash });
       expect(encoded).toMatch(keepSlash ? /^[A-Za-z0-9\-._~%/]*$/ : /^[A-Za-z0-9\-._~%]*$/);

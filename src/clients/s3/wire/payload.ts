@@ -71,7 +71,7 @@ const chunkEnd = utf8('\r\n');
 async function* signedChunks(pieces: AsyncIterable<Uint8Array>, chain: ChunkChain): AsyncGenerator<Uint8Array> {
   let chunk = newChunk();
   for await (const piece of pieces) {
-    for (let at = 0; at < piece.byteLength; ) {
+    for (let at = 0; at < piece.byteLength;) {
       const part = piece.subarray(at, at + chunkBytes - chunk.bytes);
       at += part.byteLength;
       chunk.hash.update(part);

@@ -57,7 +57,7 @@ async function extend(kv: ChangeSource, tail: Tail, goal: number, options: CallO
   const kept = [...tail.kept];
   const startBytes = newest?.endBytes ?? 0;
   let endBytes = startBytes;
-  for (let revision = newest?.change.revision ?? tail.after; revision < goal; ) {
+  for (let revision = newest?.change.revision ?? tail.after; revision < goal;) {
     if (endBytes - startBytes > maxBytes) return undefined;
     const changes = await kv.changes(revision, revisionsPerRead, options);
     for (const change of changes) {

@@ -122,7 +122,7 @@ export class Fetches {
   async #obtain(task: Task): Promise<void> {
     const { bucket, fetch, file, lockName } = task;
     const { store, name, options } = bucket;
-    for (let lostLocks = 0; !(await isStored(bucket, task)); ) {
+    for (let lostLocks = 0; !(await isStored(bucket, task));) {
       const locks = await store.listLocks(name, { prefix: lockName, after: '', limit: 2 }, options);
       if (locks.some((lock) => lock.name !== lockName)) {
         const problem = `The upstream has sent ${file.path} with a wrong hash`;

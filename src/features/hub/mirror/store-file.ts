@@ -213,7 +213,7 @@ async function storeParts(
   for await (const chunk of chunks) {
     // A header is shorter than the first part, so the sections are known before that part ends.
     sections ??= header?.watch(chunk);
-    for (let rest = chunk; rest.byteLength > 0; ) {
+    for (let rest = chunk; rest.byteLength > 0;) {
       if (bytes === end) {
         offset = bytes;
         starts.push(offset);

@@ -55,7 +55,7 @@ export class ExactReader implements AsyncDisposable {
   }
 
   async #advance(bytes: number, target: Uint8Array | undefined): Promise<void> {
-    for (let done = 0; done < bytes; ) {
+    for (let done = 0; done < bytes;) {
       const step = Math.min(bytes - done, await this.available());
       if (this.#current === undefined) throw hubError('BadRequest', `${this.#what} ends too early`);
       target?.set(this.#current.bytes.subarray(this.#usedBytes, this.#usedBytes + step), done);

@@ -161,7 +161,7 @@ export class Intake {
 
   /** Blocks that another order is bringing are awaited. If that order fails, they are dealt in the next round. */
   async #carryBatch(job: Job, batch: readonly PlacedRef[]): Promise<void> {
-    for (let left = batch; left.length > 0; ) {
+    for (let left = batch; left.length > 0;) {
       const wanted = left.filter((block) => !this.#isHere(job, block));
       const own = wanted.filter((block) => !this.#running.has(idIn(job, block.ref)));
       left = wanted.filter((block) => !own.includes(block));

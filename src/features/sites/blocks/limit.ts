@@ -30,6 +30,6 @@ export class LinkBucket {
     const price = Math.ceil((microsecondsPerSecond * bytes) / bytesPerSecond);
     if (isSmall) return void (await this.#tokens.take(price, options));
     using _ = await this.#turn.acquire(1, options);
-    for (let left = price; left > 0; ) left -= (await this.#tokens.takeSlice(left, options)).amount;
+    for (let left = price; left > 0;) left -= (await this.#tokens.takeSlice(left, options)).amount;
   };
 }

@@ -79,7 +79,7 @@ export class Transfer {
     const { site, clock, signal } = this.#options;
     const of = content.byteLength;
     const steps = new Steps(clock);
-    for (let at = 0; at < body.byteLength; ) {
+    for (let at = 0; at < body.byteLength;) {
       const unit = { from: this.#received, to: Math.min(of, this.#received + unitBytes), of };
       const bytes = unit.to - unit.from;
       const frameBytes = at + sizeFieldBytes <= body.byteLength ? asBuffer(body).readUInt32BE(at) : Infinity;

@@ -93,7 +93,7 @@ async function readKeys({ parts, box }: GroupRecords, after: string, options: Ca
 export async function copyFromHome(records: GroupRecords, home: Source, options: CallOptions): Promise<void> {
   let { position } = await records.require(options);
   let first: Page | undefined;
-  for (let after: string | undefined = ''; after !== undefined; ) {
+  for (let after: string | undefined = ''; after !== undefined;) {
     const page: Page = await ask(home, copying, { latest: position.record.latest, after }, options);
     first ??= page;
     // The position is stored before the keys, so that it never understates what this site has seen.

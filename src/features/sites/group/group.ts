@@ -274,7 +274,7 @@ export class Group {
    */
   async #waitUntilKnown(options: CallOptions): Promise<void> {
     const { clock } = this.#records.parts;
-    for (const startedAtMs = clock.monotonicMs(); clock.monotonicMs() - startedAtMs < courtesyMs; ) {
+    for (const startedAtMs = clock.monotonicMs(); clock.monotonicMs() - startedAtMs < courtesyMs;) {
       await this.#greetAll(options);
       const { group, position } = await this.#records.require(options);
       const isRefused = peersOf(group).some(

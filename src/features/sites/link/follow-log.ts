@@ -25,7 +25,7 @@ export async function replicate(run: LinkRun, onScan: (event: 'began' | 'ended')
 }
 
 async function scanAndFollow(run: LinkRun, onScan: (event: 'began' | 'ended') => void): Promise<never> {
-  for (let needsScan = run.link.applied === undefined; ; ) {
+  for (let needsScan = run.link.applied === undefined; ;) {
     if (needsScan) {
       await beginScan(run);
       onScan('began');

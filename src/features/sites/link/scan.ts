@@ -186,7 +186,7 @@ export function endScan(run: LinkRun): Promise<void> {
 async function compareOwnVersions(run: LinkRun): Promise<boolean> {
   const { context, bucket } = run.parts;
   using job = run.parts.jobs?.show({ kind: 'site-scan', bucket: bucket.name, unit: 'records' });
-  for (let isConfirmed = false; ; ) {
+  for (let isConfirmed = false; ;) {
     const scan = present(run.link.scan, 'the state of the scan');
     const range = rangeAfter(versionsIn(bucket.id), scan.after);
     const { entries, more } = await context.kv.range({ ...range, limit: lookupsPerPage }, run.call);

@@ -71,7 +71,7 @@ async function expectUnused(
 /** Yields the range of each bucket that has records of this kind. */
 async function* groupsOf(kv: Kv, kind: RecordKind, options: CallOptions) {
   const all = rangeOf(kind);
-  for (let { from } = all; ; ) {
+  for (let { from } = all; ;) {
     const [first] = (await kv.range({ from, to: all.to, limit: 1 }, options)).entries;
     if (first === undefined) return;
     const id = hex(first.key.subarray(1, 9)) as BucketId;

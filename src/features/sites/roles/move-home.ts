@@ -55,7 +55,7 @@ export async function moveHere(
  */
 async function closeInOn(home: Partner, options: CallOptions): Promise<void> {
   const { clock } = home.parts.context;
-  for (let earlierMs = Number.POSITIVE_INFINITY; ; ) {
+  for (let earlierMs = Number.POSITIVE_INFINITY; ;) {
     const beganMs = clock.monotonicMs();
     await catchUpWith(home, options);
     const tookMs = clock.monotonicMs() - beganMs;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { compareBytes, successor, utf8 } from '../../../base/bytes.ts';
 import type { BucketId, UploadId } from '../../../base/ids.ts';
@@ -30,8 +30,8 @@ function isIn(key: Uint8Array, { from, to }: { from: Uint8Array; to: Uint8Array 
 }
 
 describe('keys of versions', () => {
-  test('are ordered by bucket, key by bytes, newest first, site', () => {
-    fc.assert(
+  test('are ordered by bucket, key by bytes, newest first, site', async () => {
+    await fc.assert(
       fc.property(versions, versions, (left, right) => {
         const expected =
           Buffer.compare(Buffer.from(left.bucket, 'hex'), Buffer.from(right.bucket, 'hex')) ||
@@ -44,8 +44,8 @@ describe('keys of versions', () => {
     );
   });
 
-  test('are in the range of their own key and of its prefixes only', () => {
-    fc.assert(
+  test('are in the range of their own key and of its prefixes only', async () => {
+    await fc.assert(
       fc.property(versions, keys, (version, other) => {
         const { bucket, key } = version;
         expect(isIn(encode(version), versionsOf(bucket, other))).toBe(key === other);
@@ -59,10 +59,10 @@ describe('keys of versions', () => {
   });
 });
 
-test('parts are ordered by number within their upload', () => {
+test('parts are ordered by number within their upload', async () => {
   const uploads = ['0000000000000001', '0000000000000002'].map((id) => id as UploadId);
   const parts = fc.record({ upload: fc.constantFrom(...uploads), number: fc.nat(10_000) });
-  fc.assert(
+  await fc.assert(
     fc.property(parts, parts, (left, right) => {
       const expected = left.upload < right.upload ? -1 : left.upload > right.upload ? 1 : left.number - right.number;
       const order = compareBytes(partKey(left.upload, left.number), partKey(right.upload, right.number));
@@ -72,8 +72,8 @@ test('parts are ordered by number within their upload', () => {
   );
 });
 
-test('uploads of a bucket are in its range, for any key', () => {
-  fc.assert(
+test('uploads of a bucket are in its range, for any key', async () => {
+  await fc.assert(
     fc.property(fc.constantFrom(...buckets), keys, (bucket, key) => {
       const encoded = uploadKey(bucket, key, '00000000000000ff' as UploadId);
       for (const one of buckets) expect(isIn(encoded, uploadsIn(one))).toBe(one === bucket);
@@ -87,8 +87,8 @@ test('every kind has its own prefix', () => {
   expect(prefixes.every((prefix) => prefix.length === 1)).toBe(true);
 });
 
-test('nothing lies between a key and its successor', () => {
-  fc.assert(
+test('nothing lies between a key and its successor', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 1 }), fc.uint8Array({ minLength: 1 }), (key, other) => {
       expect(compareBytes(key, successor(key))).toBeLessThan(0);
       expect(compareBytes(other, key) > 0 && compareBytes(other, successor(key)) < 0).toBe(false);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { BlockName } from '../../../base/block-name.ts';
 import { ByteWriter } from '../../../base/byte-stream.ts';
@@ -64,8 +64,8 @@ const some = {
 } as const;
 
 describe('a record', () => {
-  test('can be decoded again', () => {
-    fc.assert(
+  test('can be decoded again', async () => {
+    await fc.assert(
       fc.property(records, (record) => {
         fc.pre(!Object.hasOwn(record.map, '__proto__'));
         expect(codec.decode(codec.encode(record))).toEqual(record);
@@ -89,9 +89,9 @@ describe('a record', () => {
     expect(codec.decode(codec.encode({ ...some, number: -1 })).number).toBe(0);
   });
 
-  test('keeps unknown fields and writes them back', () => {
+  test('keeps unknown fields and writes them back', async () => {
     const newer = defineRecord('test', 3, { ...fields, added: optional(201, textField) });
-    fc.assert(
+    await fc.assert(
       fc.property(records, fc.string(), (record, added) => {
         const old = codec.decode(newer.encode({ ...record, added }));
         expect(old.unknownFields).toHaveLength(1);
@@ -100,9 +100,9 @@ describe('a record', () => {
     );
   });
 
-  test('can be decoded in part, even if other fields are missing or damaged', () => {
+  test('can be decoded in part, even if other fields are missing or damaged', async () => {
     const part = codec.only('number', 'text', 'bytes');
-    fc.assert(
+    await fc.assert(
       fc.property(records, (record) => {
         const { number, text, bytes } = record;
         const some = bytes === undefined ? { number, text } : { number, text, bytes };
@@ -140,8 +140,8 @@ describe('a record', () => {
     expect(() => codec.decode(bytes)).toThrow(expect.objectContaining({ code: 'format.damaged' }));
   });
 
-  test('that is cut off anywhere is reported as damaged', () => {
-    fc.assert(
+  test('that is cut off anywhere is reported as damaged', async () => {
+    await fc.assert(
       fc.property(records, fc.nat(), (record, cut) => {
         const bytes = codec.encode(record);
         const part = bytes.subarray(0, cut % bytes.byteLength);

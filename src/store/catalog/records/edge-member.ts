@@ -58,7 +58,7 @@ export function readMembers(kv: Kv, edgeId: string, options: CallOptions): Promi
 export async function findFleets(kv: Kv, options: CallOptions): Promise<string[]> {
   const all = rangeOf('edge', textKey('m'));
   const ids: string[] = [];
-  for (let { from } = all; ; ) {
+  for (let { from } = all; ;) {
     const [first] = (await kv.range({ from, to: all.to, limit: 1 }, options)).entries;
     if (first === undefined) return ids;
     const [id = ''] = Buffer.from(first.key.subarray(all.from.byteLength)).toString().split('/');

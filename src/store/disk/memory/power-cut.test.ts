@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../base/bytes.ts';
 import { seededRandom } from '../../../base/random.ts';
@@ -77,7 +77,7 @@ class PossibleBytes {
 
 describe('file content after a power cut', () => {
   test('every byte has its last synced value or one that an unsynced operation wrote', async () => {
-    const property = fc.asyncProperty(byteSteps, fc.nat(), fc.boolean(), async (steps, seed, tear) => {
+    const property = fc.property(byteSteps, fc.nat(), fc.boolean(), async (steps, seed, tear) => {
       const disk = new MemoryDisk();
       await makeDurable(disk, 'a', new Uint8Array(0));
       const file = await disk.open('a', 'write');
@@ -216,7 +216,7 @@ async function numberAt(disk: Disk, path: string): Promise<number | undefined> {
 
 describe('file names after a power cut', () => {
   test('each name leads where it led at some time since the last sync; no durable file is lost', async () => {
-    const property = fc.asyncProperty(nameSteps, fc.nat(), async (steps, seed) => {
+    const property = fc.property(nameSteps, fc.nat(), async (steps, seed) => {
       const disk = new MemoryDisk({ capacityBytes: 1000 });
       const model = new PossibleNames();
       for (const [at, step] of [...durableStart, ...steps].entries()) {

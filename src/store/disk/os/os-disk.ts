@@ -371,7 +371,7 @@ class OsFile implements DiskFile {
   async #writeFully(pieces: readonly Uint8Array[], position: number): Promise<void> {
     if (this.#direct) assertDirect(pieces, position);
     const total = totalBytes(pieces);
-    for (let done = 0; done < total; ) {
+    for (let done = 0; done < total;) {
       const rest = done === 0 ? pieces : slicePieces(pieces, done, total);
       const bytesWritten = await this.#withDescriptor<number>((fd, then) => writev(fd, rest, position + done, then));
       if (bytesWritten === 0) throw new CopysetError('disk.io', `write ${this.#path}: the device accepts no bytes`);

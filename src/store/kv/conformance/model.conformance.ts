@@ -1,5 +1,5 @@
 /** Compares random sequences of calls with a trivial model: a sorted list of entries and a list of changes. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareBytes, equalBytes } from '../../../base/bytes.ts';
 import type { Change, Commit, Entry, Expectation, Kv, RangeQuery, Revision } from '../kv.ts';
@@ -14,7 +14,7 @@ type Step =
 export function modelConformance(open: () => Promise<Kv>, { dense, runs }: { dense: boolean; runs: number }): void {
   test('random sequences of calls give the same results as a simple model', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 20, maxLength: 60 }), async (steps) => {
+      fc.property(fc.array(step, { minLength: 20, maxLength: 60 }), async (steps) => {
         const kv = await open();
         try {
           const model = new Model((await kv.status()).revision, dense);

@@ -22,7 +22,7 @@ export function pagesConformance(withKv: WithKv): void {
         );
         seen.push(...page.map(({ revision }) => revision));
       };
-      for (let from = emptyBytes; ranged.length < count; ) {
+      for (let from = emptyBytes; ranged.length < count;) {
         const { entries, more } = await kv.range({ from, to: utf8('l'), limit: 100 });
         take(entries, ranged);
         expect(more).toBe(ranged.length < count);

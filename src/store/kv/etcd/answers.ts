@@ -118,7 +118,7 @@ function readAnswer(reader: BinaryReader, end: number): Answer {
 }
 
 function readHeader(reader: BinaryReader, into: Answer): void {
-  for (const end = endOfMessage(reader); reader.pos < end; ) {
+  for (const end = endOfMessage(reader); reader.pos < end;) {
     const tag = reader.uint32();
     if (tag >>> 3 === fields.header.cluster) into.cluster = BigInt(reader.uint64()).toString(16);
     else if (tag >>> 3 === fields.header.member) into.member = BigInt(reader.uint64()).toString(16);
@@ -129,7 +129,7 @@ function readHeader(reader: BinaryReader, into: Answer): void {
 }
 
 function readResponse(reader: BinaryReader, into: Answer): void {
-  for (const end = endOfMessage(reader); reader.pos < end; ) {
+  for (const end = endOfMessage(reader); reader.pos < end;) {
     const tag = reader.uint32();
     if (tag >>> 3 === fields.responseOp.responseRange) into.pages.push(readPage(reader));
     else if (tag >>> 3 === fields.responseOp.responseTxn) into.nested.push(readAnswer(reader, endOfMessage(reader)));
@@ -139,7 +139,7 @@ function readResponse(reader: BinaryReader, into: Answer): void {
 
 function readPage(reader: BinaryReader): Page {
   const page: Page = { records: [], more: false, count: 0 };
-  for (const end = endOfMessage(reader); reader.pos < end; ) {
+  for (const end = endOfMessage(reader); reader.pos < end;) {
     const tag = reader.uint32();
     if (tag >>> 3 === fields.rangeResponse.kvs) page.records.push(readRecord(reader));
     else if (tag >>> 3 === fields.rangeResponse.more) page.more = reader.bool();
@@ -159,7 +159,7 @@ function* readEvents(reader: BinaryReader): Generator<WatchEvent> {
 
 function readEvent(reader: BinaryReader): WatchEvent {
   const event: WatchEvent = { isDelete: false, record: undefined };
-  for (const end = endOfMessage(reader); reader.pos < end; ) {
+  for (const end = endOfMessage(reader); reader.pos < end;) {
     const tag = reader.uint32();
     if (tag >>> 3 === fields.event.type) event.isDelete = reader.int32() === Event_EventType.DELETE;
     else if (tag >>> 3 === fields.event.kv) event.record = readRecord(reader);
@@ -170,7 +170,7 @@ function readEvent(reader: BinaryReader): WatchEvent {
 
 function readRecord(reader: BinaryReader): EtcdRecord {
   const record: EtcdRecord = { key: emptyBytes, value: emptyBytes, revision: 0, created: 0, version: 0 };
-  for (const end = endOfMessage(reader); reader.pos < end; ) {
+  for (const end = endOfMessage(reader); reader.pos < end;) {
     // etcd passes on fields that it does not know, so a damaged tag can have a known number and another type.
     const tag = reader.uint32();
     if (tag === bytesTag(fields.keyValue.key)) record.key = reader.bytes();

@@ -80,7 +80,7 @@ export class EtcdClient {
   async read(reads: readonly Read[], options: CallOptions = {}): Promise<(VerifiedPage | CopysetError)[]> {
     const tried = new Set<string>();
     let results: (VerifiedPage | CopysetError)[] | undefined;
-    for (let member: Member | undefined = await this.#route.member(options); member !== undefined; ) {
+    for (let member: Member | undefined = await this.#route.member(options); member !== undefined;) {
       const answer = await this.#transact(member, { success: reads.map(readOf) }, options);
       if (this.#accept(answer)) {
         const needsSecond = reads.length > 0 && this.isDisputed && this.#exclusions.all.has(answer.member);

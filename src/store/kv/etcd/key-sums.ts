@@ -55,7 +55,7 @@ export function writesInHead(head: Uint8Array): { puts: Uint8Array[]; deletes: U
   const [puts, deletes]: [Uint8Array[], Uint8Array[]] = [[], []];
   if (head.byteLength <= headOffsets.keys) return { puts, deletes, placeholders: 0 };
   const list = inflateRawSync(head.subarray(headOffsets.keys), { chunkSize: 1_024 });
-  for (let at = 0; at < list.byteLength; ) {
+  for (let at = 0; at < list.byteLength;) {
     const length = list.readUInt16BE(at);
     const end = at + 2 + (length & ~deleteBit);
     (length >= deleteBit ? deletes : puts).push(new Uint8Array(list.subarray(at + 2, end)));

@@ -34,7 +34,7 @@ export async function isFarBehind(client: EtcdClient, { after, upTo }: WantedCha
 export async function readOldChanges(client: EtcdClient, wanted: WantedChanges, call: CallOptions): Promise<Change[]> {
   const { upTo, limit } = wanted;
   const changes: Change[] = [];
-  for (let [after, bytes] = [wanted.after, 0]; after < upTo && changes.length < limit && bytes < maxPageBytes; ) {
+  for (let [after, bytes] = [wanted.after, 0]; after < upTo && changes.length < limit && bytes < maxPageBytes;) {
     const end = Math.min(upTo, after + headsPerCall);
     const heads = await readHeads(client, { after, end }, call);
     if (end === upTo && heads.at(-1)?.revision !== upTo) throw outOfOrder();
@@ -97,7 +97,7 @@ function planChange({ options: { space } }: EtcdClient, { revision, value }: Etc
 
 async function readAll(client: EtcdClient, reads: readonly Read[], call: CallOptions): Promise<Page[]> {
   const pages: Page[] = [];
-  for (let at = 0; at < reads.length; ) {
+  for (let at = 0; at < reads.length;) {
     const calls = [];
     for (; at < reads.length && calls.length < callsAtOnce; at += readsPerCall)
       calls.push(client.read(reads.slice(at, at + readsPerCall), call));

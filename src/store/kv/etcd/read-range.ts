@@ -59,7 +59,7 @@ async function readSnapshot(
   let first: VerifiedPage | undefined;
   let fitting = firstReadRecords;
   let emptyWindows = 0;
-  for (let key = from; ; ) {
+  for (let key = from; ;) {
     const wanted = isFull() ? 1 : Math.min(limit - entries.length, fitting);
     const width = wanted + space.keysPerWindow * (2 ** Math.max(0, emptyWindows - maxEmptyWindows) - 1);
     const window = windows.first({ key, rangeEnd }, width);

@@ -35,7 +35,7 @@ export async function scan(
   const { rangeEnd } = space.all;
   let entries = 0;
   let wanted = firstReadRecords;
-  for (let key: Uint8Array | undefined = space.all.key; key !== undefined; ) {
+  for (let key: Uint8Array | undefined = space.all.key; key !== undefined;) {
     if (windows.areOutdated) await windows.load();
     const window = windows.first({ key, rangeEnd }, wanted);
     const answers = Array.from(await readAtMost(wanted, (limit) => readPages({ ...window, limit })));

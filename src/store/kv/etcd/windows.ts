@@ -149,7 +149,7 @@ export class Windows {
   async #load(): Promise<void> {
     const { boundaries } = this.#space;
     const keys: Uint8Array[] = [];
-    for (let from = boundaries.key; ; ) {
+    for (let from = boundaries.key; ;) {
       const page = await this.#read({ ...boundaries, key: from, keysOnly: true, limit: BigInt(boundariesPerPage) });
       for (const { key } of page?.records ?? []) keys.push(key.subarray(boundaries.key.byteLength));
       const last = page?.records.findLast(({ key }) => compareBytes(key, from) >= 0);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { asBuffer, concatBytes } from '../../../base/bytes.ts';
 import { crc32c } from '../../../base/hash.ts';
@@ -42,8 +42,8 @@ function decode(frame: readonly Uint8Array[]): EncodedRecord | undefined {
 }
 
 describe('a record', () => {
-  test('is decoded to what was encoded, with its position in the history', () => {
-    fc.assert(
+  test('is decoded to what was encoded, with its position in the history', async () => {
+    await fc.assert(
       fc.property(fc.array(change, { maxLength: 5 }), (changes) => {
         const input = inputOf({ kind: 'batch', changes });
         const record = encodeRecord(input);

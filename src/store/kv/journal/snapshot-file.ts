@@ -222,7 +222,7 @@ async function* batchesOf(disk: ReadableDisk, name: string, options: CallOptions
 async function* verifiedBatches(window: ByteWindow, path: string): AsyncGenerator<readonly Entry[]> {
   const hash = startHash('sha256');
   let entries = 0;
-  for (let position = 0; ; ) {
+  for (let position = 0; ;) {
     const chunk = await chunkAt(window, position);
     if (chunk === undefined) throw new CopysetError('format.damaged', `${path} is damaged at ${position}`);
     if (chunk.kind === chunkKinds.end) {

@@ -185,7 +185,7 @@ export class PostgresKv implements Kv {
       const columns = `trimmed_to = ${upTo}, checksum = checksum + ${upTo} - trimmed_to`;
       const text = `UPDATE ${this.#names.head} SET ${columns} WHERE id = 1 AND trimmed_to < ${upTo}`;
       if (upTo > trimmedTo) await session.read({ text });
-      for (let after = deletedTo; after < upTo; ) {
+      for (let after = deletedTo; after < upTo;) {
         after = await deleteLogPage(session, this.#names, after, upTo);
         if (after < upTo) this.#refuseEnded(options);
       }

@@ -21,7 +21,7 @@ export async function* verifyTables(source: Source): AsyncGenerator<VerifiedSoFa
   const { revision, trimmedTo, revisionSum } = await readHead(source.session, source.names);
   let [records, sum, after] = [0, 0n, revision];
   yield { revision, records };
-  for (let from: Uint8Array | undefined = emptyBytes; from !== undefined; ) {
+  for (let from: Uint8Array | undefined = emptyBytes; from !== undefined;) {
     const page = await readPage(source, from);
     const replaced = await readReplaced(source, from, after, page.revision);
     for (const each of [...page.entries.map((entry) => entry.revision), ...replaced])
@@ -33,7 +33,7 @@ export async function* verifyTables(source: Source): AsyncGenerator<VerifiedSoFa
   }
   if (sum !== revisionSum)
     throw damage(`has missing or outdated records; first try REINDEX TABLE ${source.names.entries} in PostgreSQL`);
-  for (let verified = trimmedTo; verified < revision; ) {
+  for (let verified = trimmedTo; verified < revision;) {
     verified = await verifyLogPage(source, verified);
     yield { revision, records };
   }
@@ -65,7 +65,7 @@ async function readPage({ session, names }: Source, from: Uint8Array): Promise<R
 /** Returns the former revisions of the keys from `from` on that changed after `after`, up to `upTo`. */
 async function readReplaced(source: Source, from: Uint8Array, after: Revision, upTo: Revision): Promise<Revision[]> {
   const revisions: Revision[] = [];
-  for (let at = after; at < upTo; ) {
+  for (let at = after; at < upTo;) {
     const logged = await readLog(source.session, source.names, at, Math.min(pageRows, upTo - at)).catch(retryIfTrimmed);
     if (logged.length === 0) throw damage('has lost its newest changes');
     at += logged.length;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { utf8 } from '../../../base/bytes.ts';
 import type { Entry } from '../kv.ts';
@@ -61,14 +61,14 @@ test('dropped entries free their space', () => {
   expect(held(cache, ['hot'])).toEqual(['hot']);
 });
 
-test('no sequence of calls returns a dropped or an outdated entry', () => {
+test('no sequence of calls returns a dropped or an outdated entry', async () => {
   const name = fc.constantFrom(...names(6));
   const step = fc.oneof(
     fc.record({ kind: fc.constant('keep' as const), name, bytes: fc.integer({ min: 0, max: 3000 }) }),
     fc.record({ kind: fc.constant('find' as const), name }),
     fc.record({ kind: fc.constant('forget' as const), name }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const cache = new ReadCache({ maxEntries: 6, maxBytes: 8000 });
       const known = new Map<string, Entry>();

@@ -182,7 +182,7 @@ export class Marking {
   async #follow(end: Revision): Promise<void> {
     const { kv, clock, onProgress } = this.#parts;
     onProgress?.(0);
-    for (const untilMs = clock.monotonicMs() + followMs; this.#followed < end && clock.monotonicMs() < untilMs; ) {
+    for (const untilMs = clock.monotonicMs() + followMs; this.#followed < end && clock.monotonicMs() < untilMs;) {
       const changes = await changesAfter(kv, this.#lastChange, end, this.#call);
       if (changes.length > 0) await this.#takeChanges(changes);
       else this.#followed = end;

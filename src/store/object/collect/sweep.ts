@@ -132,7 +132,7 @@ export class Sweep {
       if (!liveSet.has(item.address)) unmarked.set(idOf(item.address), item);
       else this.referencedBytes.set(classId, (this.referencedBytes.get(classId) ?? 0) + item.storedBytes);
     }
-    for (let next = from; ; ) {
+    for (let next = from; ;) {
       throwIfAborted(this.#call.signal);
       this.#parts.onProgress?.(next === from ? items.length : 0);
       const seen = await readTrash(kv, { from: next, to, limit: trashPage }, this.#call);

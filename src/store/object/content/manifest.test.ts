@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { type BlockName, nameBlock } from '../../../base/block-name.ts';
 import { utf8 } from '../../../base/bytes.ts';
@@ -59,7 +59,7 @@ function walk(nodes: ReadonlyMap<BlockName, Uint8Array>, root: BlockRef, level: 
 test('a tree of any size lists every block in order with its size', async () => {
   const sizes = fc.record({ count: fc.integer({ min: 1, max: 200 }), capacity: fc.integer({ min: 2, max: 7 }) });
   await fc.assert(
-    fc.asyncProperty(sizes, async ({ count, capacity }) => {
+    fc.property(sizes, async ({ count, capacity }) => {
       const nodes = new Map<BlockName, Uint8Array>();
       const store = async (bytes: Uint8Array): Promise<BlockRef> => {
         const name = nameBlock([bytes]);

@@ -287,7 +287,7 @@ export function onlyReference(
   cachedNode: (name: BlockRef['name']) => ManifestNode | undefined,
 ): PlacedRef | undefined {
   if (manifest === undefined) return covering(within(blocks, window)[0], window);
-  for (let place: PlacedRef | undefined = { ref: manifest, at: 0 }; place !== undefined; ) {
+  for (let place: PlacedRef | undefined = { ref: manifest, at: 0 }; place !== undefined;) {
     const node = cachedNode(place.ref.name);
     place = node && covering(node.within(place.at, window, 1)[0], window);
     if (node?.level === 1) return place;

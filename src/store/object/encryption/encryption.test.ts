@@ -22,7 +22,7 @@ const encryption = { kind: 'sse-s3' } as const;
 /** A body in pieces of random sizes, which are overwritten when they are released. It ends after `end`. */
 function bodyOf(content: Uint8Array, random: Random, end?: Promise<void>): Body {
   async function* buffers() {
-    for (let at = 0; at < content.byteLength; ) {
+    for (let at = 0; at < content.byteLength;) {
       const bytes = new Uint8Array(content.subarray(at, at + 1 + random.integer(pick(random, [100, 300_000]))));
       at += bytes.byteLength;
       yield { bytes, release: () => void bytes.fill(0) };

@@ -31,7 +31,7 @@ const saltSeed = 2;
 /** The pieces have random sizes, and are overwritten when they are released. */
 function inPieces(bytes: Uint8Array, isDeclared = true): Body {
   async function* buffers() {
-    for (let at = 0; at < bytes.byteLength; ) {
+    for (let at = 0; at < bytes.byteLength;) {
       const piece = Buffer.from(bytes.subarray(at, at + random.integer(pick(random, [3, 40, 20 * KiB, 400 * KiB]))));
       at += piece.byteLength;
       yield { bytes: piece, release: () => piece.fill(0) };

@@ -48,7 +48,7 @@ export class TeamLimiter {
     const before = bucket.emptyMs;
     return {
       pay: async (bytes, options) => {
-        for (let left = bytes; left > 0; ) left -= (await bucket.takeSlice(left, options)).amount;
+        for (let left = bytes; left > 0;) left -= (await bucket.takeSlice(left, options)).amount;
       },
       waitedMs: () => bucket.emptyMs - before,
     };

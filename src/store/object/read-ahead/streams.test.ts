@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { type AheadEffect, type ObjectRead, type StreamLimits, Streams } from './streams.ts';
 
@@ -120,9 +120,9 @@ describe('safetensors', () => {
   });
 });
 
-test('random reads do not prefetch', () => {
+test('random reads do not prefetch', async () => {
   const starts = fc.uniqueArray(fc.nat(9_000), { maxLength: 200 });
-  fc.assert(
+  await fc.assert(
     fc.property(starts, (all) => {
       const streams = new Streams(limits);
       for (const start of all) expect(read(streams, start * 10, start * 10 + 7)).toEqual([]);
@@ -139,7 +139,7 @@ test('if two streams are at the same place, the newer one continues', () => {
   expect(read(streams, 100, 150)).toEqual([]);
 });
 
-test('for any reads, limits hold and each stream prefetches in order and only once', () => {
+test('for any reads, limits hold and each stream prefetches in order and only once', async () => {
   const step = fc.record({
     object: fc.constantFrom('a', 'b', 'c' as const),
     reader: fc.nat(3),
@@ -149,7 +149,7 @@ test('for any reads, limits hold and each stream prefetches in order and only on
     isImmediate: fc.boolean(),
   });
   const dataFrom = { a: 50, b: 3000, c: 90_000 };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const streams = new Streams(limits);
       const at = new Map<string, number>();

@@ -28,7 +28,7 @@ export class Decryptor {
   decrypt(slice: PooledBuffer): PooledBuffer {
     const plain = takeScratch(this.#begunBytes + slice.bytes.byteLength);
     let filled = 0;
-    for (let at = 0; at < slice.bytes.byteLength; ) {
+    for (let at = 0; at < slice.bytes.byteLength;) {
       const section = present(this.#sections[0], 'the section of a chunk');
       const start = section.from - (section.from % chunkBytes);
       const storedBytes = encryptedBytes(Math.min(chunkBytes, section.bytes - start));

@@ -156,7 +156,7 @@ async function sendDirectly(piece: FilePiece, sendFile: SendFile, steps: Steps):
 }
 
 async function findFault(piece: InFile, steps: Steps): Promise<Fault | undefined> {
-  for (let from = 0; from < piece.span.bytes; ) {
+  for (let from = 0; from < piece.span.bytes;) {
     if (steps.isPauseDue()) await steps.pause();
     const slice = readSlice(piece, from, maxSliceBytes);
     if (typeof slice === 'string') return slice;

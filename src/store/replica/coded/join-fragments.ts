@@ -42,7 +42,7 @@ export function readFragments({ parts, sources }: InFragments, from: number, int
 
 /** Fills `into`, which has the length of the range. */
 export function* joinFragments(fragments: InFragments, into: Uint8Array): Computation<Fault | undefined> {
-  for (let at = 0; at < into.byteLength; ) {
+  for (let at = 0; at < into.byteLength;) {
     const read = readFragments(fragments, at, scratchFor('result'));
     if (typeof read === 'string') return read;
     copyInto(into, read, at);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { seededRandom } from '../../../base/random.ts';
 import { LatencyTracker } from './latency.ts';
@@ -35,8 +35,8 @@ test('a few slow reads do not determine the percentile', () => {
   expect(misled).toBeLessThan(500);
 });
 
-test('the percentile lies among what was recorded and not below the median', () => {
-  fc.assert(
+test('the percentile lies among what was recorded and not below the median', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.integer({ min: 0, max: 1000 }), { minLength: 1, maxLength: 15 }), (valuesMs) => {
       const tracker = new LatencyTracker();
       for (const ms of valuesMs) tracker.record(ms, 0);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type PaceRule, Pacer } from './pacing.ts';
 
@@ -22,9 +22,9 @@ test('a piece that took a minute causes a pause of at most a second', () => {
   expect(new Pacer(rule).restAfter(60_000, busy)).toBe(1_000);
 });
 
-test('the share of the time that is worked is what the rule says, unless pieces are too long to rest for', () => {
+test('the share of the time that is worked is what the rule says, unless pieces are too long to rest for', async () => {
   const pieces = fc.array(fc.integer({ min: 1, max: 100 }), { minLength: 200, maxLength: 300 });
-  fc.assert(
+  await fc.assert(
     fc.property(pieces, fc.integer({ min: 1, max: 9 }), (workedMs, ratio) => {
       const pacer = new Pacer({ ...rule, restWhenBusy: ratio });
       const restedMs = workedMs.reduce((sum, ms) => sum + pacer.restAfter(ms, busy), 0);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { VolumeId } from '../../../base/ids.ts';
 import { seededRandom } from '../../../base/random.ts';
@@ -57,9 +57,9 @@ test('fails only when all volumes have failed, or immediately if there are none'
   expect(effects.slice(2)).toEqual([[], [{ kind: 'give-up' }]]);
 });
 
-test('asks each volume at most once and fails at most once, after all have failed', () => {
+test('asks each volume at most once and fails at most once, after all have failed', async () => {
   const schedule = fc.array(fc.nat(), { minLength: 1, maxLength: 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 6 }), schedule, (count, choices) => {
       const order = Array.from({ length: count }, (_, index) => `v${index}` as VolumeId);
       let race = startReadRace(order);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { VolumeId } from '../../../base/ids.ts';
 import { holdersOfSlot, type Slot } from '../../layout/layout.ts';
@@ -18,12 +18,12 @@ function trueSpare(slots: readonly Slot[], needed: number): number {
   return Math.min(...sets.filter((failed) => left(failed).length < needed).map(({ length }) => length)) - 1;
 }
 
-test.each([0, 2])('with up to %i earlier holders, spare promises no more than is true', (maxLength) => {
+test.each([0, 2])('with up to %i earlier holders, spare promises no more than is true', async (maxLength) => {
   const rows = fc.array(fc.record({ volume: holder, earlier: fc.array(holder, { maxLength }) }), { minLength: 4 });
   const property = fc.property(rows, fc.integer({ min: 1, max: 5 }), (slots, needed) => {
     const [found, truth] = [spare(slots, { needed, counts, domainOf }), trueSpare(slots, needed)];
     if (maxLength === 0 || truth <= 0) expect(found).toBe(truth);
     else expect(found).toBeLessThanOrEqual(truth);
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type CheckResult, type HealthRule, onVolumeCheck, type VolumeHealth } from './volume-health.ts';
 
@@ -92,10 +92,10 @@ test('a volume that alternates between gone and silent is lost after the longer 
   expect(after(flapping(600_000)).state).toBe('lost');
 });
 
-test('for any checks, a volume is lost only after a complete timeout without success', () => {
+test('for any checks, a volume is lost only after a complete timeout without success', async () => {
   const result = fc.constantFrom<CheckResult>('ok', 'gone', 'silent');
   const checks = fc.array(fc.tuple(result, fc.integer({ min: 1, max: 3_000 })), { maxLength: 60 });
-  fc.assert(
+  await fc.assert(
     fc.property(checks, (steps) => {
       const least = Math.min(rule.goneGraceMs, rule.silentGraceMs);
       let atMs = 0;

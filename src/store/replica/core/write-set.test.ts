@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { CopysetError } from '../../../base/errors.ts';
 import type { VolumeId } from '../../../base/ids.ts';
@@ -48,12 +48,12 @@ test('fails as soon as W can no longer be reached, also when there are too few t
   expect(decideWrite(after([], { ...rule, targets: [a] }))).toBe('failed');
 });
 
-test('for any order of events: durable exactly with W domains, failed exactly if W can no longer be reached', () => {
+test('in any order: durable exactly with W domains, failed exactly if W can no longer be reached', async () => {
   const answers = fc.array(fc.record({ domain: fc.constantFrom('x', 'y', 'z', 'w'), ok: fc.boolean() }), {
     minLength: 1,
     maxLength: 5,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(answers, fc.integer({ min: 1, max: 4 }), (given, quorum) => {
       const targets = given.map(({ domain }, index) => `${domain}${index}` as VolumeId);
       let set = startWriteSet({ targets, quorum, domainOf: rule.domainOf });

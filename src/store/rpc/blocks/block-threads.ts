@@ -153,7 +153,7 @@ function postTo(port: MessagePort, [number, command]: Numbered<Command>): void {
   const { frame } = command;
   const body = frame.body?.map((piece) => (piece.buffer instanceof SharedArrayBuffer ? piece : new Uint8Array(piece)));
   const copies = body?.map(({ buffer }) => buffer).filter((buffer) => buffer instanceof ArrayBuffer);
-  port.postMessage([number, { ...command, frame: { ...frame, body } }], copies);
+  port.postMessage([number, { ...command, frame: { ...frame, body } }], copies ?? []);
 }
 
 /**

@@ -13,9 +13,7 @@ import type { Arrival } from './arrival-checksums.ts';
  * threads get as a descriptor.
  */
 type Origin =
-  | { readonly address: RpcAddress; readonly ticket: Uint8Array }
-  | { readonly socket: Socket }
-  | { readonly fd: number };
+  { readonly address: RpcAddress; readonly ticket: Uint8Array } | { readonly socket: Socket } | { readonly fd: number };
 
 export type Opening = {
   readonly origin: Origin;

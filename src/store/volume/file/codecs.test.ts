@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { concatBytes, hex, utf8 } from '../../../base/bytes.ts';
 import { firstFormatLevel } from '../../../base/format-level.ts';
@@ -67,8 +67,8 @@ describe('a frame', () => {
     );
   });
 
-  test('can be decoded from its header', () => {
-    fc.assert(
+  test('can be decoded from its header', async () => {
+    await fc.assert(
       fc.property(anyFrame, (frame) => {
         expect(decodeFrameHeader(encodeFrameHeader(frame, seed), { ...frame, seed })).toEqual(frame);
       }),
@@ -112,8 +112,8 @@ describe('a record', () => {
     expect(hex(bytes)).toBe(text.replaceAll(' ', ''));
   });
 
-  test('can be decoded at any position in a buffer', () => {
-    fc.assert(
+  test('can be decoded at any position in a buffer', async () => {
+    await fc.assert(
       fc.property(anyFrame, fc.nat(0xffff), (frame, stale) => {
         const bytes = Buffer.alloc(3 * recordBytes);
         writeRecord(bytes, recordBytes, { ...frame, stale });

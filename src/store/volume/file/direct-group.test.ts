@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { allocateAlignedShared, pageOffsetOf } from '../../../base/aligned-memory.ts';
 import { BlockMemory } from '../../../base/block-memory.ts';
@@ -36,9 +36,9 @@ function uncopiedOf(pieces: readonly Uint8Array[], position = 0): number {
   return writesOf(pieces, position).reduce((sum, { uncopied }) => sum + uncopied, 0);
 }
 
-test('for any pieces at any position, writes consecutive whole pages with exactly the right data', () => {
+test('for any pieces at any position, writes consecutive whole pages with exactly the right data', async () => {
   const piece = fc.record({ place: fc.constantFrom(0, 64, 192, 4000), bytes: fc.nat(90_000) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(piece, { maxLength: 8 }), fc.nat(3), (shapes, block) => {
       const pieces = shapes.map(({ place, bytes }) => bytesAt(place, bytes));
       const begin = block * pageBytes;

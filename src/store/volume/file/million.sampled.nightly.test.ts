@@ -153,7 +153,7 @@ test('a volume with many blocks in one partition opens, and lists them in order'
 
   const again = await timed('start', openVolume);
   let listed = 0;
-  for (let after: BlockAddress | undefined; ; ) {
+  for (let after: BlockAddress | undefined; ;) {
     const page = await again.list({ after, partition: 0, limit: 1000 });
     if (page.length === 0) break;
     const names = [after?.name ?? '', ...page.map(({ address }) => address.name)];

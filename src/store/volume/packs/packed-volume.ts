@@ -274,7 +274,7 @@ export class PackedVolume implements Volume {
   /** Reads a block. If a merge deletes the pack during the read, the read is retried at the block's new location. */
   async #read(address: BlockAddress, range: StoredRange | undefined, options: CallOptions): Promise<Uint8Array> {
     this.#parts.merger.recordCall();
-    for (let record = this.#find(address); record !== undefined; ) {
+    for (let record = this.#find(address); record !== undefined;) {
       const inPack = rangeInPack(record, range);
       if (inPack === undefined) return emptyBytes.slice();
       if (this.#isUnreadable(record)) throw damaged(address);

@@ -175,7 +175,7 @@ export class Owner {
   async #take({ seen: first, atMs }: PreviousOwner, call: CallOptions): Promise<void> {
     const { clock, leaseTtlMs } = this.#options;
     const untilMs = atMs + (first === undefined ? 0 : this.#waitMs(first.record));
-    for (let puts = 0; ; ) {
+    for (let puts = 0; ;) {
       const seen = await this.#read(call);
       throwIfAborted(call.signal);
       if (seen?.record.holder === this.#holder) return this.#held(seen);

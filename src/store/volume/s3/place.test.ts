@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type BlockAddress, compareAddresses } from '../../../base/block-address.ts';
 import { nameOfDigest } from '../../../base/block-name.ts';
@@ -18,8 +18,8 @@ function keyOf(address: BlockAddress): string {
   return pathIn(place, blockObject(address)).key;
 }
 
-test('keys sort like addresses, and can be converted back', () => {
-  fc.assert(
+test('keys sort like addresses, and can be converted back', async () => {
+  await fc.assert(
     fc.property(addresses, addresses, (left, right) => {
       const [leftKey, rightKey] = [keyOf(left), keyOf(right)];
       expect(addressOfKey(place, leftKey)).toEqual(left);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { decodeAddress } from '../../../base/block-address.ts';
 import { partitionOf } from '../../../base/block-name.ts';
@@ -58,8 +58,8 @@ function ascending(index: BlockIndex, query?: IndexQuery): IndexRecord[] {
 }
 
 describe('the index', () => {
-  test('finds and lists like a sorted map', () => {
-    fc.assert(
+  test('finds and lists like a sorted map', async () => {
+    await fc.assert(
       fc.property(changes, address, (list, other) => {
         const { index, model, sorted } = applied(list);
         expect(ascending(index)).toEqual(sorted);
@@ -70,8 +70,8 @@ describe('the index', () => {
     );
   });
 
-  test('lists after an address, and one partition', () => {
-    fc.assert(
+  test('lists after an address, and one partition', async () => {
+    await fc.assert(
       fc.property(changes, address, fc.nat(1023), (list, after, partition) => {
         const { index, sorted } = applied(list);
         const behind = sorted.filter((each) => compareBytes(each.address, after) > 0);
@@ -84,8 +84,8 @@ describe('the index', () => {
     );
   });
 
-  test('is the same if it is built from all records at once, in any order', () => {
-    fc.assert(
+  test('is the same if it is built from all records at once, in any order', async () => {
+    await fc.assert(
       fc.property(
         fc.uniqueArray(fc.oneof(record, crowded), {
           selector: ({ sequence }) => sequence,
@@ -111,8 +111,8 @@ describe('the index', () => {
     );
   });
 
-  test('a scan meets every record that stays exactly once, although the index changes', () => {
-    fc.assert(
+  test('a scan meets every record that stays exactly once, although the index changes', async () => {
+    await fc.assert(
       fc.property(fc.array(record, { minLength: 30 }), fc.array(record, { minLength: 30 }), (records, later) => {
         const { index, model, sorted } = applied(records);
         const [met, added]: [string[], IndexRecord[]] = [[], [...later]];
@@ -125,8 +125,8 @@ describe('the index', () => {
     );
   });
 
-  test('stays sorted while its leaves become empty', () => {
-    fc.assert(
+  test('stays sorted while its leaves become empty', async () => {
+    await fc.assert(
       fc.property(fc.array(record, { minLength: 60, maxLength: 120 }), changes, (records, later) => {
         const { index, sorted } = applied([...records, ...records.slice(10).map((each) => each.address), ...later]);
         expect(ascending(index)).toEqual(sorted);
@@ -135,8 +135,8 @@ describe('the index', () => {
     );
   });
 
-  test('has the partitions of the names', () => {
-    fc.assert(
+  test('has the partitions of the names', async () => {
+    await fc.assert(
       fc.property(address, (key) => {
         expect(partitionAt(key)).toBe(partitionOf(decodeAddress(key).name));
       }),

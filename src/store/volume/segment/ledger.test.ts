@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { addressKey } from '../../../base/block-address.ts';
 import { compareBytes, hex } from '../../../base/bytes.ts';
@@ -119,7 +119,7 @@ class Model {
 describe('the ledger', () => {
   test('always matches what a restart would find', async () => {
     await fc.assert(
-      fc.asyncProperty(steps, async (list) => {
+      fc.property(steps, async (list) => {
         const model = new Model();
         for (const step of list) await model.take(step);
         expect(told(model.ledger)).toEqual(told(await model.files.ledger()));
@@ -130,7 +130,7 @@ describe('the ledger', () => {
 
   test('finds the last put of each block that was not deleted, regardless of compaction', async () => {
     await fc.assert(
-      fc.asyncProperty(steps, async (list) => {
+      fc.property(steps, async (list) => {
         const model = new Model();
         const present = new Set<number>();
         for (const step of list) {
@@ -148,7 +148,7 @@ describe('the ledger', () => {
 
   test('is empty when everything is deleted and compacted', async () => {
     await fc.assert(
-      fc.asyncProperty(steps, async (list) => {
+      fc.property(steps, async (list) => {
         const model = new Model();
         for (const step of list) await model.take(step);
         for (const number of addresses.keys()) await model.take({ what: 'delete', number });

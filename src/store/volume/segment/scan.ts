@@ -50,7 +50,7 @@ export async function scanSegment(file: ScannedFile, target: ScanTarget): Promis
   const [damaged, torn]: [Frame[], Frame[]] = [[], []];
   let { end } = target.known;
   let headers = 0;
-  for (let position = end; position + frameHeaderBytes <= target.segmentBytes; ) {
+  for (let position = end; position + frameHeaderBytes <= target.segmentBytes;) {
     if (++headers % recordsPerCheck === 0) await ownTurn();
     const header = window.loaded(position, frameHeaderBytes) ?? (await window.load(position, frameHeaderBytes));
     const frame = decodeFrameHeader(header, { ...target, position });

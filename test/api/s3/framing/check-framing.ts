@@ -77,7 +77,7 @@ async function feed(random: Random, wire: Buffer, body: ArrivingBody): Promise<s
   const targets: string[] = [];
   const isInBody = () => targets.length === 1 && !parser.isComplete;
   const take = (bytes: Uint8Array) => {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const rest = bytes.subarray(at);
       const { taken, failure, head } = isInBody()
         ? { ...parser.takeBody(rest, body), head: undefined }
@@ -104,7 +104,7 @@ async function feed(random: Random, wire: Buffer, body: ArrivingBody): Promise<s
 
 /** Receives with sinks that want random amounts, change their minds, and are sometimes aborted. */
 async function consume(random: Random, payload: Payload, pieces: Buffer[]): Promise<void> {
-  for (let result: unknown; result !== 'ended'; ) {
+  for (let result: unknown; result !== 'ended';) {
     const write = (bytes: Uint8Array) => {
       assert(bytes.length > 0 && bytes.length <= sink.wantedBytes, 'a sink gets only what it wants');
       pieces.push(Buffer.from(bytes));

@@ -29,7 +29,7 @@ export function randomSize(random: Random, maxBytes: number): number {
 export function split(random: Random, bytes: Buffer, maxBytes = 2 * bytes.length): Buffer[] {
   const largest = Math.min(maxBytes, Math.max(randomSize(random, maxBytes), bytes.length >> 6));
   const pieces: Buffer[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const size = random.integer(2) === 0 ? largest : randomSize(random, largest);
     pieces.push(bytes.subarray(at, at + size));
     at += size;

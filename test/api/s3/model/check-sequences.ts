@@ -1,5 +1,5 @@
 /** Runs random sequences against the server and the model. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type Op, sequences } from './operations.ts';
 import { describe, type Outcomes, runSequence } from './run-sequence.ts';
 
@@ -12,13 +12,21 @@ function replayed(): { readonly seed: number; readonly path?: string } {
 /** Returns how often each operation had each result. Throws with the shortest failing sequence. */
 export async function checkSequences(count: number, file: string): Promise<Outcomes> {
   const outcomes: Outcomes = new Map();
-  const property = fc.asyncProperty(sequences, (sequence) => runSequence(sequence, outcomes));
-  const result = await fc.check(property, { numRuns: count, ...replayed() });
-  if (result.failed) throw new Error(report(result, file));
+  const property = fc.property(sequences, (sequence) => runSequence(sequence, outcomes));
+  await fc.assert(property, { numRuns: count, ...replayed(), plugins: [reporter(file)] });
   return outcomes;
 }
 
-export function report(result: fc.RunDetails<[readonly Op[]]>, file: string): string {
+/** Makes a failed run throw its steps, and the command that replays them with the test `file`. */
+export function reporter(file: string): fc.Plugin<[readonly Op[]]> {
+  return () => ({
+    onAllRunsComplete(result) {
+      if (result.failed) throw new Error(report(result, file));
+    },
+  });
+}
+
+function report(result: fc.RunDetails<[readonly Op[]]>, file: string): string {
   const { seed, counterexample, counterexamplePath, errorInstance, numRuns, numShrinks } = result;
   const sequence = counterexample?.[0] ?? [];
   return [

@@ -2,7 +2,7 @@
  * The operations as data that fast-check can generate, shrink and print. Versions and uploads are identified as "the
  * nth that was created here", so that a sequence keeps its meaning while it shrinks.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { seededRandom } from '../../../../src/base/random.ts';
 import { randomBucketSettings } from '../../../support/bucket-settings.ts';
 import { bucketNames, type ContentName, contentNames, keys } from './names.ts';

@@ -1,9 +1,9 @@
 /** Compares the answers of the server with those of a model of S3. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { sized } from '../../../support/size.ts';
 import { ServerValue, ServerValues } from './answer.ts';
-import { checkSequences, report, tell } from './check-sequences.ts';
+import { checkSequences, reporter, tell } from './check-sequences.ts';
 import { sequences } from './operations.ts';
 import { runSequence } from './run-sequence.ts';
 
@@ -88,8 +88,8 @@ test('copying parts into an upload with checksums works as in the model', async 
 });
 
 test('a failing sequence is shortened and printed with its steps and how to repeat it', async () => {
-  const property = fc.asyncProperty(sequences, async (sequence) => sequence.every(({ kind }) => kind !== 'abort'));
-  const text = report(await fc.check(property, { numRuns: 200, seed: 3 }), file);
+  const property = fc.property(sequences, async (sequence) => sequence.every(({ kind }) => kind !== 'abort'));
+  const text = await fc.assert(property, { numRuns: 200, seed: 3, plugins: [reporter(file)] }).catch(String);
   expect(text).toMatch(/^ {2}\d\. abort \{"upload":0\}$/m);
   expect(text).toMatch(new RegExp(`^replay it with: COPYSET_SEED=3 COPYSET_PATH=[\\d:]+ npx vitest run ${file}$`, 'm'));
 });

@@ -8,7 +8,7 @@ import { afterAll, beforeAll, test } from 'vitest';
 import { S3Client } from '../../../support/client.ts';
 import { type DevProcess, startDev } from '../../../support/dev-process.ts';
 import { awsEnvironment } from './python-tool.ts';
-import { hadoop, newestAwsSdk } from './support/java-libraries.ts';
+import { hadoop, newestAwsSdk, oldAwsSdk } from './support/java-libraries.ts';
 import { describeClient, output } from './support/presence.ts';
 
 let folder: string;
@@ -31,12 +31,14 @@ async function runProgram(classpath: string, name: string): Promise<void> {
   await output('java', ['-cp', classpath, program], { ...awsEnvironment(dev.ready), HOME: folder });
 }
 
-// Hadoop brings the AWS SDK 2.29, which still compares the ETag with an MD5 of its own.
 describeClient('Hadoop', await hadoop(), ({ classpath }) => {
   test('S3A writes, renames, reads and deletes the output of a job', () => runProgram(classpath, 'HadoopS3a'));
-  test('the AWS SDK for Java 2.29 writes and reads objects', () => runProgram(classpath, 'AwsSdk'));
+});
+
+describeClient('An old AWS SDK for Java', await oldAwsSdk(), ({ classpath }) => {
+  test('version 2.29 writes and reads objects', () => runProgram(classpath, 'AwsSdk'));
 });
 
 describeClient('AWS SDK for Java', await newestAwsSdk(), ({ classpath }) => {
-  test('version 2.60 writes and reads objects', () => runProgram(classpath, 'AwsSdk'));
+  test('version 2.61 writes and reads objects', () => runProgram(classpath, 'AwsSdk'));
 });

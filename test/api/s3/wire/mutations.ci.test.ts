@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { goodPayloads } from './defects/payload-defects.ts';
 import { type Draft, withBody } from './draft.ts';
@@ -60,7 +60,7 @@ test('a request with changed bytes is rejected or keeps its meaning', async () =
   try {
     await using store = await WireStore.start(join(folder, 'store'));
     const before = await store.contents();
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.constantFrom(...modes),
       fc.array(mutation, { minLength: 1, maxLength: 3 }),
       async (wire, mutations) => {

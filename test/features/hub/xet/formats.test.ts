@@ -1,5 +1,5 @@
 /** The parsers of Xet get valid and damaged input, in pieces of any size. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { isHubError } from '../../../../src/features/hub/errors.ts';
 import { decompressFrame } from '../../../../src/features/hub/xet/lz4.ts';
@@ -69,8 +69,8 @@ function ignoreClientError(error: unknown): undefined {
 
 const pieceSizes = fc.integer({ min: 1, max: 700 });
 
-test('an LZ4 frame is decoded, but only into memory of exactly its size', () => {
-  fc.assert(
+test('an LZ4 frame is decoded, but only into memory of exactly its size', async () => {
+  await fc.assert(
     fc.property(frames, ({ frame, content }) => {
       const output = Buffer.alloc(content.length);
       decompressFrame(frame, output);
@@ -80,7 +80,7 @@ test('an LZ4 frame is decoded, but only into memory of exactly its size', () => 
   );
 });
 
-test('a damaged LZ4 frame is refused, or gives a result that does not depend on what the memory held before', () => {
+test('a damaged LZ4 frame is refused, or gives a result that does not depend on what the memory held', async () => {
   const decode = (frame: Buffer, output: Buffer) => {
     try {
       decompressFrame(frame, output);
@@ -89,7 +89,7 @@ test('a damaged LZ4 frame is refused, or gives a result that does not depend on 
       return ignoreClientError(error);
     }
   };
-  fc.assert(
+  await fc.assert(
     fc.property(frames, damages, ({ frame, content: { length } }, damage) => {
       expect(decode(damage(frame), Buffer.alloc(length, 1))).toBe(decode(damage(frame), Buffer.alloc(length, 2)));
     }),
@@ -97,8 +97,8 @@ test('a damaged LZ4 frame is refused, or gives a result that does not depend on 
   );
 });
 
-test('grouped bytes are put back in their order', () => {
-  fc.assert(
+test('grouped bytes are put back in their order', async () => {
+  await fc.assert(
     fc.property(frames, ({ frame, content }) => {
       const output = Buffer.alloc(content.length);
       decodeChunk({ encoding: 'grouped', storedBytes: frame.length, plainBytes: content.length }, frame, output);
@@ -124,7 +124,7 @@ function indexOf(xorb: Buffer, pieceBytes: number) {
 
 test('the index of a xorb locates each chunk, and a damaged xorb is refused or indexed completely', async () => {
   await fc.assert(
-    fc.asyncProperty(xorbs, pieceSizes, damages, async (chunks, pieceBytes, damage) => {
+    fc.property(xorbs, pieceSizes, damages, async (chunks, pieceBytes, damage) => {
       const { body } = xorbOf(...chunks);
       const index = (await indexOf(body, pieceBytes)) ?? Buffer.alloc(0);
       for (const [at, chunk] of chunks.entries()) {
@@ -156,7 +156,7 @@ const shards = fc.tuple(
 
 test('a shard is read as it was written, and a damaged one never needs more memory than it has bytes', async () => {
   await fc.assert(
-    fc.asyncProperty(shards, pieceSizes, damages, async ([files, names], pieceBytes, damage) => {
+    fc.property(shards, pieceSizes, damages, async ([files, names], pieceBytes, damage) => {
       const read = (bytes: Buffer) => parse(bytes, pieceBytes, (source) => readShard(source, bytes.length));
       const valid = shardOf(files, names);
       const shard = await read(valid);

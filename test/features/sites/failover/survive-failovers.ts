@@ -208,7 +208,7 @@ async function cutLink({ group, clients }: Run): Promise<void> {
 
 async function stopArbiter(group: Group): Promise<void> {
   group.arbiter.signal('SIGSTOP');
-  for (const endMs = performance.now() + harmlessFaultMs; performance.now() < endMs; )
+  for (const endMs = performance.now() + harmlessFaultMs; performance.now() < endMs;)
     await group.untilWritable(group.sites);
   group.arbiter.signal('SIGCONT');
 }

@@ -89,7 +89,7 @@ export class Operator {
   /** Resolves when all partitions have arrived, or after a few seconds. */
   async waitForMoves(): Promise<void> {
     const { world, ledger } = this.#site;
-    for (const endMs = world.nowMs + patienceMs; ledger.isMoving && world.nowMs < endMs; ) await world.clock.sleep(100);
+    for (const endMs = world.nowMs + patienceMs; ledger.isMoving && world.nowMs < endMs;) await world.clock.sleep(100);
   }
 
   /** The job goes on if the operator stops waiting for it. It may fail with any error but a bug. */

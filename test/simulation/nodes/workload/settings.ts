@@ -80,7 +80,7 @@ export async function recreateBucket(site: SimulatedSite, isOver: () => boolean)
     while (!(await succeeds(attempt()))) await clock.sleep(500);
   };
   const remove: Request<void> = async ({ store }, call) => {
-    for (let isGone = false; !isGone; ) {
+    for (let isGone = false; !isGone;) {
       await store.delete(bucket, 'key', call);
       isGone = await store.deleteBucket(bucket, call).then(() => true, falseIfNotEmpty);
     }

@@ -25,7 +25,7 @@ export async function becomeRouter(): Promise<void> {
  */
 export async function startDelayLine(line: Line, cleanUp: AsyncDisposableStack): Promise<string> {
   const program = join(line.folder, 'delay-line');
-  await run(['cc', '-O2', '-o', program, join(import.meta.dirname, 'delay-line.c')]);
+  await run(['cc', '-std=gnu23', '-O2', '-o', program, join(import.meta.dirname, 'delay-line.c')]);
   const table = String(1000 + line.number);
   const device = `delay${table}`;
   const child = spawn(program, [device, String(line.delayMs)], { stdio: ['pipe', 'pipe', 'inherit'] });

@@ -149,7 +149,7 @@ export class PreparedVolume extends MemoryVolume {
 
   #listPrepared({ after, limit }: ListQuery): readonly BlockStat[] {
     const found: BlockStat[] = [];
-    for (let from = after; found.length < limit; ) {
+    for (let from = after; found.length < limit;) {
       const page = this.#prepared.stats(from, limit);
       found.push(...page.filter(({ address }) => !this.deleted.has(address.name)));
       if (page.length < limit) return found;

@@ -90,7 +90,7 @@ export class Comparison {
   /** Either site may have any number of versions within the bounds by now, so both lists are read in pages. */
   async *#compareLists(bounds: Bounds): AsyncGenerator<VersionName> {
     const keyOf = (name: VersionName) => versionKey(this.run.bucket.id, name);
-    for (let { after } = bounds; ; ) {
+    for (let { after } = bounds; ;) {
       const { copies, isLast } = await this.ask(listRange, { after, last: bounds.last });
       const homes = new Map(copies.map((copy) => [hex(keyOf(copy.record as VersionRecord)), copy]));
       const end = isLast ? undefined : copies.at(-1)?.record;

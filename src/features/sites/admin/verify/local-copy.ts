@@ -56,7 +56,7 @@ export class LocalCopy {
     const kv = this.#kv;
     const all = rangeAfter(versionsIn(this.#bucket), after);
     const to = last === undefined || compareBytes(last, all.to) >= 0 ? all.to : successor(last);
-    for (let [from, left] = [all.from, limit]; left > 0 && compareBytes(from, to) < 0; ) {
+    for (let [from, left] = [all.from, limit]; left > 0 && compareBytes(from, to) < 0;) {
       const { entries, more } = await kv.range({ from, to, limit: Math.min(left, versionsPerPage) }, this.#call);
       const page = await this.#describe(entries);
       yield page;

@@ -94,7 +94,7 @@ function firstNames({ key }: Candidate): string[] {
 /** Returns the file name, and then the folders above it. */
 function lastNames({ key }: Candidate): string[] {
   const names: string[] = [];
-  for (let end = key.length; end > 0 && names.length < maxComparedNames; ) {
+  for (let end = key.length; end > 0 && names.length < maxComparedNames;) {
     const slash = key.lastIndexOf('/', end - 1);
     names.push(key.slice(slash + 1, end));
     end = slash;

@@ -204,7 +204,7 @@ async function readMessage({ request, patience }: Call, bytes: number) {
   const pieces: AsyncIterator<Uint8Array> = request[Symbol.asyncIterator]();
   const message = new Uint8Array(bytes);
   let rest: Uint8Array = new Uint8Array(0);
-  for (let at = 0; at < bytes; ) {
+  for (let at = 0; at < bytes;) {
     const next = await unlessStalled(pieces.next(), patience).catch(cutOff);
     if (next.done === true) throw new CopysetError('request.invalid', 'A message is shorter than its declared length');
     message.set(next.value.subarray(0, bytes - at), at);

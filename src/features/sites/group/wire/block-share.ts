@@ -67,7 +67,7 @@ export class BlockShare {
   async pay(bytes: number, options: AnswerOptions): Promise<void> {
     if (!Number.isFinite(this.#bandwidth.limit)) return;
     using _ = await (options.isSmall ? this.#small : this.#large).turn.acquire(1, options);
-    for (let owed = bytes; owed > 0; ) owed -= await this.#bandwidth.take(owed, options);
+    for (let owed = bytes; owed > 0;) owed -= await this.#bandwidth.take(owed, options);
   }
 }
 

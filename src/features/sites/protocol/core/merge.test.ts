@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { VersionRecord } from '../../../../store/catalog/records/version.ts';
 import { merge, type VersionChange, type VersionState } from './merge.ts';
@@ -16,11 +16,11 @@ const changes: fc.Arbitrary<VersionChange> = fc.oneof(
   { weight: 1, arbitrary: fc.constant({ removed: name }) },
 );
 
-test('the result depends neither on the order nor on the repetition of changes', () => {
+test('the result depends neither on the order nor on the repetition of changes', async () => {
   const twoOrders = fc
     .array(changes, { minLength: 1, maxLength: 6 })
     .chain((all) => fc.tuple(fc.constant(all), fc.shuffledSubarray([...all, ...all], { minLength: 2 * all.length })));
-  fc.assert(
+  await fc.assert(
     fc.property(twoOrders, ([left, right]) => {
       expect(right.reduce(merge, nothing)).toEqual(left.reduce(merge, nothing));
     }),

@@ -221,7 +221,7 @@ export class LogWriter {
   /** Appends the puts in as few commits as possible. Resolves with false if another commit has come between them. */
   async #appendPage(first: Stored<LogCursor>, page: Append, options: CallOptions): Promise<boolean> {
     let left = page.puts;
-    for (let stored: Stored<LogCursor> | undefined = first; stored !== undefined; ) {
+    for (let stored: Stored<LogCursor> | undefined = first; stored !== undefined;) {
       const whole = wholeBucketsThatFit(left);
       const taken = new Set(whole.length > 0 ? whole : left.slice(0, countThatFit(left)));
       left = left.filter((put) => !taken.has(put));

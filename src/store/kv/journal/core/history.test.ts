@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { comparePoints, extendRuns, type Point, sharedSequence, type Term, type TermRun } from './history.ts';
 
@@ -34,8 +34,8 @@ function runsOf(history: readonly Term[]): TermRun[] {
   return runs;
 }
 
-test('finds the common part of two histories from their terms', () => {
-  fc.assert(
+test('finds the common part of two histories from their terms', async () => {
+  await fc.assert(
     fc.property(histories, (all) => {
       for (const left of all) {
         for (const right of all) {

@@ -26,7 +26,7 @@ const maxPages = 200;
 export async function walkPages(op: Listing, session: Session, before: Before): Promise<Answer> {
   const follow = followerOf(op, before);
   const pages: string[] = [];
-  for (let query: Query | undefined = follow.first; query !== undefined; ) {
+  for (let query: Query | undefined = follow.first; query !== undefined;) {
     const response: RawResponse = await session.ask({ method: 'GET', target: follow.target(query) });
     if (response.status !== 200) return readAnswer(op.kind, response);
     const text = response.body.toString();

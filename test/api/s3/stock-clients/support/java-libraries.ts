@@ -1,10 +1,19 @@
 /** Java clients are resolved by Maven and run from source. */
+import { spawnSync } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { installOnce } from './install.ts';
 import { type Missing, output } from './presence.ts';
 
 type JavaLibraries = { readonly classpath: string };
+
+/** Returns undefined if Java and Maven are in PATH, otherwise what to do. Debian 12 has only older versions. */
+export function whyNoJava(): string | undefined {
+  const printed = (program: string) => spawnSync(program, ['--version'], { encoding: 'utf8' }).stdout ?? '';
+  const java = Number(/^javac (\d+)/.exec(printed('javac'))?.[1]);
+  if (java >= 25 && printed('mvn') !== '') return undefined;
+  return 'Java 25 or Maven is missing. Install both, for example with: micromamba install openjdk=25 maven=3.10';
+}
 
 /**
  * Installs artifacts, given as `group:artifact:version`, with all that they need except the `excluded`
@@ -15,6 +24,8 @@ async function javaLibraries(
   artifacts: readonly string[],
   excluded = 'none:none',
 ): Promise<JavaLibraries | Missing> {
+  const missing = whyNoJava();
+  if (missing !== undefined) return { missing, cannotHave: true };
   const installed = await installOnce(name, [...artifacts, excluded].join(' '), async (folder) => {
     const project = join(folder, 'pom.xml');
     await writeFile(project, projectOf(artifacts, excluded));
@@ -40,12 +51,12 @@ ${coordinates('test:clients:1')}
 /** Hadoop's S3A file system, without the 600 MB bundle of all AWS clients. */
 export function hadoop(): Promise<JavaLibraries | Missing> {
   const artifacts = [
-    'org.apache.hadoop:hadoop-aws:3.4.1',
-    'org.apache.hadoop:hadoop-client-api:3.4.1',
-    'org.apache.hadoop:hadoop-client-runtime:3.4.1',
+    'org.apache.hadoop:hadoop-aws:3.5.0',
+    'org.apache.hadoop:hadoop-client-api:3.5.0',
+    'org.apache.hadoop:hadoop-client-runtime:3.5.0',
     'org.apache.commons:commons-lang3:3.17.0',
     'org.slf4j:slf4j-nop:1.7.36',
-    'software.amazon.awssdk:s3-transfer-manager:2.29.52',
+    'software.amazon.awssdk:s3-transfer-manager:2.35.4',
   ];
   return javaLibraries('hadoop', artifacts, 'software.amazon.awssdk:bundle');
 }
@@ -54,10 +65,15 @@ export function hadoop(): Promise<JavaLibraries | Missing> {
 export function hdfsServers(): Promise<JavaLibraries | Missing> {
   return javaLibraries(
     'hdfs',
-    ['hadoop-hdfs', 'hadoop-common', 'hadoop-hdfs-client'].map((name) => `org.apache.hadoop:${name}:3.4.1`),
+    ['hadoop-hdfs', 'hadoop-common', 'hadoop-hdfs-client'].map((name) => `org.apache.hadoop:${name}:3.5.0`),
   );
 }
 
+/** The last version that compares an ETag with an MD5 of its own. */
+export function oldAwsSdk(): Promise<JavaLibraries | Missing> {
+  return javaLibraries('aws-sdk-java-2.29', ['software.amazon.awssdk:s3:2.29.52']);
+}
+
 export function newestAwsSdk(): Promise<JavaLibraries | Missing> {
-  return javaLibraries('aws-sdk-java', ['software.amazon.awssdk:s3:2.60.4']);
+  return javaLibraries('aws-sdk-java', ['software.amazon.awssdk:s3:2.61.10']);
 }

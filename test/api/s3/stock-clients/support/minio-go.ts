@@ -6,10 +6,10 @@ import { findProgram, type Missing, output, type Program } from './presence.ts';
 
 const module = fileURLToPath(new URL('../programs/minio-go/', import.meta.url));
 
-/** Go 1.26 is newer than Debian's package. */
+/** Go 1.27 is newer than Debian's package. */
 export function findGo(): Program | Missing {
   const go = findProgram('go');
-  return 'missing' in go ? { missing: 'Go 1.26 is not installed', cannotHave: true } : go;
+  return 'missing' in go ? { missing: 'Go 1.27 is not installed', cannotHave: true } : go;
 }
 
 /** Builds the source below `folder`. Returns the program. */
