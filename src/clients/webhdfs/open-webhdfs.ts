@@ -55,7 +55,7 @@ class Client implements WebHdfs {
   async *list(path: string, options: CallOptions = {}): AsyncGenerator<readonly HdfsEntry[]> {
     const request = { method: 'GET', operation: 'LISTSTATUS_BATCH', path } as const;
     for (let startAfter: string | undefined; ;) {
-      const answer = await this.#requests.ask({ ...request, query: { startAfter } }, options);
+      const answer = await this.#requests.ask({ ...request, query: { startafter: startAfter } }, options);
       const { entries, isLast } = readDirectoryPage(answer);
       const last = entries.at(-1)?.name;
       if (last !== undefined && last === startAfter) {

@@ -21,7 +21,7 @@ export type HdfsRequest = {
   readonly method: 'GET' | 'PUT' | 'DELETE';
   readonly operation: string;
   readonly path: string;
-  /** Undefined values are omitted. */
+  /** Undefined values are omitted. The names must be in lower case, because Hadoop 3.5 ignores other spellings. */
   readonly query?: Readonly<Record<string, string | number | boolean | undefined>>;
 };
 
