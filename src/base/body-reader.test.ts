@@ -82,6 +82,11 @@ test('uses another connection after one that the server closes', async () => {
   expect(connections).toBe(2);
 });
 
+test('reads into memory that threads share', async () => {
+  respond = () => ['HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nab', 'cd', 'ef'];
+  expect(await read({ take: (bytes) => new Uint8Array(new SharedArrayBuffer(bytes + 3), 3) })).toBe('abcdef');
+});
+
 test('expects the requested range', async () => {
   respond = () => ['HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nx'];
   expect(await read({ from: 5 })).toBeUndefined();

@@ -83,8 +83,7 @@ class Connection {
   constructor(host: string, port: number, stallTimeoutMs: number) {
     this.host = host;
     this.port = port;
-    const buffer = () => (this.#body ?? this.#head).subarray(this.#filled);
-    const onread = { buffer, callback: (bytes: number) => this.#receive(bytes) };
+    const onread = { buffer: () => this.#freeSpace(), callback: (bytes: number) => this.#receive(bytes) };
     this.#socket = connect({ host, port, noDelay: true, onread });
     this.#socket.setTimeout(stallTimeoutMs, () => this.end());
     // Errors need no handling here, because a `close` event follows each one.
@@ -111,6 +110,15 @@ class Connection {
     const lines = request.headers.map(([name, value]) => `${name}: ${value}`);
     this.#socket.ref().write([`GET ${request.target} HTTP/1.1`, ...lines, '\r\n'].join('\r\n'), 'latin1');
     return promise;
+  }
+
+  /**
+   * Returns the memory for the next bytes. Node 26.15 asks whether its `buffer` is detached, and that question throws
+   * if threads share the memory. So the view names another buffer, which does not change where the kernel writes.
+   */
+  #freeSpace(): Uint8Array {
+    const view = (this.#body ?? this.#head).subarray(this.#filled);
+    return Object.defineProperty(view, 'buffer', { value: this.#head.buffer });
   }
 
   /** Returns whether to continue reading. */
