@@ -2,7 +2,12 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { join } from 'node:path';
 
-const flags = ['--disable-warning=ExperimentalWarning', '--min-semi-space-size=32', '--max-semi-space-size=32'];
+const flags = [
+  '--disable-warning=ExperimentalWarning',
+  '--no-turbo-fast-api-calls',
+  '--min-semi-space-size=32',
+  '--max-semi-space-size=32',
+];
 
 /** `args` begin with the script, which belongs to `project`. */
 export function spawnSimulation(args: readonly string[], project: string): ChildProcess {
