@@ -2,6 +2,8 @@
  * Calls one address of etcd over gRPC, with a login if there is a user. Each call has a timeout and is cancelled on the
  * server when it is aborted.
  */
+import { isIP } from 'node:net';
+import { checkServerIdentity } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 import {
   create,
@@ -26,6 +28,7 @@ import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
 import { becauseOf } from '../../../base/obstacles.ts';
 import { MiB } from '../../../base/units.ts';
+import { hostOf } from '../members.ts';
 import { decodeWatchAnswer, type WatchAnswer } from './answers.ts';
 import {
   Auth,
@@ -320,15 +323,18 @@ function unary(channel: GrpcClient, path: string, { message, metadata, signal }:
 }
 
 function openChannel(address: string, tls: EtcdTls | undefined): GrpcClient {
-  const name = tls?.serverName;
-  const named = name === undefined ? {} : { 'grpc.ssl_target_name_override': name, 'grpc.enable_http_proxy': 0 };
-  return new GrpcClient(address, credentialsOf(tls), { ...channelOptions, ...named });
-}
-
-function credentialsOf(tls: EtcdTls | undefined) {
-  if (tls === undefined) return credentials.createInsecure();
+  if (tls === undefined) return new GrpcClient(address, credentials.createInsecure(), channelOptions);
   const [ca, certificate, key] = [tls.ca, tls.certificate, tls.key].map((pem) => (pem ? Buffer.from(pem) : null));
-  return credentials.createSsl(ca, key, certificate);
+  const name = tls.serverName ?? hostOf(address);
+  const secure = credentials.createSsl(ca, key, certificate, {
+    checkServerIdentity: (_, presented) => checkServerIdentity(name, presented),
+  });
+  return new GrpcClient(address, secure, {
+    ...channelOptions,
+    // gRPC always sends a server name, but Node refuses to send an IP address as one (RFC 6066, section 3).
+    'grpc.ssl_target_name_override': isIP(name) === 0 ? name : 'unnamed.invalid',
+    ...(tls.serverName !== undefined && { 'grpc.enable_http_proxy': 0 }),
+  });
 }
 
 function pathOf({ parent, name }: { readonly parent: { readonly typeName: string }; readonly name: string }): string {

@@ -199,6 +199,13 @@ describe.skipIf(missing !== undefined)('etcd with TLS and logins', () => {
     await kv.close();
   });
 
+  test('the certificate must name the address or the host that is called', async () => {
+    const calling = (host: string) => open({ endpoints: [etcd.endpoint.replace('127.0.0.1', host)] });
+    await (await calling('localhost')).close();
+    // This address also leads to the loopback interface.
+    await expect(calling('0.0.0.0')).rejects.toThrow("does not match certificate's altnames");
+  });
+
   test('a client certificate is a login, too', async () => {
     await etcd.restart(...secure, ...checked);
     const { cert, key } = testCertificate;
