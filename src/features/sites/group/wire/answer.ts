@@ -228,9 +228,12 @@ function cutOff(cause: unknown): never {
 
 /** Resolves when the bytes have been copied, so that a method may reuse the memory that it has yielded. */
 async function send({ response, patience }: Call, bytes: Uint8Array): Promise<void> {
-  const written = new Promise<void>((resolve) => response.write(bytes, () => resolve()));
+  // Writes to a lost connection fail at once. A loop of them would never let the event `close` happen.
+  const written = new Promise<void>((resolve, reject) => {
+    response.write(bytes, (error) => (error ? reject(error) : resolve()));
+  });
   try {
-    await unlessStalled(written, { ...patience, ms: maxUnreadMs });
+    await unlessStalled(written.catch(cutOff), { ...patience, ms: maxUnreadMs });
   } catch (error) {
     response.destroy();
     throw error;

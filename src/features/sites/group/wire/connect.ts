@@ -264,11 +264,11 @@ async function sendUpload(request: ClientRequest, message: Uint8Array, upload: A
   request.once('close', () => wake()).write(message);
   for await (const piece of upload) {
     if (request.destroyed) return;
-    await new Promise<void>((resolve) => {
-      wake = resolve;
-      request.write(piece, () => resolve());
+    const isWritten = await new Promise<boolean>((resolve) => {
+      wake = () => resolve(false);
+      request.write(piece, (error) => resolve(!error));
     });
-    if (request.destroyed) return;
+    if (!isWritten || request.destroyed) return;
   }
   request.end();
 }
