@@ -7,7 +7,8 @@ import { MiB } from '../../../src/base/units.ts';
 import { hubEndpoint } from '../../../src/clients/hub/format/layout.ts';
 import { makeToken } from '../../../src/clients/hub/format/tokens.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
-import { describeClient, findProgram, output } from '../../api/s3/stock-clients/support/presence.ts';
+import { pythonTool } from '../../api/s3/stock-clients/python-tool.ts';
+import { describeClient, output } from '../../api/s3/stock-clients/support/presence.ts';
 import { placesWith, readFiles } from '../../store/encryption/support.ts';
 import { type DevFleet, digestOf, startDevFleet } from '../../support/dev-fleet.ts';
 import { realModel } from '../../support/real-model.ts';
@@ -28,12 +29,16 @@ function createReader({ admin }: DevFleet, user: string, bucket: string): Promis
   return admin.createKey({ name: user, policy: JSON.stringify({ Version: '2012-10-17', Statement }) });
 }
 
-function awsCopy({ endpoint, key, home }: Client, ...args: readonly string[]) {
+async function awsCopy({ endpoint, key, home }: Client, ...args: readonly string[]) {
   const credentials = { AWS_ACCESS_KEY_ID: key.accessKeyId, AWS_SECRET_ACCESS_KEY: key.secretAccessKey };
   const env = { PATH: process.env.PATH, HOME: home, AWS_DEFAULT_REGION: 'us-east-1', ...credentials };
-  const aws = findProgram('aws');
+  const aws = await pythonTool('awscli');
   if ('missing' in aws) throw new Error(aws.missing);
-  return output(aws.path, ['--endpoint-url', endpoint, 's3', 'cp', '--only-show-errors', ...args], env);
+  return await output(
+    aws.python,
+    ['-m', 'awscli', '--endpoint-url', endpoint, 's3', 'cp', '--only-show-errors', ...args],
+    env,
+  );
 }
 
 function rootAtSite({ site, scratch }: DevFleet): Client {
