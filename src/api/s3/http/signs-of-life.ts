@@ -45,10 +45,10 @@ function needsOf({ method, target, headers }: RequestHead): Needs | undefined {
   // Without the AWS Common Runtime (CRT), the SDK for C++ uses curl, which counts only the bytes of the body.
   if (!agent.includes('CRTS3NativeClient'))
     return agent.includes('aws-sdk-cpp') ? { silentIntervals: 2, acceptsInterim: false } : undefined;
-  // This header reveals the SDK for C++. Its target is an absolute URL, which HAProxy keeps and nginx rewrites.
-  if (headers.has('x-amz-api-version')) return { silentIntervals: 2, acceptsInterim: !target.startsWith('/') };
-  // Other users of the CRT wait for 30 seconds.
-  return { silentIntervals: 25, acceptsInterim: !headers.hasAny(proxyHeaders) };
+  // Older versions of the SDK for C++ send an absolute URL as the target, which HAProxy keeps and nginx rewrites.
+  const acceptsInterim = !headers.hasAny(proxyHeaders) || !target.startsWith('/');
+  // This header reveals the SDK for C++. Other users of the CRT wait for 30 seconds.
+  return { silentIntervals: headers.has('x-amz-api-version') ? 2 : 25, acceptsInterim };
 }
 
 /** The body of the response must be sent through this object. */

@@ -37,13 +37,14 @@ export function signsOfLifeConformance(start: StartS3Api): void {
   test('only clients of the CRT get interim responses while they wait, and an error stays an error', async () => {
     const { get, release } = await startLimited(start, { requests: 1 });
     for (let free = 0; free < 2; free++) await get('/bucket/key', []);
-    const proxied: HeaderList = [...crt, ['x-forwarded-for', '192.0.2.1']];
-    const others = await Promise.all([[], arrow, proxied, streamer].map((headers) => get('/bucket/key', headers)));
-    const found = await get('/bucket/key', crt);
-    const missing = await get('/bucket/missing', streamer, 'http://test');
-    for (const each of [found, missing]) await each.arrived(/(HTTP\/1.1 100 Continue\r\n\r\n){3}/);
+    const proxied = (headers: HeaderList): HeaderList => [...headers, ['x-forwarded-for', '192.0.2.1']];
+    const unsuited = [[], arrow, proxied(crt), proxied(streamer)];
+    const others = await Promise.all(unsuited.map((headers) => get('/bucket/key', headers)));
+    const found = await Promise.all([crt, streamer].map((headers) => get('/bucket/key', headers)));
+    const missing = await get('/bucket/missing', proxied(streamer), 'http://test');
+    for (const each of [...found, missing]) await each.arrived(/(HTTP\/1.1 100 Continue\r\n\r\n){3}/);
     release();
-    expect((await found.receive()).body.toString()).toBe(content);
+    for (const each of found) expect((await each.receive()).body.toString()).toBe(content);
     expect((await missing.receive()).status).toBe(404);
     for (const other of others) expect(await other.receive()).toMatchObject({ status: 200, interim: [] });
   });
