@@ -1,12 +1,10 @@
-/**
- * Tests S3 volumes with moto, an S3 server in Python that supports conditional writes. Skipped if moto is missing:
- * `pip install moto[server]`.
- */
+/** Tests S3 volumes with moto, an S3 server in Python that supports conditional writes. */
 
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { pythonTool } from '../../../../test/api/s3/stock-clients/python-tool.ts';
 import { s3RepositoryTests } from '../../../../test/support/repository-files.ts';
 import { concatBytes, equalBytes, utf8 } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
@@ -17,8 +15,9 @@ import { openS3Client } from '../../../clients/s3/open-s3-client.ts';
 import { createS3Volume, openS3Volume } from './open-s3-volume.ts';
 import { placeVolume } from './place.ts';
 
-const isThere = spawnSync('python3', ['-c', 'import moto.server'], { stdio: 'ignore' }).status === 0;
-const title = isThere ? 'moto, an endpoint of another make,' : 'moto, skipped: python3 -c "import moto.server" fails:';
+const moto = await pythonTool('moto', ['moto[server]']);
+const isThere = 'python' in moto;
+const title = isThere ? 'moto, an endpoint of another make,' : `moto, skipped: ${moto.missing}`;
 const storeId = '00000000000000aa' as StoreId;
 
 let server: ChildProcess;
@@ -26,7 +25,7 @@ let endpoint: string;
 
 beforeAll(async () => {
   if (!isThere) return;
-  server = spawn('python3', ['-m', 'moto.server', '-p', '0'], { stdio: ['ignore', 'ignore', 'pipe'] });
+  server = spawn(moto.python, ['-m', 'moto.server', '-p', '0'], { stdio: ['ignore', 'ignore', 'pipe'] });
   for await (const line of createInterface({ input: server.stderr as NodeJS.ReadableStream })) {
     endpoint = /Running on (http:\S+)/.exec(line)?.[1] ?? '';
     if (endpoint !== '') break;
