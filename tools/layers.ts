@@ -138,6 +138,13 @@ export const modules: Readonly<Record<string, Module>> = {
       'The module also has the transactions that change them.',
     ],
   },
+  'store/migrations': {
+    imports: ['store/disk', 'store/kv', 'store/catalog'],
+    purpose: [
+      'Brings what earlier releases have stored into the current format.',
+      'The other modules know only that format.',
+    ],
+  },
   'store/volume': {
     imports: ['clients/s3', 'clients/webhdfs', 'store/disk', 'store/rpc'],
     purpose: [

@@ -10,7 +10,7 @@ import { fromUtf8, utf8 } from '../base/bytes.ts';
 import { steadyClock, systemClock } from '../base/clock.ts';
 import type { Address } from '../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
-import { firstFormatLevel, requireFormatLevel } from '../base/format-level.ts';
+import { lowestFormatLevel, requireFormatLevel } from '../base/format-level.ts';
 import { systemRandom } from '../base/random.ts';
 import { MiB } from '../base/units.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
@@ -140,14 +140,14 @@ function memberOf(options: EdgeServerOptions): MemberSettings | undefined {
 async function settle(home: Disk, { token, budgetBytes, upstream }: EdgeServerOptions): Promise<Settings> {
   const bytes = await readWholeFile(home, settingsPath);
   const stored = bytes && (JSON.parse(fromUtf8(bytes) ?? '') as Settings & { readonly format?: number });
-  if (stored !== undefined) requireFormatLevel(stored.format, `The edge in ${home.root}`, 'edge');
+  if (stored !== undefined) requireFormatLevel(stored.format, `The edge in ${home.root}`);
   const others = stored ? [] : (await home.list('')).filter((name) => !/^(lock|lost\+found|edge\.json)/.test(name));
   if (others.length > 0)
     throw new CopysetError('not_empty', `${home.root} holds ${others[0]}; choose an empty directory for an edge`);
   // The addresses belong to the upstream of the old token.
   const kept = token === undefined || token === stored?.token ? stored : { budgetBytes: stored?.budgetBytes };
   const next = {
-    format: firstFormatLevel,
+    format: lowestFormatLevel,
     ...kept,
     ...(token && { token }),
     ...(budgetBytes && { budgetBytes }),

@@ -2,7 +2,7 @@
 
 import { nameAlgorithm } from '../../src/base/block-name.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
-import { firstFormatLevel } from '../../src/base/format-level.ts';
+import { lowestFormatLevel } from '../../src/base/format-level.ts';
 import { newId, type StoreId } from '../../src/base/ids.ts';
 import { JobRunner } from '../../src/base/jobs/runner.ts';
 import { createLog } from '../../src/base/observe/log.ts';
@@ -64,7 +64,7 @@ export class MemorySite implements AsyncDisposable {
       createdAtMs: 0,
       hashAlgorithm,
       copies: 1,
-      formatLevel: firstFormatLevel,
+      formatLevel: lowestFormatLevel,
     };
     await site.kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(store) }] });
     await site.start();

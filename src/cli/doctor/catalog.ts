@@ -7,11 +7,12 @@ import pg from 'pg';
 import { raceAbort } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
+import { requireFormatLevel } from '../../base/format-level.ts';
 import type { StoreId } from '../../base/ids.ts';
 import { databaseIssues } from '../../clients/admin/catalog-database.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
-import { requireStoreFormat, type StoreEntry, storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
+import { type StoreEntry, storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
 import { verifiedValue } from '../../store/kv/checksum.ts';
 import { readVersions } from '../../store/kv/etcd/metrics.ts';
@@ -62,7 +63,7 @@ export async function checkArbiter({ arbiter }: Pick<ServerOptions, 'arbiter'>):
 /** Returns the store whose catalog is in the database, if any. Rejects if it is unreadable or has another format. */
 export async function findStoreId(url: string): Promise<StoreId | undefined> {
   const store = await (/^postgres(ql)?:/.test(url) ? findStoreInPostgres(url) : findStoreInEtcd(url));
-  if (store !== undefined) requireStoreFormat(store, 'The catalog', 'store');
+  if (store !== undefined) requireFormatLevel(store.formatLevel, 'The catalog');
   return store?.id;
 }
 

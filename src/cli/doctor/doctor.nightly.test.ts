@@ -10,7 +10,7 @@ import { runWithText } from '../../../test/support/run-command.ts';
 import { testCertificate } from '../../../test/support/test-certificate.ts';
 import { startLocalPostgres } from '../../../tools/engines/local-postgres.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
-import { firstFormatLevel } from '../../base/format-level.ts';
+import { lowestFormatLevel } from '../../base/format-level.ts';
 import type { StoreId } from '../../base/ids.ts';
 import { mountOf, parseMounts } from '../../base/mounts.ts';
 import { storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
@@ -129,7 +129,7 @@ test.skipIf(noPostgres !== undefined)(`refuses another format, as \`catalog reco
   const { url } = stack.adopt(await startLocalPostgres({ directory: join(folder, 'postgres') }), (each) => each.stop());
   const kv = stack.adopt(await openCatalogAt(url), (each) => each.close());
   const store = { id: '0123456789abcdef' as StoreId, createdAtMs: 0, hashAlgorithm: 0x1e, copies: 3 };
-  const value = storeCodec.encode({ ...store, formatLevel: firstFormatLevel - 1 });
+  const value = storeCodec.encode({ ...store, formatLevel: lowestFormatLevel - 1 });
   await kv.commit({ put: [{ key: storeKey, value }] });
   const refusal = expect.stringContaining('`copyset import --all-buckets');
   expect(await checkCatalog({ catalog: url })).toMatchObject([{ state: 'problem', message: refusal }]);

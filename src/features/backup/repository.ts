@@ -8,7 +8,6 @@ import { mapBounded } from '../../base/async/promises.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { requireNameAlgorithm } from '../../base/format-level.ts';
 import { sha256 } from '../../base/hash.ts';
 import type { Random } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
@@ -96,9 +95,6 @@ export class Repository {
     const readings = await mapBounded(names, readsAtOnce, (name) => this.documents.read(name, options));
     const snapshots = readings.flatMap(({ content }) => (content === undefined ? [] : snapshotCodec.decode(content)));
     if (snapshots.length === 0 && readings.some(({ isForeign }) => isForeign)) throw anotherKey(this);
-    for (const { account } of snapshots)
-      if (account?.hashAlgorithm !== undefined)
-        requireNameAlgorithm(account.hashAlgorithm, `The backup in ${this.files.url}`, 'backup');
     // A snapshot that was pruned since the listing is not damaged.
     const damaged = names.filter((_, at) => readings[at]?.content === undefined && readings[at]?.isMissing !== true);
     return { snapshots: inSeriesOrder(snapshots), damaged };

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
-import { firstFormatLevel, supportedFormatLevel } from '../../base/format-level.ts';
+import { lowestFormatLevel, supportedFormatLevel } from '../../base/format-level.ts';
 import type { ProcessId, StoreId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
@@ -16,7 +16,7 @@ const lease = { token: 1, process: '0123456789abcdef' as ProcessId, endpoint: 'h
 async function newStore(): Promise<MemoryKv> {
   const kv = new MemoryKv({ random: seededRandom(1) });
   const store = { id: '0123456789abcdef' as StoreId, createdAtMs: 0, hashAlgorithm: 0x1e, copies: 3 };
-  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode({ ...store, formatLevel: firstFormatLevel }) }] });
+  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode({ ...store, formatLevel: lowestFormatLevel }) }] });
   return kv;
 }
 
@@ -31,12 +31,12 @@ async function recordStoppedNode(kv: MemoryKv, name: string, formatLevel: number
 test('the level rises only when all nodes support it, and then this program refuses the store', async () => {
   const kv = await newStore();
   await recordStoppedNode(kv, 'new', next);
-  await recordStoppedNode(kv, 'old', firstFormatLevel);
+  await recordStoppedNode(kv, 'old', lowestFormatLevel);
   await expect(raiseFormatLevel(kv, next)).rejects.toMatchObject({
     message: expect.stringContaining(`do not support format level ${next}: old.`),
     code: 'precondition_failed',
   });
-  expect(await readFormatLevel(kv)).toBe(firstFormatLevel);
+  expect(await readFormatLevel(kv)).toBe(lowestFormatLevel);
 
   await recordStoppedNode(kv, 'old', next);
   await raiseFormatLevel(kv, next);
@@ -49,12 +49,12 @@ test('the level does not rise while a node is joining', async () => {
   const kv = await newStore();
   await kv.commit({ put: [{ key: lockKeys.lease, value: leaseCodec.encode(lease) }] });
   await expect(raiseFormatLevel(kv, next)).rejects.toMatchObject({ code: 'conflict' });
-  expect(await readFormatLevel(kv)).toBe(firstFormatLevel);
+  expect(await readFormatLevel(kv)).toBe(lowestFormatLevel);
 });
 
 test.each([
   { formatLevel: undefined },
-  { formatLevel: firstFormatLevel - 1 },
+  { formatLevel: lowestFormatLevel - 1 },
   { formatLevel: next },
   { hashAlgorithm: 0x12 },
 ])('a catalog with %o is not even locked', async (format) => {

@@ -14,11 +14,12 @@ import { anySignal, type CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { requireFormatLevel } from '../../base/format-level.ts';
 import type { ProcessId } from '../../base/ids.ts';
 import { isObstacle } from '../../base/obstacles.ts';
 import type { Commit, CommitResult, Entry, Expectation, Kv } from '../kv/kv.ts';
 import { type Heartbeat, heartbeatCodec, type LeaseKeys, type LeaseRecord, leaseCodec } from './records/lease.ts';
-import { requireStoreFormat, storeCodec, storeKey } from './records/store-entry.ts';
+import { storeCodec, storeKey } from './records/store-entry.ts';
 import { readRecord } from './stored.ts';
 
 export type LeaseOptions = {
@@ -130,7 +131,7 @@ export async function takeLease(
  */
 async function readTokenBase(kv: Kv, call: CallOptions): Promise<number> {
   const store = (await readRecord(kv, storeCodec, storeKey, call))?.record;
-  if (store !== undefined) requireStoreFormat(store, 'The catalog', 'store');
+  if (store !== undefined) requireFormatLevel(store.formatLevel, 'The catalog');
   return store?.tokenBase ?? 0;
 }
 

@@ -7,7 +7,7 @@ import { constants, hkdfSync } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { connect, createSecureContext, TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { CopysetError } from '../../base/errors.ts';
-import { firstFormatLevel } from '../../base/format-level.ts';
+import { lowestFormatLevel } from '../../base/format-level.ts';
 import { closeOnError } from '../../base/tls-errors.ts';
 import { violation } from './frames.ts';
 
@@ -15,9 +15,9 @@ export type VersionRange = { readonly min: number; readonly max: number };
 
 /**
  * The protocol versions of this release. The range must include the highest version of the previous release. The
- * numbers start at `firstFormatLevel`, so that a machine with an older format cannot ask to join a site.
+ * numbers start at `lowestFormatLevel`, so that a machine with an older format cannot ask to join a site.
  */
-export const protocolVersions: VersionRange = { min: firstFormatLevel, max: firstFormatLevel };
+export const protocolVersions: VersionRange = { min: lowestFormatLevel, max: lowestFormatLevel };
 
 export const maxBlockConnections = 8;
 export const ticketBytes = 16;

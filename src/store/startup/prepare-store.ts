@@ -8,9 +8,9 @@ import { type Clock, deadline } from '../../base/clock.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { absoluteLocation, isUrl, shareEngine } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { firstFormatLevel } from '../../base/format-level.ts';
+import { lowestFormatLevel, requireFormatLevel } from '../../base/format-level.ts';
 import type { AccessKey } from '../access/credentials.ts';
-import { requireStoreFormat, type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
+import { type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
 import { collectRecords, readRecord, scanRecords } from '../catalog/stored.ts';
 import type { Kv, Put } from '../kv/kv.ts';
@@ -111,7 +111,7 @@ type NewStore = Pick<StoreEntry, 'id' | 'copies'>;
 
 export async function writeStoreEntry(kv: Kv, { id, copies }: NewStore, clock: Clock): Promise<StoreEntry> {
   const createdAtMs = Math.floor(clock.wallMs());
-  const entry: StoreEntry = { id, createdAtMs, hashAlgorithm: nameAlgorithm, copies, formatLevel: firstFormatLevel };
+  const entry: StoreEntry = { id, createdAtMs, hashAlgorithm: nameAlgorithm, copies, formatLevel: lowestFormatLevel };
   await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(entry) }] });
   return entry;
 }
@@ -143,7 +143,7 @@ function putVolume(entry: VolumeEntry): Put {
 }
 
 function checkSettings(stored: StoreEntry, { copies }: StoreSettings): void {
-  requireStoreFormat(stored, 'The catalog', 'store');
+  requireFormatLevel(stored.formatLevel, 'The catalog');
   if (copies !== undefined && copies !== stored.copies)
     throw new CopysetError(
       'request.invalid',

@@ -5,7 +5,7 @@
 import { asBuffer, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { firstFormatLevel, requireFormatLevel, supportedFormatLevel } from '../../base/format-level.ts';
+import { lowestFormatLevel, requireFormatLevel, supportedFormatLevel } from '../../base/format-level.ts';
 import { crc32c } from '../../base/hash.ts';
 import { type Branded, newId, type StoreId, type VolumeId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
@@ -41,7 +41,7 @@ export function newIdentity({ storeId, volumeId, clock, random }: NewIdentity): 
     volumeId: volumeId ?? newId(random),
     incarnation: newId(random),
     createdAtMs: Math.floor(clock.wallMs()),
-    version: firstFormatLevel,
+    version: lowestFormatLevel,
   };
 }
 
@@ -74,7 +74,7 @@ export function encodeIdentity(identity: VolumeIdentity, format: IdentityFormat)
 export function decodeIdentity(bytes: Uint8Array, format: IdentityFormat, where: string): VolumeIdentity {
   const fields = decodeLine(bytes, { format, version: supportedFormatLevel }, `${where}: the identity of the volume`);
   const { storeId, volumeId, incarnation, createdAtMs, version, hasPacks } = fields as unknown as VolumeIdentity;
-  requireFormatLevel(version, `The volume ${where}`, 'store');
+  requireFormatLevel(version, `The volume ${where}`);
   return { storeId, volumeId, incarnation, createdAtMs, version, ...(hasPacks && { hasPacks }) };
 }
 

@@ -5,7 +5,7 @@
 
 import { expect, test, vi } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
-import { firstFormatLevel } from '../../../src/base/format-level.ts';
+import { lowestFormatLevel } from '../../../src/base/format-level.ts';
 import type { BucketId, StoreId } from '../../../src/base/ids.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { startServer } from '../../../src/server/library/start-server.ts';
@@ -55,7 +55,7 @@ test('a restored catalog outranks the lost one', async () => {
     createdAtMs: 0,
     hashAlgorithm: 0x1e,
     copies: 1,
-    formatLevel: firstFormatLevel,
+    formatLevel: lowestFormatLevel,
   };
   await lost.commit({ put: [{ key: storeKey, value: storeCodec.encode(store) }] });
   const settings = { createdAtMs: 0, copies: 1, writeQuorum: 1, blockBytes: 2 ** 20, md5Etags: true };

@@ -4,14 +4,14 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { concatBytes, utf8 } from '../../../src/base/bytes.ts';
-import { firstFormatLevel, supportedFormatLevel } from '../../../src/base/format-level.ts';
+import { lowestFormatLevel, supportedFormatLevel } from '../../../src/base/format-level.ts';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
 import { Keys } from '../../../src/features/backup/repository/seal.ts';
 import { encodeLine } from '../../../src/store/volume/identity.ts';
 import { Backups, folders, secret } from '../../features/backup/in-memory.ts';
 import { runWithText } from '../../support/run-command.ts';
 
-const format = firstFormatLevel - 1;
+const format = lowestFormatLevel - 1;
 const storeId = '0123456789abcdef';
 const store = JSON.stringify({ format, storeId, initialised: true, volumes: [] });
 const volume = encodeLine({ format: 'copyset-volume', version: format }, { storeId });

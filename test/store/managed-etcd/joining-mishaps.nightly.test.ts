@@ -4,7 +4,7 @@ import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import { expect, test } from 'vitest';
-import { firstFormatLevel } from '../../../src/base/format-level.ts';
+import { lowestFormatLevel } from '../../../src/base/format-level.ts';
 import { CopysetProgram, copyset } from '../../support/dev-process.ts';
 import { fakeTimeVariables } from '../../support/faketime.ts';
 import { until } from '../../support/until.ts';
@@ -171,7 +171,7 @@ test('a node finds voters that it has never heard of, and is recognized by its d
   await store(a);
   const b = await site.join('b');
   await b.stop();
-  const outdated = { format: firstFormatLevel, ...(await b.file()), voters: [`${site.machine('gone').host}:9004`] };
+  const outdated = { format: lowestFormatLevel, ...(await b.file()), voters: [`${site.machine('gone').host}:9004`] };
   await writeFile(join(b.directory, 'site.json'), JSON.stringify(outdated));
   await b.start();
   await b.stop();

@@ -12,7 +12,7 @@ import { deflateRaw, inflateRaw } from 'node:zlib';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { concatBytes, equalBytes, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { firstFormatLevel, requireFormatLevel, supportedFormatLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel, requireFormatLevel, supportedFormatLevel } from '../../../base/format-level.ts';
 import type { RepositoryFiles } from '../repository-files.ts';
 import type { Keys } from './seal.ts';
 
@@ -43,7 +43,7 @@ export class Documents {
   constructor(files: RepositoryFiles, keys: Keys) {
     this.#files = files;
     this.#keys = keys;
-    this.#header = concatBytes(magic, Uint8Array.of(firstFormatLevel), keys.id);
+    this.#header = concatBytes(magic, Uint8Array.of(lowestFormatLevel), keys.id);
   }
 
   /** `name` includes the folder, and must be new. Resolves with the number of bytes that were written. */
@@ -97,7 +97,7 @@ export class Documents {
   /** The header is authenticated, so damage cannot pass for another format level. */
   #open(name: string, file: Uint8Array): Uint8Array | undefined {
     const opened = this.#keys.of(name).open(file.subarray(headerBytes), 0, file.subarray(0, headerBytes));
-    if (opened !== undefined) requireFormatLevel(file[magic.byteLength], `The backup in ${this.#files.url}`, 'backup');
+    if (opened !== undefined) requireFormatLevel(file[magic.byteLength], `The backup in ${this.#files.url}`);
     return opened;
   }
 

@@ -1,5 +1,4 @@
 /** The store: its id, its format level, and the settings that cannot change after its creation. */
-import { requireFormatLevel, requireNameAlgorithm } from '../../../base/format-level.ts';
 import { accountIdOf, type StoreId } from '../../../base/ids.ts';
 import { idField, textField, uintField } from '../codec/fields.ts';
 import { keyOf } from '../codec/keys.ts';
@@ -12,7 +11,7 @@ const fields = {
   hashAlgorithm: required(3, uintField),
   /** The default number of replicas for new buckets. */
   copies: required(4, uintField),
-  /** The storage formats that may be written; see catalog/format-level.ts. A store without a level is refused. */
+  /** The storage formats that may be written; see catalog/format-level.ts. */
   formatLevel: optional(5, uintField),
   /** The account id that the store took over when it joined a group. */
   accountId: optional(6, textField),
@@ -26,10 +25,4 @@ export const storeKey = keyOf('store');
 
 export function accountIdOfStore({ id, accountId }: StoreEntry): string {
   return accountId ?? accountIdOf(id);
-}
-
-/** Throws `format.unknown_version` unless this program can use the store. `what` is the subject of the message. */
-export function requireStoreFormat(store: StoreEntry, what: string, kind: 'store' | 'backup'): void {
-  requireFormatLevel(store.formatLevel, what, kind);
-  requireNameAlgorithm(store.hashAlgorithm, what, kind);
 }

@@ -1,7 +1,7 @@
 /** The tables and procedures of the catalog, and their creation. See docs/formats/catalog-postgres.md. */
 import pg from 'pg';
 import { CopysetError } from '../../../base/errors.ts';
-import { firstFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
 
 /** The quoted names of the schema and of everything in it. */
 export type Names = ReturnType<typeof namesIn>;
@@ -73,7 +73,7 @@ export async function prepareSchema(client: pg.Client, names: Names): Promise<vo
 async function checkFormat(client: pg.Client, { schema, head }: Names): Promise<void> {
   const [row] = (await client.query<{ format: number }>(`SELECT format FROM ${head}`)).rows;
   if (row === undefined) throw new CopysetError('catalog.damaged', `${head} is empty`);
-  requireFormatLevel(row.format, `The schema ${schema} in PostgreSQL`, 'store');
+  requireFormatLevel(row.format, `The schema ${schema} in PostgreSQL`);
 }
 
 /**
@@ -103,7 +103,7 @@ function createTables({ schema, entries, log, head }: Names): string {
       deleted_to_copy bigint NOT NULL DEFAULT 0,
       log_bytes_copy bigint NOT NULL DEFAULT 0
     ) WITH (fillfactor = 10);
-    INSERT INTO ${head} VALUES (1, ${firstFormatLevel}, 0, 0, gen_random_uuid()::text, 0, 0, 0)`;
+    INSERT INTO ${head} VALUES (1, ${lowestFormatLevel}, 0, 0, gen_random_uuid()::text, 0, 0, 0)`;
 }
 
 /** The table has one row; see failover-wait.ts. */

@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { systemClock as clock, deadline } from '../../../base/clock.ts';
 import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { requireFormatLevel } from '../../../base/format-level.ts';
 import { newId, type StoreId } from '../../../base/ids.ts';
 import { Jobs } from '../../../base/jobs/jobs.ts';
 import { silentLog as log } from '../../../base/observe/log.ts';
@@ -19,7 +20,7 @@ import { readStore } from '../../catalog/format-level.ts';
 import { missingMark } from '../../catalog/history.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';
 import { raiseTokens } from '../../catalog/lock-tokens.ts';
-import { requireStoreFormat, storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
+import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec } from '../../catalog/records/volume-entry.ts';
 import { collectRecords, readRecord } from '../../catalog/stored.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
@@ -120,7 +121,7 @@ export async function loadCatalog(kv: Kv, { storeId, atMs, records, onProgress, 
   if (other !== storeId)
     throw new CopysetError('already_exists', `the database has the catalog of store ${other}; choose another one`);
   await copyCatalog(asPages(records), kv, { signal, onProgress });
-  requireStoreFormat((await readStore(kv, call)).record, 'The copy of the catalog', 'backup');
+  requireFormatLevel((await readStore(kv, call)).record.formatLevel, 'The copy of the catalog');
   await raiseTokens(kv, { jump: 'oldCatalog', wallMs: clock.wallMs() }, call);
   const missing = missingMark({ writer: newId<string>(random), count: 1, atMs });
   await kv.commit({ put: [missing] }, call);

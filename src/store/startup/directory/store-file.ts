@@ -5,7 +5,7 @@
  */
 import { absoluteLocation } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { firstFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
@@ -41,7 +41,7 @@ export async function readStoreFile(disk: Disk): Promise<StoreFile | undefined> 
     const advice = 'Restore it from a copy, or move it away and start the server with all its volumes configured';
     throw new CopysetError('format.damaged', `${disk.root}/${fileName} is damaged. ${advice}`);
   }
-  requireFormatLevel(content.format, `The store in ${disk.root}`, 'store');
+  requireFormatLevel(content.format, `The store in ${disk.root}`);
   return {
     ...content,
     volumes: content.volumes.map(({ id, path }) => ({ id, path: absoluteLocation(path, disk.root) })),
@@ -59,7 +59,7 @@ function isComplete(content: Partial<Content>): content is Content {
 
 export async function writeStoreFile(disk: Disk, file: StoreFile): Promise<void> {
   const volumes = file.volumes.map(({ id, path }) => ({ id, path: relativeTo(disk.root, path) }));
-  const content = { format: firstFormatLevel, ...file, volumes };
+  const content = { format: lowestFormatLevel, ...file, volumes };
   await replaceFile(disk, fileName, printCheckedJson(content));
 }
 

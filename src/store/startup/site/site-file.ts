@@ -3,7 +3,7 @@
  * The format is described in docs/formats/data-directory.md.
  */
 import { CopysetError } from '../../../base/errors.ts';
-import { firstFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
 import type { SiteNode, SiteRecord } from '../../catalog/records/site.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
@@ -68,7 +68,7 @@ export async function findSiteFile(directory: string): Promise<SiteFile | undefi
   if (bytes === undefined) return undefined;
   const path = `${directory}/${fileName}`;
   const { format, ...file } = parseCheckedJson<SiteFile & { format: number }>(bytes);
-  if (format !== undefined) requireFormatLevel(format, `The store in ${directory}`, 'store');
+  if (format !== undefined) requireFormatLevel(format, `The store in ${directory}`);
   const hasLists = Array.isArray(file.voters) && Array.isArray(file.record?.nodes);
   if (hasLists && typeof file.cluster === 'string' && typeof file.self?.id === 'string') return file as SiteFile;
   throw damaged(path);
@@ -95,5 +95,5 @@ export async function readSiteFile(directory: string): Promise<SiteFile> {
 }
 
 export async function writeSiteFile(directory: string, file: SiteFile): Promise<void> {
-  await replaceFile(openOsDisk(directory), fileName, printCheckedJson({ format: firstFormatLevel, ...file }));
+  await replaceFile(openOsDisk(directory), fileName, printCheckedJson({ format: lowestFormatLevel, ...file }));
 }

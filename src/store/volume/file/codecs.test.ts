@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { concatBytes, hex, utf8 } from '../../../base/bytes.ts';
-import { firstFormatLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel } from '../../../base/format-level.ts';
 import { crc32c } from '../../../base/hash.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import { decodeIdentity, encodeIdentity, type Incarnation } from '../identity.ts';
@@ -29,7 +29,7 @@ const identity = {
   volumeId: '1112131415161718' as VolumeId,
   incarnation: '2122232425262728' as Incarnation,
   createdAtMs: 1_800_000_000_000,
-  version: firstFormatLevel,
+  version: lowestFormatLevel,
 };
 
 const address = Uint8Array.from({ length: 36 }, (_, at) => at);
@@ -200,7 +200,7 @@ describe('the identity file', () => {
 
   test('has a fixed format', () => {
     const line =
-      `{"format":"copyset-volume","version":${firstFormatLevel},"storeId":"0102030405060708",` +
+      `{"format":"copyset-volume","version":${lowestFormatLevel},"storeId":"0102030405060708",` +
       '"volumeId":"1112131415161718","incarnation":"2122232425262728","createdAtMs":1800000000000';
     const crc = crc32c(utf8(`${line}}`))
       .toString(16)

@@ -10,10 +10,10 @@
  */
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { CopysetError, fromWire, toWire, type WireError } from '../../../../base/errors.ts';
-import { firstFormatLevel } from '../../../../base/format-level.ts';
+import { lowestFormatLevel } from '../../../../base/format-level.ts';
 
 /** Sites and edges exchange stored records, so those with an older format must not connect. */
-export const protocolVersion = firstFormatLevel;
+export const protocolVersion = lowestFormatLevel;
 
 export const fields = {
   /** The caller's protocol version. */
