@@ -4,7 +4,7 @@
  */
 import { hex, writeHex } from './bytes.ts';
 import { CopysetError } from './errors.ts';
-import { blake3, digestBytes } from './hash.ts';
+import { blake3, digestBytes, sha256 } from './hash.ts';
 import type { Branded } from './ids.ts';
 
 export type BlockName = Branded<string, 'BlockName'>;
@@ -12,29 +12,34 @@ export type BlockName = Branded<string, 'BlockName'>;
 export const blockNameBytes = digestBytes + 1;
 export const partitionCount = 1024;
 
-/** The algorithm byte of every name. It is the multihash code of BLAKE3. */
+/** The algorithm byte of every new name. It is the multihash code of BLAKE3. */
 export const nameAlgorithm = 0x1e;
-const nameEnding = nameAlgorithm.toString(16);
+const blake3Ending = nameAlgorithm.toString(16);
+/** Earlier releases could name blocks by SHA-256. Such a block keeps its name wherever it is copied. */
+const sha256Ending = '12';
 
-/** The name of the content in `pieces`. */
+export type NameHash = 'blake3' | 'sha256';
+
+/** The name of new content. To verify a block, use `hasName`. */
 export function nameBlock(pieces: readonly Uint8Array[]): BlockName {
   return nameOfDigest(blake3(pieces));
 }
 
+/** The name for a BLAKE3 digest. */
 export function nameOfDigest(digest: Uint8Array): BlockName {
-  return (hex(digest) + nameEnding) as BlockName;
+  return (hex(digest) + blake3Ending) as BlockName;
 }
 
-/** Whether the content in `pieces` has this name. Throws like `requireKnownName`. */
+/** Whether the content in `pieces` has this name, by the name's own algorithm. Throws like `nameHashOf`. */
 export function hasName(pieces: readonly Uint8Array[], name: BlockName): boolean {
-  requireKnownName(name);
-  return nameBlock(pieces) === name;
+  return hex(nameHashOf(name) === 'blake3' ? blake3(pieces) : sha256(...pieces)) === digestOf(name);
 }
 
-/** Throws `format.unknown_version` if the name has another algorithm, so that its block is never taken for damaged. */
-export function requireKnownName(name: BlockName): void {
-  if (name.endsWith(nameEnding)) return;
-  throw new CopysetError('format.unknown_version', `block ${name} is named by another hash than BLAKE3`);
+/** Throws `format.unknown_version` for an unknown algorithm, so that such a block is never taken for damaged. */
+export function nameHashOf(name: BlockName): NameHash {
+  if (name.endsWith(blake3Ending)) return 'blake3';
+  if (name.endsWith(sha256Ending)) return 'sha256';
+  throw new CopysetError('format.unknown_version', `block ${name} is named by a hash that this program does not know`);
 }
 
 export function encodeBlockName(name: BlockName): Uint8Array {
@@ -60,7 +65,7 @@ export function shareOfNamesBefore(name: BlockName): number {
   return Number.parseInt(name.slice(0, 12), 16) / 2 ** 48;
 }
 
-/** The digest as `b3sum` prints it. */
+/** The digest as `b3sum` or `sha256sum` prints it. */
 export function digestOf(name: BlockName): string {
   return name.slice(0, digestBytes * 2);
 }

@@ -5,7 +5,7 @@
 import { asBuffer, utf8 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { lowestFormatLevel, requireFormatLevel, supportedFormatLevel } from '../../base/format-level.ts';
+import { lowestFormatLevel, requireReleasedLevel, supportedFormatLevel } from '../../base/format-level.ts';
 import { crc32c } from '../../base/hash.ts';
 import { type Branded, newId, type StoreId, type VolumeId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
@@ -21,9 +21,9 @@ export type VolumeIdentity = {
    */
   readonly incarnation: Incarnation;
   readonly createdAtMs: number;
-  /** The format level with which the volume was created. */
+  /** The format level with which the volume was created. Releases before level 11 wrote 1, or 2 in S3. */
   readonly version: number;
-  /** Whether a volume in S3 has packs, which need conditional writes. Otherwise each block is an object. */
+  /** As stored. Use `usesPacks` to interpret it. */
   readonly hasPacks?: boolean;
 };
 
@@ -43,6 +43,14 @@ export function newIdentity({ storeId, volumeId, clock, random }: NewIdentity): 
     createdAtMs: Math.floor(clock.wallMs()),
     version: lowestFormatLevel,
   };
+}
+
+/**
+ * Whether a volume in S3 has packs, which need conditional writes. Otherwise each block is an object. An identity is
+ * never rewritten, and early releases said this by version 2.
+ */
+export function usesPacks(identity: VolumeIdentity): boolean {
+  return identity.hasPacks === true || identity.version === 2;
 }
 
 /** Throws `volume.foreign` if the volume belongs to another store, or is not the expected one. */
@@ -74,7 +82,7 @@ export function encodeIdentity(identity: VolumeIdentity, format: IdentityFormat)
 export function decodeIdentity(bytes: Uint8Array, format: IdentityFormat, where: string): VolumeIdentity {
   const fields = decodeLine(bytes, { format, version: supportedFormatLevel }, `${where}: the identity of the volume`);
   const { storeId, volumeId, incarnation, createdAtMs, version, hasPacks } = fields as unknown as VolumeIdentity;
-  requireFormatLevel(version, `The volume ${where}`);
+  requireReleasedLevel(version, `The volume ${where}`);
   return { storeId, volumeId, incarnation, createdAtMs, version, ...(hasPacks && { hasPacks }) };
 }
 

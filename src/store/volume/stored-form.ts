@@ -15,17 +15,17 @@
  */
 import { assert } from '../../base/assert.ts';
 import { type BlockAddress, blockAddressBytes, decodeAddress, encodeAddress } from '../../base/block-address.ts';
-import { type BlockName, digestOf, nameBlock, requireKnownName } from '../../base/block-name.ts';
+import { type BlockName, digestOf, hasName, nameBlock, nameHashOf } from '../../base/block-name.ts';
 import { asBuffer, equalBytes, hex, shortLivedBuffer, totalBytes, writeHex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { blake3, crc32, crc32c, digestBytes, sha256 } from '../../base/hash.ts';
+import { crc32, crc32c, digestBytes, sha256 } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { takeArrival } from '../rpc/blocks/arrival-checksums.ts';
 
 export const storedHeaderBytes = 128;
 export const chunkBytes = 64 * 1024;
 const magic = 0x43534231; // "CSB1"
-const versions = { copy: 4, fragment: 6 } as const;
+const versions = { sha256: { copy: 3, fragment: 5 }, blake3: { copy: 4, fragment: 6 } } as const;
 const addressAt = 8;
 const volumeIdAt = 44;
 const payloadBytesAt = 52;
@@ -194,8 +194,8 @@ function finishHeader(bytes: Buffer, volumeId: VolumeId): Buffer {
 }
 
 function versionFor(address: BlockAddress): number {
-  requireKnownName(address.name);
-  return isFragment(address) ? versions.fragment : versions.copy;
+  const { copy, fragment } = versions[nameHashOf(address.name)];
+  return isFragment(address) ? fragment : copy;
 }
 
 /** Decodes a header, or returns undefined if it is invalid. Throws `format.unknown_version` for a newer format. */
@@ -231,10 +231,9 @@ export function findDamage(stored: Uint8Array, expected: Expected): string | und
   if (damage !== undefined) return damage;
   const { name } = expected.address;
   const payload = payloadOf(stored);
-  const payloadDigest = isFragment(expected.address) ? Buffer.from(digestOf(name), 'hex') : blake3([payload]);
-  if (digestOf(name) !== hex(payloadDigest)) return wrongBytes;
-  const digest = sha256(stored.subarray(0, storedHeaderBytes), payloadDigest, tableOf(stored, payload.byteLength));
-  return equalBytes(digest, stored.subarray(stored.byteLength - digestBytes))
+  if (!isFragment(expected.address) && !hasName([payload], name)) return wrongBytes;
+  const checksums = { header: stored.subarray(0, storedHeaderBytes), table: tableOf(stored, payload.byteLength) };
+  return isProven(checksums, stored.subarray(stored.byteLength - digestBytes), name)
     ? undefined
     : 'its own digest does not match';
 }

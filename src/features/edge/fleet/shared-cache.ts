@@ -16,7 +16,7 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { eachBounded } from '../../../base/async/promises.ts';
 import { TeamSemaphore } from '../../../base/async/team-semaphore.ts';
 import { giveAtEnd, moveOut } from '../../../base/block-memory.ts';
-import { nameBlock, requireKnownName } from '../../../base/block-name.ts';
+import { hasName, nameHashOf } from '../../../base/block-name.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
@@ -177,16 +177,16 @@ export class SharedCache {
     using _ = await memory.acquire(Math.max(minChargedBytes, bytes), waiting);
     if (cache.touch(name)) return { unstored: undefined };
     const isLastResort = role === 'seeder' && upstream.isDown;
-    requireKnownName(name);
+    const computesName = nameHashOf(name) === 'blake3';
     const content = await member.read(
       { name },
-      { computesName: true, chunksFrom: 0, maxResponseBytes: bytes, signal, share, isLastResort },
+      { computesName, chunksFrom: 0, maxResponseBytes: bytes, signal, share, isLastResort },
     );
     if (content === undefined) return undefined;
     using _content = giveAtEnd([content]);
     // Small blocks do not arrive on a block connection, so no data thread has hashed them.
-    const { name: found = nameBlock([content]), checksums } = takeArrival(content, 0);
-    if (found !== name) {
+    const { name: found, checksums } = takeArrival(content, 0);
+    if (found !== name && !hasName([content], name)) {
       member.skip('wrong-bytes');
       return undefined;
     }

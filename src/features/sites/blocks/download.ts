@@ -6,7 +6,7 @@
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { give, moveOut } from '../../../base/block-memory.ts';
-import { nameBlock, requireKnownName } from '../../../base/block-name.ts';
+import { hasName, nameHashOf } from '../../../base/block-name.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
@@ -132,7 +132,8 @@ export class Downloader {
    */
   async download(wanted: Wanted, options: DownloadOptions = {}): Promise<ArrivedBlock> {
     const { name, bytes = maxManifestBytes } = wanted;
-    requireKnownName(name);
+    // A block that could not be verified is refused before it takes room.
+    nameHashOf(name);
     const chargedBytes = Math.max(minChargedBytes, bytes);
     using held = new DisposableStack();
     if (options.isSmall !== true) held.use(await this.#window.enter(chargedBytes, options));
@@ -159,7 +160,7 @@ export class Downloader {
   async #fetchVerified({ name, bytes, classId, of }: Wanted, options: DownloadOptions): Promise<Received> {
     const attempt = async (base: Base | undefined, isSuspect?: true) => {
       const received = await this.#fetch({ name, bytes, classId, of, from: 0, isSuspect }, { ...options, base });
-      if ((received.arrival?.name ?? nameBlock([received.content])) === name) return received;
+      if (received.arrival?.name === name || hasName([received.content], name)) return received;
       give(received.content);
       return undefined;
     };

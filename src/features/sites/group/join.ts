@@ -127,10 +127,8 @@ type Offer = { readonly terms: Welcome; readonly keys: readonly SharedKey[]; rea
 async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: Offer, options: CallOptions) {
   const { kv, account } = parts;
   const refuse = (message: string) => new CopysetError('site.refused', message);
-  const { hashAlgorithm, formatLevel = 0 } = (await readStore(kv, options)).record;
+  const { formatLevel = 0 } = (await readStore(kv, options)).record;
   requireSiteSupport(terms.sites, formatLevel);
-  if (terms.hashAlgorithm !== hashAlgorithm)
-    throw refuse('The group names its blocks by another hash than this site. Join it with the program that it runs');
   const buckets = await listBuckets(kv, options);
   const used = await withoutPlaceholders(kv, buckets, options);
   // A dropped copy is read-only, and its home can take it back.

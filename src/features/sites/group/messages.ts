@@ -138,6 +138,7 @@ const welcomeFields = {
   sites: required(2, sitesField),
   admissionKey: optional(3, bytesField),
   latest: required(4, recordField(groupChangeCodec)),
+  /** The value in the store record. A program that reads only BLAKE3 names refuses to join if it is another one. */
   hashAlgorithm: required(5, uintField),
   accountId: required(6, textField),
   accessKeyId: required(7, textField),

@@ -21,6 +21,7 @@ import {
   encodeIdentity,
   type NewIdentity,
   newIdentity,
+  usesPacks,
   type VolumeIdentity,
 } from '../identity.ts';
 import { openPackedVolume } from '../packs/packed-volume.ts';
@@ -151,7 +152,7 @@ async function openVolume(open: OpenS3Volume, options: CallOptions): Promise<S3V
     await removeReserve(place, options);
     return probe();
   });
-  const hasPacks = identity.hasPacks === true;
+  const hasPacks = usesPacks(identity);
   if (hasPacks && !target.conditionalPut) {
     const why = 'the endpoint does not support conditional writes (If-None-Match) any more';
     throw new CopysetError('unsupported', `${placeText(place)}: ${why}`);

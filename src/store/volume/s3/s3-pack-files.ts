@@ -129,7 +129,8 @@ export class S3PackFiles implements PackFiles {
     const bytes = await this.#place.client.getBytes(path, { ...options, maxBytes: maxRecordBytes });
     try {
       const record = decodeLine(bytes, kind, `${path.key}, the list of packs,`);
-      return record.token === token ? new Set(String(record.packs).split(' ')) : undefined;
+      // The records of early releases do not name their token.
+      return (record.token ?? token) === token ? new Set(String(record.packs).split(' ')) : undefined;
     } catch (error) {
       if (!isCopysetError(error, 'format.damaged')) throw error;
       return undefined;
