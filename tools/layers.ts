@@ -356,6 +356,8 @@ export const modules: Readonly<Record<string, Module>> = {
       'store/object',
       'store/maintenance',
       'store/startup',
+      'store/migrations',
+      'store/volume',
       'api/admin',
     ],
     purpose: [

@@ -39,7 +39,7 @@ import { alongside } from './alongside.ts';
 import { ExcludedBuckets } from './excluded-buckets.ts';
 import { writeIntent } from './intents.ts';
 import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
-import { type PackWriter, packFile } from './repository/packs.ts';
+import type { PackWriter } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { printRetention, type Retention } from './retention.ts';
 import { otherSeries, type SeriesSummary } from './series.ts';
@@ -197,7 +197,7 @@ async function requireFiles(repository: Repository, { segments }: Snapshot, opti
   const segment = await findUnusable(repository, segments, options);
   if (segment !== undefined) throw vanished(repository, `catalog/${segment}`);
   const pack = usable.find((id) => retired.has(id)) ?? (await packs.findMissing(usable, options))[0];
-  if (pack !== undefined) throw vanished(repository, packFile(pack));
+  if (pack !== undefined) throw vanished(repository, packs.nameOf(pack));
 }
 
 /**
@@ -306,8 +306,10 @@ class Run {
 
   /** An increment trusts that the repository has everything that its parent needs. */
   async #canBuildOn(parent: Snapshot): Promise<boolean> {
-    const { scope, unreadable, unreadableKeys = [], excludedBuckets = [], segments } = parent;
+    const { scope, unreadable, unreadableKeys = [], excludedBuckets = [], segments, formerLevel } = parent;
     const { documents } = this.#repository;
+    // All segments of a snapshot have one format.
+    if (formerLevel !== undefined) return false;
     if (scope !== this.#options.scope || unreadable > unreadableKeys.length) return false;
     if (excludedBuckets.join() !== this.#excluded.names.join()) return false;
     if (isBaseDue(parent, this.#source.stamps.nowMs(), this.#options)) return false;

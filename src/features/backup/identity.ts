@@ -23,9 +23,17 @@ export async function hasId(repository: Repository, id: string, options: CallOpt
 
 /** Rejects with `precondition_failed` if the files are not those of this repository, and as `hasId` does. */
 export async function requireRepository(repository: Repository, id: string, options: CallOptions): Promise<void> {
-  if (await hasId(repository, id, options)) return;
-  const problem = `${repository.files.url} does not have the repository to which this store has made its backups`;
-  throw new CopysetError('precondition_failed', problem, {
+  if (!(await hasId(repository, id, options))) throw notThere(repository);
+}
+
+/** Works like `requireRepository` for one that has no id yet, and in which the store has made a backup. */
+export async function requireSnapshots(repository: Repository, options: CallOptions): Promise<void> {
+  if ((await repository.documents.list('snapshots', options)).size === 0) throw notThere(repository);
+}
+
+function notThere({ files }: Repository): CopysetError {
+  const problem = `${files.url} does not have the repository to which this store has made its backups`;
+  return new CopysetError('precondition_failed', problem, {
     details: {
       hint:
         'check that its disk is mounted and that all nodes see the same files, and run `copyset backup create`; ' +

@@ -59,7 +59,7 @@ export class NeededFiles {
       }
       records.round += 1;
       try {
-        await records.load({ id, segments: segments.slice(done) }, options);
+        await records.load({ ...snapshot, segments: segments.slice(done) }, options);
         await this.#markVersions(snapshot, records.existing(allVersions, { ...options, round: records.round }), reader);
         loaded = segments;
         this.#marked.add(id);

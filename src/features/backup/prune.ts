@@ -20,7 +20,6 @@ import { NeededFiles } from './needed-files.ts';
 import { removalCommand } from './remove-snapshots.ts';
 import type { Pack } from './repository/block-index.ts';
 import { idOfDocument } from './repository/documents.ts';
-import { packFile } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { chooseKept, printRetention, type Retention } from './retention.ts';
 import {
@@ -90,7 +89,9 @@ export async function prune(repository: Repository, source: Source, options: Pru
   const broken = await needed.mark(remaining, call);
   await index.verify(() => repository.pause(call));
   if (broken.length + view.damaged.length > 0) await refuse(repository, source, { view, broken, needed }, options);
-  const { unneeded, sparse } = choosePacks(repository, needed, options);
+  // Only a snapshot of today's format keeps earlier releases out, and they would not find the blocks that were moved.
+  const repacks = !force && remaining.some(({ formerLevel }) => formerLevel === undefined);
+  const { unneeded, sparse } = choosePacks(repository, needed, repacks);
   const result = { removed: [...removed], otherSeries: others, neededKeys: needed.keys.list };
   const garbageIn = (sum: number, pack: Pack) => sum + pack.bytes - needed.bytesIn(pack);
   if (access === undefined) return { ...result, freedBytes: [...unneeded, ...sparse].reduce(garbageIn, 0) };
@@ -166,12 +167,12 @@ async function findExpired({ own, record }: StoreView, { kv }: Source, { keep, n
   return new Set(own.filter((snapshot) => !kept.has(snapshot) && !inUse.has(snapshot.id)));
 }
 
-function choosePacks({ index, retired }: Repository, needed: NeededFiles, { force }: PruneOptions) {
+function choosePacks({ index, retired }: Repository, needed: NeededFiles, repacks: boolean) {
   const isSparse = (pack: Pack) =>
     retired.has(pack.id) || needed.bytesIn(pack) < minNeededShare * (pack.bytes - 2 * pack.start);
   return {
     unneeded: index.packs.filter((pack) => needed.bytesIn(pack) === 0),
-    sparse: force ? [] : index.packs.filter((pack) => needed.bytesIn(pack) > 0 && isSparse(pack)),
+    sparse: repacks ? index.packs.filter((pack) => needed.bytesIn(pack) > 0 && isSparse(pack)) : [],
   };
 }
 
@@ -211,8 +212,9 @@ async function refuse(repository: Repository, source: Source, found: Findings, o
     (await repository.snapshots({ ...call, expected: view.noted.keys() })).snapshots.map(({ id }) => id),
   );
   if ((await repository.packs.refresh(call)) || broken.some(({ id }) => !existing.has(id))) throw overtaken(repository);
-  if (!options.dryRun && !options.force && needed.damagedPacks.size > 0)
-    await noteDamage(repository, source, [...needed.damagedPacks].map(packFile), call);
+  const damagedFiles = [...needed.damagedPacks].map((id) => repository.packs.nameOf(id));
+  if (!options.dryRun && !options.force && damagedFiles.length > 0)
+    await noteDamage(repository, source, damagedFiles, call);
   const ids = [...broken.map(({ id }) => id), ...view.damaged.map(idOfDocument)];
   const [first, last] = [broken[0], broken.at(-1)].map((each) => each && printTime(each.atMs));
   const when = first === undefined ? '' : first === last ? ` (of ${first})` : ` (from ${first} to ${last})`;

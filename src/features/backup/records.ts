@@ -15,6 +15,7 @@ import { versionIdOf } from '../../store/catalog/stamps.ts';
 import type { KeyRange } from '../../store/catalog/stored.ts';
 import { verifiedValue, withChecksum } from '../../store/kv/checksum.ts';
 import type { Put } from '../../store/kv/kv.ts';
+import { migrateSegment } from '../../store/migrations/backups.ts';
 import { decodeNode, Repeats } from '../../store/object/content/manifest.ts';
 import { closeScratch, inTransaction, openScratch } from './repository/local-database.ts';
 import type { Repository } from './repository.ts';
@@ -114,15 +115,18 @@ export class Records {
     for await (const { key, value } of this.changes(range, options)) if (value !== undefined) yield { key, value };
   }
 
-  /** Reads and applies segments. Resolves with the copies that are damaged. Rejects if a segment has no intact one. */
+  /**
+   * Reads and applies segments. Resolves with the copies that are damaged. Rejects if a segment has no intact one. The
+   * records of a backup get today's format. Those of a catalog's copy keep theirs, because it is migrated as a whole.
+   */
   async load(
-    { id: snapshot, segments }: Pick<Snapshot, 'id' | 'segments'>,
+    { id: snapshot, scope, segments }: Pick<Snapshot, 'id' | 'scope' | 'segments'>,
     { onSegment, ...options }: LoadOptions,
   ): Promise<string[]> {
     const { documents, files } = this.#repository;
     const damagedFiles: string[] = [];
     for (const id of segments) {
-      const { content, damaged } = await documents.read(`catalog/${id}`, options);
+      const { content, level, damaged } = await documents.read(`catalog/${id}`, options);
       damagedFiles.push(...damaged);
       if (content === undefined) {
         const cause = `both copies of catalog/${id} in ${files.url} are damaged or missing`;
@@ -133,7 +137,8 @@ export class Records {
           },
         });
       }
-      await this.apply(segmentCodec.decode(content).records, options);
+      const { records } = segmentCodec.decode(content);
+      await this.apply(scope === 'store' ? migrateSegment(level, records) : records, options);
       onSegment?.();
     }
     return damagedFiles;

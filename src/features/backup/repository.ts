@@ -11,6 +11,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import type { Random } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
+import { migrateSnapshot } from '../../store/migrations/backups.ts';
 import { BlockIndex } from './repository/block-index.ts';
 import { Documents } from './repository/documents.ts';
 import { Packs } from './repository/packs.ts';
@@ -84,7 +85,7 @@ export class Repository {
   /**
    * `expected` has the ids of snapshots that are read even if the storage does not list them. Rejects with
    * `access.denied` if the secret is not the repository's, and with `format.unknown_version` if the backups have
-   * another format.
+   * a format that this program does not know.
    */
   async snapshots({
     expected = [],
@@ -93,7 +94,9 @@ export class Repository {
     const listed = (await this.documents.list('snapshots', options)).keys();
     const names = [...new Set([...listed, ...Array.from(expected, (id) => `snapshots/${id}`)])];
     const readings = await mapBounded(names, readsAtOnce, (name) => this.documents.read(name, options));
-    const snapshots = readings.flatMap(({ content }) => (content === undefined ? [] : snapshotCodec.decode(content)));
+    const snapshots = readings.flatMap(({ content, level }) =>
+      content === undefined ? [] : migrateSnapshot(level, snapshotCodec.decode(content)),
+    );
     if (snapshots.length === 0 && readings.some(({ isForeign }) => isForeign)) throw anotherKey(this);
     // A snapshot that was pruned since the listing is not damaged.
     const damaged = names.filter((_, at) => readings[at]?.content === undefined && readings[at]?.isMissing !== true);

@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
+import { hasName } from '../../base/block-name.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { heldBackReason, IncompleteFolders } from '../../base/last-files/incomplete-folders.ts';
@@ -17,6 +18,7 @@ import { reloadBucket } from '../../store/catalog/versions.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { WriteSession } from '../../store/object/content/write-session.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
+import { sealNamed } from '../../store/volume/stored-form.ts';
 import { KeyCheck } from './needed-keys.ts';
 import { blocksOf, DamageList, type NeededBlock } from './records.ts';
 import type { BlockReader } from './repository/packs.ts';
@@ -154,9 +156,8 @@ export class Restore {
     const store = async (block: NeededBlock) => {
       using _ = await this.#reserveMemory(block.bytes);
       const content = block.isManifest ? block.content : await this.#reader.read(block.name);
-      if (content === undefined) isWhole = false;
-      else if ((await session.write([content], this.#call)).ref.name !== block.name)
-        throw new CopysetError('precondition_failed', 'This store names blocks with another hash than the backup');
+      if (content === undefined || !hasName([content], block.name)) isWhole = false;
+      else await session.writeSealed(sealNamed(block.name, [content], session.classId), this.#call);
       this.#advance(block.bytes);
     };
     const { blocks, manifest } = saved.version;

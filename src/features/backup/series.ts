@@ -3,11 +3,15 @@
  * or a trial, so nobody owns a repository. Instead, the catalog *notes* each snapshot that the store sees, and its own
  * before they are written. A snapshot of the store's series that is not noted must then come from a copy of the store,
  * and the store begins a new series.
+ *
+ * Earlier releases kept no notes. An upgraded store *inherits* their series if it has made the last snapshot of it.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import { dayMs } from '../../base/units.ts';
+import { rangeOf } from '../../store/catalog/codec/keys.ts';
 import {
+  isNoteKey,
   noteCodec,
   noteOf,
   notesIn,
@@ -15,7 +19,7 @@ import {
   repositoryCodec,
   repositoryKey,
 } from '../../store/catalog/records/repository.ts';
-import { commitEach, readRecord, scanRecords } from '../../store/catalog/stored.ts';
+import { commitEach, readRecord, scanPages, scanRecords } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { idOfDocument } from './repository/documents.ts';
 import type { Listing, Repository } from './repository.ts';
@@ -45,12 +49,33 @@ export async function viewOfStore(repository: Repository, kv: Kv, options: CallO
   }
   let noted = await readNotes(repository, kv, options);
   const listing = await repository.snapshots({ ...options, expected: noted.keys() });
+  const inherited = record.series === undefined ? await findInherited(listing, kv, options) : [];
+  const last = inherited.at(-1);
+  if (last !== undefined) {
+    const { series, id: snapshot } = last;
+    return { ...listing, record: { ...record, series, snapshot }, noted, isContested: false, own: inherited };
+  }
   const inSeries = listing.snapshots.filter(({ series }) => series === record.series);
   const hasStranger = () => inSeries.some(({ id }) => !noted.has(id));
   // A running backup of this store may have added a snapshot since the notes were read.
   if (hasStranger()) noted = new Map([...noted, ...(await readNotes(repository, kv, options))]);
   const isContested = hasStranger();
   return { ...listing, record, noted, isContested, own: isContested ? [] : inSeries };
+}
+
+/**
+ * Returns the snapshots of the series that the store inherits. A clone that has fallen behind remembers an earlier
+ * snapshot than the last, and inherits nothing. The records of all URLs count, because the files may have moved.
+ */
+async function findInherited({ snapshots }: Listing, kv: Kv, options: CallOptions): Promise<Snapshot[]> {
+  const lastOfSeries = new Map(snapshots.map((snapshot) => [snapshot.series, snapshot]));
+  const candidates = [...lastOfSeries.values()].filter(({ formerLevel }) => formerLevel !== undefined);
+  if (candidates.length === 0) return [];
+  const remembered = new Set<string | undefined>();
+  for await (const entries of scanPages(kv, rangeOf('repository'), options))
+    for (const { key, value } of entries) if (!isNoteKey(key)) remembered.add(repositoryCodec.decode(value).snapshot);
+  const last = candidates.find(({ id }) => remembered.has(id));
+  return last === undefined ? [] : snapshots.filter(({ series }) => series === last.series);
 }
 
 async function readNotes({ files }: Repository, kv: Kv, options: CallOptions): Promise<StoreView['noted']> {
@@ -64,6 +89,12 @@ async function readNotes({ files }: Repository, kv: Kv, options: CallOptions): P
 /** The snapshots must be of other series than the store's, or expired. */
 export async function noteSnapshots({ files }: Repository, kv: Kv, ids: readonly string[], options: CallOptions) {
   const changes = ids.map((id) => ({ put: [noteOf(files.url, id)], isEssential: true }));
+  await commitEach(kv, changes, options);
+}
+
+/** Notes the snapshots as the store's own. */
+export async function noteKept({ files }: Repository, kv: Kv, snapshots: readonly Snapshot[], options: CallOptions) {
+  const changes = snapshots.map(({ id }) => ({ put: [noteOf(files.url, id, true)], isEssential: true }));
   await commitEach(kv, changes, options);
 }
 

@@ -66,7 +66,10 @@ const fields = {
   retention: optional(23, textField),
 };
 
-export type StoredSnapshot = RecordOf<typeof fields>;
+export type StoredSnapshot = RecordOf<typeof fields> & {
+  /** The format level of a snapshot that an earlier release has made. It comes from the document's header. */
+  readonly formerLevel?: number;
+};
 /** The snapshot has every write that was acknowledged before `atMs`. snapshot-dates.ts determines that time. */
 export type Snapshot = StoredSnapshot & { readonly atMs: number };
 export const snapshotCodec = defineRecord('snapshot', 2, fields);

@@ -19,7 +19,7 @@ import { readIntents } from './intents.ts';
 import type { NeededFiles } from './needed-files.ts';
 import type { Pack } from './repository/block-index.ts';
 import { idOfDocument } from './repository/documents.ts';
-import { type BlockReader, packFile } from './repository/packs.ts';
+import type { BlockReader } from './repository/packs.ts';
 import { tagBytes } from './repository/seal.ts';
 import type { Repository } from './repository.ts';
 import type { WriteAccess } from './write-access.ts';
@@ -141,7 +141,7 @@ export class Sweep {
     const [reader, sizes] = [packs.reader(call), packs.sizes()];
     const deletePack = async (id: string, bytes: number) => {
       if (await this.#isNeeded({ id, bytes }, doomed, reader)) return;
-      await files.delete(packFile(id), call);
+      await files.delete(packs.nameOf(id), call);
       packs.forget(id);
       this.freedBytes += bytes - needed.bytesIn({ id });
     };

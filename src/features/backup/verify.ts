@@ -19,7 +19,7 @@ import { blocksOf, DamageList, Records } from './records.ts';
 import type { Pack } from './repository/block-index.ts';
 import { documentOf } from './repository/documents.ts';
 import { openBlock, readIndex } from './repository/pack.ts';
-import { packFile, packOf } from './repository/packs.ts';
+import { packOf } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import type { Damage, Snapshot } from './snapshot.ts';
 import { type Source, takeWriteAccess } from './write-access.ts';
@@ -68,7 +68,7 @@ export async function verifySnapshot(
   const damagedFiles = [
     ...(await documents.read(`snapshots/${snapshot.id}`, { ...call, checksAll: true })).damaged,
     ...(await records.load(snapshot, { ...call, checksAll: true })),
-    ...[...packs.unreadable.keys()].filter((id) => !retired.has(id)).map(packFile),
+    ...[...packs.unreadable.keys()].filter((id) => !retired.has(id)).map((id) => packs.nameOf(id)),
   ];
   if (snapshot.scope !== 'store')
     return {
@@ -91,7 +91,7 @@ export async function verifySnapshot(
   };
   let found = await findDamage(repository, records, hasCopy, call);
   const readBytes = await checkPacks(repository, used, options, (pack, lost) => {
-    damagedFiles.push(packFile(pack.id));
+    damagedFiles.push(packs.nameOf(pack.id));
     if (lost !== undefined) damagedCopies.set(pack, lost);
   });
   damagedFiles.push(...(await findLostIndexes(repository, used, options)));
@@ -153,7 +153,8 @@ async function findLostIndexes({ packs, index, retired }: Repository, used: Read
   const check = async ({ id, bytes }: Pack) => {
     if ((await packs.readIndex(id, bytes, call)) !== undefined) return;
     // A pack that has just been pruned is not damaged.
-    if (packs.failing.has(id) || (await packs.file(id, bytes).read(0, 1, call)).byteLength > 0) lost.push(packFile(id));
+    if (packs.failing.has(id) || (await packs.file(id, bytes).read(0, 1, call)).byteLength > 0)
+      lost.push(packs.nameOf(id));
   };
   await eachBounded(others, readBounds, check, call);
   return lost;

@@ -17,9 +17,16 @@ import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
 import type { Put } from '../../store/kv/kv.ts';
 import { untilAnswered } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
-import { findOrBeginRepository, hasId, requireOutsideStore, requireRepository } from './identity.ts';
+import { findOrBeginRepository, hasId, requireOutsideStore, requireRepository, requireSnapshots } from './identity.ts';
 import type { Repository } from './repository.ts';
-import { forgetSnapshots, noteSnapshots, readRepositoryRecord, type StoreView, viewOfStore } from './series.ts';
+import {
+  forgetSnapshots,
+  noteKept,
+  noteSnapshots,
+  readRepositoryRecord,
+  type StoreView,
+  viewOfStore,
+} from './series.ts';
 import type { Account } from './snapshot.ts';
 
 /** The store that is backed up. */
@@ -62,7 +69,8 @@ export async function takeWriteAccess(
     // Another job may have bound the store meanwhile, and to the other one of two marks.
     const id = options.acceptsNewRepository ? found : (stored?.record.id ?? found);
     // What the store remembers about another repository at this URL no longer applies.
-    const value = { ...(stored?.record.id === id && stored?.record), id, token: newId<string>(repository.random) };
+    const isSame = (stored?.record.id ?? id) === id;
+    const value = { ...(isSame && stored?.record), id, token: newId<string>(repository.random) };
     const put = [{ key, value: repositoryCodec.encode(value) }];
     return { commit: { expect: [asRead(key, stored)], put, isEssential: true }, value };
   };
@@ -84,10 +92,16 @@ export async function takeWriteAccess(
   const view = await viewOfStore(repository, kv, call);
   if (id !== undefined) {
     const { token, series } = record;
-    await replace(series === undefined || view.isContested ? { token, id, series: repository.newId() } : record);
+    const inherited = series === undefined ? view.own : [];
+    // The notes come first, because the series would be contested without them.
+    await noteKept(repository, kv, inherited, call);
+    if (view.isContested) await replace({ token, id, series: repository.newId() });
+    else if (series !== undefined) await replace(record);
+    else await replace({ token, id, snapshot: view.record.snapshot, series: view.record.series ?? repository.newId() });
     // The token has just been checked, so none of these notes is that of a later job.
     if (series === undefined) await forgetMissing(repository, kv, view, call);
-    const unnoted = view.snapshots.map((snapshot) => snapshot.id).filter((each) => !view.noted.has(each));
+    const seen = new Set(view.snapshots).difference(new Set(inherited));
+    const unnoted = [...seen].map((snapshot) => snapshot.id).filter((each) => !view.noted.has(each));
     await noteSnapshots(repository, kv, unnoted, call);
   }
   return {
@@ -109,7 +123,10 @@ function forgetMissing(repository: Repository, kv: Source['kv'], { noted, snapsh
 /** Resolves with the id of the repository. */
 async function identify(repository: Repository, { kv }: Source, options: WriteAccessOptions): Promise<string> {
   const call = { signal: options.signal };
-  const remembered = (await readRepositoryRecord(repository, kv, call))?.id;
+  const { id: remembered, snapshot } = (await readRepositoryRecord(repository, kv, call)) ?? {};
+  // The repository of an earlier release has no id, so only its snapshots show that it is there.
+  if (remembered === undefined && snapshot !== undefined && !options.acceptsNewRepository)
+    await requireSnapshots(repository, call);
   const isGivenUp =
     options.acceptsNewRepository && remembered !== undefined && !(await hasId(repository, remembered, call));
   const known = isGivenUp ? undefined : remembered;

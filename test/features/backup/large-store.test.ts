@@ -9,7 +9,6 @@ import { CopysetError } from '../../../src/base/errors.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import { createSnapshot, renewBase } from '../../../src/features/backup/create-snapshot.ts';
 import { readRecords } from '../../../src/features/backup/records.ts';
-import { packFile } from '../../../src/features/backup/repository/packs.ts';
 import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { Repositories } from '../../../src/features/backup/service/repositories.ts';
 import type { Progress } from '../../../src/features/backup/snapshot.ts';
@@ -249,7 +248,7 @@ test('the next backup stores a manifest again that pruning has found damaged', a
   await backups.backUp();
   const [version] = await collectRecords(backups.storage.kv, versionCodec, allVersions);
   for (const { pack, at } of backups.repository.index.find(present(version?.manifest?.name, 'the manifest')))
-    await flipByte(backups, packFile(pack.id), pack.start + at);
+    await flipByte(backups, backups.repository.packs.nameOf(pack.id), pack.start + at);
   await expect(backups.prune()).rejects.toMatchObject({ code: 'format.damaged' });
   expect((await backups.restore(await backups.backUp())).report).toMatchObject({ restored: 1, damage: [] });
 });

@@ -1,7 +1,9 @@
 /** Reads the copy of the catalog that a volume keeps. It writes nothing there. */
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { lowestFormatLevel } from '../../../base/format-level.ts';
 import type { RecordKind } from '../../../store/catalog/codec/keys.ts';
 import type { Put } from '../../../store/kv/kv.ts';
+import { migrateRecord } from '../../../store/migrations/records/steps.ts';
 import { type LoadOptions, readRecords } from '../records.ts';
 import { type CopyPlace, openCopy } from './location.ts';
 
@@ -13,8 +15,9 @@ type FoundCopy = {
   readonly incarnation: string | undefined;
   readonly revision: number | undefined;
   readonly skipped: number;
+  /** These have the format of the release that made the copy, so the catalog that gets them must be migrated. */
   readonly records: AsyncIterable<Put>;
-  /** Reads the snapshot again for the records of one kind. */
+  /** Reads the snapshot again for the records of one kind, in today's format. */
   readonly recordsOf: (kind: RecordKind) => AsyncIterable<Put>;
 };
 
@@ -42,8 +45,13 @@ export async function withNewestCopy<T>(
       yield first.value;
       yield* rest;
     })();
-    const { storeId, atMs, incarnation, revision } = snapshot;
-    const recordsOf = (kind: RecordKind) => readRecords(repository, snapshot, [kind], call);
+    const { storeId, atMs, incarnation, revision, formerLevel = lowestFormatLevel } = snapshot;
+    async function* recordsOf(kind: RecordKind): AsyncGenerator<Put> {
+      for await (const record of readRecords(repository, snapshot, [kind], call)) {
+        const migrated = migrateRecord(formerLevel, record);
+        if (migrated !== undefined) yield migrated;
+      }
+    }
     return await use({ storeId, atMs, incarnation, revision, skipped: newer + damaged.length, records, recordsOf });
   }
   if (snapshots.length + damaged.length > 0)

@@ -12,11 +12,12 @@ import { deflateRaw, inflateRaw } from 'node:zlib';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { concatBytes, equalBytes, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { lowestFormatLevel, requireFormatLevel, supportedFormatLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel, requireReleasedLevel, supportedFormatLevel } from '../../../base/format-level.ts';
 import type { RepositoryFiles } from '../repository-files.ts';
 import type { Keys } from './seal.ts';
 
 const magic = utf8('CSB');
+const keyIdAt = 4;
 const headerBytes = 12;
 const suffixes = ['.1', '.2'];
 
@@ -25,6 +26,8 @@ export type Folder = 'repository' | 'snapshots' | 'pending' | 'catalog' | 'retir
 export type Reading = {
   /** Undefined if no copy is intact. */
   readonly content?: Uint8Array;
+  /** The format level of the content. */
+  readonly level: number;
   /** The copies that are damaged or missing. */
   readonly damaged: string[];
   /** Whether the files were written with another key. */
@@ -69,6 +72,7 @@ export class Documents {
 
   async #readCompressed(name: string, { checksAll, ...options }: ReadOptions): Promise<Reading> {
     let compressed: Uint8Array | undefined;
+    let level = lowestFormatLevel;
     const damaged: string[] = [];
     const headers: Uint8Array[] = [];
     const errors: unknown[] = [];
@@ -77,13 +81,14 @@ export class Documents {
       const opened = file && this.#open(name, file);
       compressed ??= opened;
       if (opened === undefined) damaged.push(name + suffix);
+      else level = file?.[magic.byteLength] ?? level;
       if (file !== undefined) headers.push(file.subarray(0, headerBytes));
       if (compressed !== undefined && checksAll !== true) break;
     }
     if (compressed === undefined && errors.length > 0) throw errors[0];
     if (compressed === undefined)
-      return { damaged, isForeign: this.#isForeign(name, headers), isMissing: headers.length === 0 };
-    return { content: compressed, damaged };
+      return { level, damaged, isForeign: this.#isForeign(name, headers), isMissing: headers.length === 0 };
+    return { content: compressed, level, damaged };
   }
 
   /** A copy that the repository cannot read counts as missing, and its error is added to `errors`. */
@@ -97,7 +102,7 @@ export class Documents {
   /** The header is authenticated, so damage cannot pass for another format level. */
   #open(name: string, file: Uint8Array): Uint8Array | undefined {
     const opened = this.#keys.of(name).open(file.subarray(headerBytes), 0, file.subarray(0, headerBytes));
-    if (opened !== undefined) requireFormatLevel(file[magic.byteLength], `The backup in ${this.#files.url}`);
+    if (opened !== undefined) requireReleasedLevel(file[magic.byteLength], `The backup in ${this.#files.url}`);
     return opened;
   }
 
@@ -105,7 +110,8 @@ export class Documents {
     const [first] = headers;
     if (first?.byteLength !== headerBytes || !headers.every((header) => equalBytes(header, first))) return false;
     if (!equalBytes(first.subarray(0, magic.byteLength), magic)) return false;
-    if ((first[magic.byteLength] ?? 0) <= supportedFormatLevel) return !equalBytes(first, this.#header);
+    if ((first[magic.byteLength] ?? 0) <= supportedFormatLevel)
+      return !equalBytes(first.subarray(keyIdAt), this.#keys.id);
     throw new CopysetError('format.unknown_version', `The file ${name} in ${this.#files.url} has a newer format`);
   }
 

@@ -8,6 +8,7 @@ import { BoundedMap } from '../../../base/bounded-map.ts';
 import { emptyBytes, totalBytes } from '../../../base/bytes.ts';
 import { isCopysetError } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
+import { formerPackFile, formerPackOf } from '../../../store/migrations/backups.ts';
 import type { FileRange, RepositoryFiles } from '../repository-files.ts';
 import type { BlockIndex, Location, Pack } from './block-index.ts';
 import { openBlock, PackBuilder, type PackFile, type PackIndex, readIndex } from './pack.ts';
@@ -36,13 +37,13 @@ const maxSmallBytes = 128 * KiB;
 const maxWindows = 32;
 
 /** The packs are spread over 256 folders, because HDFS by default allows about a million files in one. */
-export function packFile(id: string): string {
+function packFile(id: string): string {
   return `packs/${id.slice(0, 2)}/${id}`;
 }
 
 /** Returns the id of the pack, or undefined if the file is none. */
 export function packOf(file: string): string | undefined {
-  return /^packs\/([0-9a-f]{2})\/(\1[0-9a-f]{30})$/.exec(file)?.[2];
+  return /^packs\/([0-9a-f]{2})\/(\1[0-9a-f]{30})$/.exec(file)?.[2] ?? formerPackOf(file);
 }
 
 export class Packs {
@@ -52,6 +53,8 @@ export class Packs {
   readonly failing = new Set<string>();
   readonly #parts: PackParts;
   readonly #readable = new Set<string>();
+  /** The listed packs that an earlier release has written. */
+  readonly #former = new Set<string>();
 
   constructor(parts: PackParts) {
     this.#parts = parts;
@@ -91,8 +94,15 @@ export class Packs {
   async *#list(options: CallOptions): AsyncGenerator<ListedPack> {
     for await (const { name, bytes } of this.#parts.files.list('packs', options)) {
       const id = packOf(`packs/${name}`);
-      if (id !== undefined) yield { id, bytes };
+      if (id === undefined) continue;
+      if (`packs/${name}` === formerPackFile(id)) this.#former.add(id);
+      yield { id, bytes };
     }
+  }
+
+  /** Returns the name of the pack's file. Call `refresh` first, because the local index does not say where it is. */
+  nameOf(id: string): string {
+    return this.#former.has(id) ? formerPackFile(id) : packFile(id);
   }
 
   /** Reads the pack's own index. Resolves with undefined if it is damaged at both ends. */
@@ -143,7 +153,7 @@ export class Packs {
 
   file(id: string, bytes: number): PackFile {
     const read: PackFile['read'] = (from, to, options) => this.#read(id, { from, to }, options);
-    return { key: this.#parts.keys.of(packFile(id)), bytes, read };
+    return { key: this.#parts.keys.of(this.nameOf(id)), bytes, read };
   }
 
   /**
@@ -153,7 +163,7 @@ export class Packs {
   async #read(id: string, range: FileRange, options: CallOptions): Promise<Uint8Array> {
     const { files } = this.#parts;
     try {
-      const bytes = await files.get(packFile(id), range, options);
+      const bytes = await files.get(this.nameOf(id), range, options);
       if (bytes !== undefined && !this.failing.has(id)) this.#readable.add(id);
       return bytes ?? emptyBytes;
     } catch (error) {
@@ -161,7 +171,7 @@ export class Packs {
       this.failing.add(id);
       this.#readable.delete(id);
       const [other] = this.#readable;
-      if (other !== undefined) await files.get(packFile(other), { from: 0, to: 1 }, options);
+      if (other !== undefined) await files.get(this.nameOf(other), { from: 0, to: 1 }, options);
       return emptyBytes;
     }
   }

@@ -39,9 +39,13 @@ function requireCurrentCatalog({ isCatalogOld }: BackupParts): void {
   throw new CopysetError('precondition_failed', problem, { details: { hint } });
 }
 
-/** Returns the keys that the snapshots need. */
-function keysOf(snapshots: readonly Snapshot[]): string[] {
-  return new NeededKeys(snapshots.flatMap(({ neededKeys = [] }) => neededKeys)).list;
+/**
+ * Returns the keys that the snapshots need. Those of an early release do not list theirs, so `recorded` stands in for
+ * them. It is undefined until a pruning has read them, and so is the result.
+ */
+function keysOf(snapshots: readonly Snapshot[], recorded: readonly string[] | undefined): string[] | undefined {
+  const lists = snapshots.map(({ neededKeys }) => neededKeys ?? recorded);
+  return lists.every((list) => list !== undefined) ? new NeededKeys(lists.flat()).list : undefined;
 }
 
 const maxRecordedSeries = 10;
@@ -69,7 +73,7 @@ export async function backUp(parts: BackupParts, request: Creation, job: BackupJ
     createSnapshot(await parts.repositories.forWriting(request), await sourceOf(parts, job), options);
   const { snapshot, earlier, otherSeries, unreadable } = await create().catch((error) => run.fail(error));
   const examples = examplesOf(unreadable, snapshot.unreadable);
-  const neededKeys = keysOf([...earlier, snapshot]);
+  const neededKeys = keysOf([...earlier, snapshot], (await readRun(parts, 'backup', job))?.neededKeys);
   const { partialBuckets } = snapshot;
   await run.succeed({
     unreadable: snapshot.unreadable,

@@ -69,7 +69,7 @@ async function requireLastSnapshot(parts: BackupParts, repository: Repository, n
   // The last snapshot that an old catalog knows may have been pruned in favor of newer ones.
   if (newest.atMs >= ((await readRun(parts, 'backup', options))?.goodAtMs ?? 0)) return;
   const view = await viewOfStore(repository, parts.context.kv, options);
-  const { snapshot: last, series } = view.record;
+  const { snapshot: last, series = newest.series } = view.record;
   if (last === undefined || series !== newest.series || presentSnapshots(view).has(last)) return;
   const problem = `${url} lacks snapshot ${shortId(last)}, the last one of this store`;
   const hint =

@@ -33,6 +33,11 @@ export function noteOf(url: string, snapshot: string, isKept?: true): Put {
   return { key: keyOf('repository', textKey(url), terminator, idKey(snapshot)), value: noteCodec.encode({ isKept }) };
 }
 
+/** No URL contains a zero byte, so only the key of a note has the terminator. */
+export function isNoteKey(key: Uint8Array): boolean {
+  return Buffer.from(key).includes(terminator);
+}
+
 export function notesIn(url: string): { readonly from: Uint8Array; readonly to: Uint8Array } {
   return rangeOf('repository', textKey(url), terminator);
 }
