@@ -14,7 +14,7 @@ import { absent } from './stored.ts';
 
 /** This is the default limit of an account in S3. */
 export const maxBuckets = 10_000;
-const counterCount = 16;
+export const counterCount = 16;
 
 type CountUpdate = Required<Pick<Commit, 'expect' | 'put' | 'delete'>>;
 type Counter = { readonly key: Uint8Array; readonly value: Uint8Array | undefined; readonly buckets: number };
