@@ -33,7 +33,10 @@ export type S3Limits = {
    */
   readonly minBytesPerSecond: number;
   readonly keepAliveTimeoutMs: number;
-  /** How long the server keeps reading the rest of a refused request, so that the client can receive the response. */
+  /**
+   * How long the server keeps reading the rest of a refused request, so that the client can receive the response. It
+   * waits equally long for the client's end of a TLS connection.
+   */
   readonly lingerMs: number;
   /** During a slow operation, the server sends white space at this interval so that the client does not time out. */
   readonly lateReplyMs: number;

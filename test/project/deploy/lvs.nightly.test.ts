@@ -162,9 +162,8 @@ async function follow(setup: Setup, policy: Policy) {
     await expect.poll(() => director.table(), patiently).toMatchObject({ scheduler: schedulers[policy] });
   await expectWeights(setup, spreads[policy].weights);
   await expect.poll(() => activeDirector(setup), patiently).toBeDefined();
-  // This client closes its connection itself. If a node resets one, the directors keep counting it as open.
-  using probe = setup.nodes[0].client(shared);
-  await probe.ask({ method: 'HEAD', target: '/bucket' });
+  // The nodes close these connections. If they reset one, the directors would keep counting it as open.
+  await expectReads(10);
   return { watcher, file };
 }
 

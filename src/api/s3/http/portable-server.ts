@@ -9,6 +9,7 @@ import { http } from '../../../base/node-http.ts';
 import { httpBudgetOf } from '../../../base/read-budget.ts';
 import { newQueues } from './admission.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from './client-errors.ts';
+import { closeInOrder } from './close-in-order.ts';
 import { Exchange } from './exchange.ts';
 import { HttpDate } from './http-date.ts';
 import {
@@ -114,6 +115,8 @@ class PortableHttpServer {
   #beginHttp(socket: Socket): void {
     const connection = this.#accept(socket);
     connection.socket = socket;
+    // node:http calls this method after the last response, and has no option for a more patient close.
+    if (socket instanceof TLSSocket) socket.destroySoon = () => closeInOrder(socket, this.#options);
     httpBudgetOf(socket, this.#options.clock);
     this.#bySocket.set(socket, connection);
   }
@@ -187,7 +190,9 @@ class PortableConnection implements HttpConnection {
 
   /** Runs the request when all earlier ones are complete. */
   run(transport: PortableTransport, exchange: Exchange): void {
-    if (this.#transports.length >= maxWaiting) {
+    // After the server has ended its side, the client would never learn the result of a request.
+    const isTooLate = this.socket.writableEnded && !this.#isMalformed;
+    if (this.#transports.length >= maxWaiting || isTooLate) {
       this.socket.destroy();
       return;
     }
@@ -243,6 +248,7 @@ class PortableConnection implements HttpConnection {
     const isServerSlow = current !== undefined && !current.clientWait.isLongerThan(idleTimeoutMs / 2);
     if (isServerSlow) this.socket.setTimeout(idleTimeoutMs);
     else if (current?.canRefuse) current.interrupt(tooSlow(`No data was received for ${idleTimeoutMs} ms`));
+    else if (current === undefined && this.socket.writable) this.socket.setTimeout(idleTimeoutMs).destroySoon();
     else this.socket.destroy();
   }
 
@@ -252,7 +258,7 @@ class PortableConnection implements HttpConnection {
    */
   onMalformed(error: ParserError, refuse: (failure: CopysetError) => void): void {
     if (error.code === 'ECONNRESET') this.socket.destroy();
-    if (this.#isMalformed || this.socket.destroyed) return;
+    if (this.#isMalformed || !this.socket.writable) return;
     this.#isMalformed = true;
     const arriving = this.#transports.find(({ isArriving }) => isArriving);
     if (arriving !== undefined) arriving.failBody(bodyFailure(error));

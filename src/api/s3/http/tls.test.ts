@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { type RequestOptions, request } from 'node:https';
 import { Socket } from 'node:net';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { connect, type PeerCertificate, type TLSSocket } from 'node:tls';
 import { describe, expect, test } from 'vitest';
 import { bodyOf } from '../../../../test/support/bodies.ts';
@@ -36,6 +36,23 @@ async function apiWithKey(httpServer: HttpServerKind, tls: Certificate): Promise
   const s3Api = await startTestS3Api({ httpServer, tls });
   await s3Api.storage.store.put('bucket', 'key', { headers: { metadata: {} }, body: bodyOf(Buffer.from('hello')) });
   return s3Api;
+}
+
+/** Makes one request, and waits until the server has closed its side. The client's side stays open. */
+async function awaitServersEnd(s3Api: TestS3Api, connection: string): Promise<TLSSocket> {
+  const options = { ...s3Api.server.address, ...trusted, allowHalfOpen: true };
+  const socket = connect(options);
+  socket.write(`GET / HTTP/1.1\r\nhost: a\r\nconnection: ${connection}\r\n\r\n`);
+  await once(socket.resume(), 'end');
+  return socket.on('error', () => undefined);
+}
+
+/** A client that has read the server's end notices a reset only when it writes again. */
+async function isReset(socket: TLSSocket): Promise<boolean> {
+  const write = () => new Promise((resolve) => socket.write('\r\n', resolve));
+  await write();
+  await sleep(50);
+  return Boolean(await write());
 }
 
 describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (httpServer) => {
@@ -126,6 +143,29 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (htt
     await s3Api.storage.store.changeBucket('bucket', { policy: JSON.stringify({ Statement }) });
     expect((await get(s3Api)).status).toBe(200);
     expect((await get(s3Api, { ...trusted, maxVersion: 'TLSv1.2' })).status).toBe(403);
+  });
+
+  test.each(['close', 'keep-alive'])('does not reset a connection that it ends after "%s"', async (connection) => {
+    const limits = { lingerMs: 600_000, keepAliveTimeoutMs: 50 };
+    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate, limits });
+    const socket = await awaitServersEnd(s3Api, connection);
+    expect(await isReset(socket)).toBe(false);
+    socket.destroy();
+  });
+
+  test('runs no request that arrives after it has ended the connection', async () => {
+    const limits = { lingerMs: 500, keepAliveTimeoutMs: 50 };
+    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate, limits });
+    const socket = await awaitServersEnd(s3Api, 'keep-alive');
+    socket.write('GET / HTTP/1.1\r\nhost: a\r\n\r\n');
+    await expect.poll(() => isReset(socket)).toBe(true);
+    expect(s3Api.records).toHaveLength(1);
+  });
+
+  test('waits only for a moment until the client closes its side too', async () => {
+    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate, limits: { lingerMs: 100 } });
+    const socket = await awaitServersEnd(s3Api, 'close');
+    await expect.poll(() => isReset(socket)).toBe(true);
   });
 
   test('closes a connection whose handshake takes too long', async () => {

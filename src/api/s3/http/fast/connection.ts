@@ -5,6 +5,7 @@ import { CopysetError } from '../../../../base/errors.ts';
 import type { RequestId } from '../../../../base/ids.ts';
 import { ReadBudget } from '../../../../base/read-budget.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from '../client-errors.ts';
+import { closeInOrder } from '../close-in-order.ts';
 import { Exchange } from '../exchange.ts';
 import type { HttpConnection } from '../http-server.ts';
 import type { ExchangeContext } from '../running-request.ts';
@@ -134,7 +135,7 @@ export class FastConnection implements HttpConnection {
     if (this.#current !== undefined) return;
     const sinceMs = nowMs - this.sinceMs;
     const isBetween = this.#requests > 0 && !this.#parser.isInHead;
-    if (isBetween && sinceMs > keepAliveTimeoutMs) this.#socket.destroy();
+    if (isBetween && sinceMs > keepAliveTimeoutMs) this.#close();
     if (!isBetween && sinceMs > headTimeoutMs) this.#refuse(headFailure({ code: 'ERR_HTTP_REQUEST_TIMEOUT' }));
   }
 
@@ -315,6 +316,8 @@ export class FastConnection implements HttpConnection {
   /** Closes the socket after all pending writes. */
   #close(): void {
     this.#isOver = true;
-    if (!this.#isEvicted) this.#socket.destroySoon();
+    if (this.#isEvicted) return;
+    if (this.#connection.tlsVersion === undefined) this.#socket.destroySoon();
+    else closeInOrder(this.#socket, this.#connection);
   }
 }
