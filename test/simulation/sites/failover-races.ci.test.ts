@@ -1,6 +1,7 @@
 /** Failovers that meet other changes of the sites, crashes and slow requests. */
 import { expect, test } from 'vitest';
-import { toCopysetError } from '../../../src/base/errors.ts';
+import { present } from '../../../src/base/assert.ts';
+import { CopysetError, toCopysetError } from '../../../src/base/errors.ts';
 import { bodyOf } from '../../support/bodies.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';
 import { emptyDisks } from './site.ts';
@@ -30,6 +31,28 @@ test('a dismissed standby does not call its failover lossless', () =>
     await sites.clock.sleep(20_000);
     expect(sites.keys('a'), 'set aside without an operator').toEqual(['acknowledged']);
     expect((await sites.status('a')).links[0]?.state).toBe('stopped');
+  }));
+
+test('a late heartbeat under older roles does not keep a ready standby from taking over', () =>
+  tellRoles({ replicas: ['b'], roles: automatic }, async (sites) => {
+    await sites.replication('a').replicate(bucket, { standby: null, failsOverAutomatically: false }, force);
+    const arbiter = present(sites.home.arbiter, 'the arbiter');
+    const { commit } = arbiter;
+    const late: Parameters<typeof commit>[0][] = [];
+    // The earlier heartbeats arrive between the read and the write of the first one that names the standby.
+    arbiter.commit = async (change) => {
+      if (rolesIn(sites, 'a')?.standby?.state !== 'ready') {
+        late.push(change);
+        throw new CopysetError('kv.unreachable', 'the arbiter has not answered');
+      }
+      for (const each of late.splice(0)) await commit(each);
+      return await commit(change);
+    };
+    await sites.replication('a').replicate(bucket, automatic);
+    await sites.until('the standby is ready', () => rolesIn(sites, 'b')?.standby?.state === 'ready');
+    await sites.clock.sleep(300);
+    sites.cutOff('a');
+    await sites.until('failover', async () => (await sites.status('b')).home === 'b');
   }));
 
 test('a replica that missed a move stays a replica when the former home is removed', () =>

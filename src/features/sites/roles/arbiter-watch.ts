@@ -27,6 +27,9 @@ import { isFit } from './fitness.ts';
 import { changeSites, findUnchanged } from './store-roles.ts';
 import { raiseEpoch } from './take-over.ts';
 
+/** A heartbeat is `overtaken` if the record has changed between its read and its write. */
+type Outcome = 'done' | 'overtaken';
+
 /** New roles need a new instance. */
 export class ArbiterWatch {
   /** Why automatic failover does not work at the moment, as full sentences. */
@@ -46,20 +49,28 @@ export class ArbiterWatch {
    * writes. In the standby, any node may take over, because the coordinator may be the one that lacks the arbiter.
    */
   async round(options: CallOptions): Promise<void> {
-    const parts = this.#parts;
-    const { name, sites } = this.#bucket;
+    const { name } = this.#bucket;
     try {
-      const entry = await readEntry(parts, this.#bucket, options);
-      const quietMs = this.#noteValue(entry);
-      this.problem = this.#findDisagreement(entry.record, quietMs);
-      if (sites.home !== sites.self) await this.#watch(entry, quietMs, options);
-      else if (parts.isCoordinator() && (await this.#isFit(options))) await this.#beat(entry, quietMs, options);
+      // A late heartbeat under the former roles can overtake this one. Until the next round, the arbiter would then
+      // not name a standby that is reported as ready, so that site could not take over.
+      if ((await this.#attempt(options)) === 'overtaken') await this.#attempt(options);
     } catch (error) {
       throwIfBug(error);
       if (haveRolesChanged(error)) return;
       const message = `Bucket ${name} cannot fail over automatically at the moment: ${toCopysetError(error).message}.`;
       this.problem = issue('arbiter.failed', { buckets: [name] }, message);
     }
+  }
+
+  async #attempt(options: CallOptions): Promise<Outcome> {
+    const parts = this.#parts;
+    const { sites } = this.#bucket;
+    const entry = await readEntry(parts, this.#bucket, options);
+    const quietMs = this.#noteValue(entry);
+    this.problem = this.#findDisagreement(entry.record, quietMs);
+    if (sites.home !== sites.self) await this.#watch(entry, quietMs, options);
+    else if (parts.isCoordinator() && (await this.#isFit(options))) return await this.#beat(entry, quietMs, options);
+    return 'done';
   }
 
   /**
@@ -100,10 +111,13 @@ export class ArbiterWatch {
   }
 
   /** Runs step 1. The home never overwrites a record that outranks its own roles, unless that is a void claim. */
-  async #beat({ record, replace }: Entry, quietMs: number, options: CallOptions): Promise<void> {
+  async #beat({ record, replace }: Entry, quietMs: number, options: CallOptions): Promise<Outcome> {
     const bucket = this.#bucket;
     const { sites } = bucket;
-    if (record?.isClaim !== true && successorIn(record, sites) !== undefined) return await this.#stopWrites(options);
+    if (record?.isClaim !== true && successorIn(record, sites) !== undefined) {
+      await this.#stopWrites(options);
+      return 'done';
+    }
     if (record !== undefined && compareRoles(record, sites) > 0 && !(await this.#isVoidClaim(record, options))) {
       // New roles make a claim void once the standby has them. They also end a release whose own roles were never
       // stored: the heartbeats resume, and a late commit of that change fails.
@@ -111,7 +125,7 @@ export class ArbiterWatch {
       const isInterrupted = isErasedUnder(record, sites) && quietMs >= 2 * heartbeatMs;
       const renew = (own: BucketSites) => ({ sites: { ...own, changeCount: own.changeCount + 1 } });
       if (isClaimed || isInterrupted) await changeSites(this.#parts, bucket, renew, options);
-      return;
+      return 'done';
     }
     const standby = sites.standby?.state === 'ready' ? sites.standby.site : undefined;
     const report = (await readLinkReports(this.#parts.context.kv, bucket, options)).get(standby ?? '')?.record;
@@ -120,7 +134,7 @@ export class ArbiterWatch {
     // its restore.
     const earlier = record !== undefined && compareRoles(record, sites) >= 0 ? record.applied : undefined;
     const applied = (reported?.sequence ?? 0) > (earlier?.sequence ?? 0) ? reported : earlier;
-    await replace({ ...sites, standby, applied });
+    return (await replace({ ...sites, standby, applied })) ? 'done' : 'overtaken';
   }
 
   /**
