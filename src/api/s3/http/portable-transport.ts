@@ -9,12 +9,12 @@ import type { ByteSource } from '../../../base/byte-source.ts';
 import { type Clock, deadline, settlesWithin } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { httpBudgetOf, joinTinyPieces, type ReadBudget } from '../../../base/read-budget.ts';
+import { writeAndWait } from '../../../base/write-and-wait.ts';
 import type { S3Limits } from '../limits.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
 import { tlsVersionOf } from '../trusted-proxies.ts';
 import { ArrivingBody } from './arriving-body.ts';
 import { ClientWait, type ReplyHead, type SideWriter, type Transport } from './transport.ts';
-import { writeAndWait } from './write-and-wait.ts';
 
 type PortableOptions = {
   readonly clock: Clock;

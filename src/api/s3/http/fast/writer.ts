@@ -9,8 +9,8 @@ import { isHeaderName, isHeaderValue } from '../../../../base/header-syntax.ts';
 import { type FileSpan, type Libc, linuxErrors } from '../../../../base/libc.ts';
 import { http } from '../../../../base/node-http.ts';
 import type { SocketHandle } from '../../../../base/socket-handle.ts';
+import { writeAndWait } from '../../../../base/write-and-wait.ts';
 import type { ReplyHead } from '../transport.ts';
-import { writeAndWait } from '../write-and-wait.ts';
 
 type Framing = {
   /** Whether the body is chunked because its length is unknown. */

@@ -8,6 +8,7 @@ import { CopysetError, isCopysetError, toCopysetError } from '../../../../base/e
 import { type AuditEntry, type AuditLog, failureOf, runAudited } from '../../../../base/observe/audit.ts';
 import type { Log } from '../../../../base/observe/log.ts';
 import { KiB } from '../../../../base/units.ts';
+import { writeAndWait } from '../../../../base/write-and-wait.ts';
 import { maxMessageBytes, type Peer, type PeerMethod, type Upload } from '../../peers.ts';
 import { complete, encodeError, fields, maxUnreadMs, protocolVersion, stallMs } from './protocol.ts';
 import { type Patience, piecesOf, unlessStalled } from './stall.ts';
@@ -228,12 +229,8 @@ function cutOff(cause: unknown): never {
 
 /** Resolves when the bytes have been copied, so that a method may reuse the memory that it has yielded. */
 async function send({ response, patience }: Call, bytes: Uint8Array): Promise<void> {
-  // Writes to a lost connection fail at once. A loop of them would never let the event `close` happen.
-  const written = new Promise<void>((resolve, reject) => {
-    response.write(bytes, (error) => (error ? reject(error) : resolve()));
-  });
   try {
-    await unlessStalled(written.catch(cutOff), { ...patience, ms: maxUnreadMs });
+    await unlessStalled(writeAndWait(response, bytes), { ...patience, ms: maxUnreadMs });
   } catch (error) {
     response.destroy();
     throw error;
