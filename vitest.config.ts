@@ -1,5 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { defineConfig } from 'vitest/config';
+import { safetyFlags } from './bin/runtime.mjs';
 import { findTestFiles, hasLabel, isSystemTest } from './tools/test/selection.ts';
 
 const isFullSize = process.env.TEST_SIZE === 'full';
@@ -20,8 +21,7 @@ function project(name: keyof typeof setupFiles, groupOrder: number, include: str
     sequence: { groupOrder },
     pool: 'forks',
     env: { COPYSET_POISON_MEMORY: '1' },
-    // bin/runtime.mjs says why the first flag is needed.
-    execArgv: ['--no-turbo-fast-api-calls', `--import=${new URL('bin/resolve-sources.mjs', import.meta.url).href}`],
+    execArgv: [...safetyFlags, `--import=${new URL('bin/resolve-sources.mjs', import.meta.url).href}`],
     setupFiles: ['tools/test/setup.ts', ...setupFiles[name]],
     testTimeout: timeoutMs,
     hookTimeout: timeoutMs,

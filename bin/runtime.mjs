@@ -51,10 +51,12 @@ const heapGrowthPercent = 40;
 const fewerCollections = '--external-memory-accounted-in-global-limit';
 
 /**
+ * Every process that runs Copyset's code needs these flags, so the tests pass them too.
+ *
  * V8 aborts the process if the caller of a fast API call is deoptimized during the call. In Node 26.15, that can happen
  * in `Buffer.compare`, which allocates memory for short arrays and may thereby start a garbage collection.
  */
-const noFastApiCalls = '--no-turbo-fast-api-calls';
+export const safetyFlags = ['--no-turbo-fast-api-calls'];
 
 /** Lets later starts skip compilation. Node ignores it if the folder is not writable. */
 const compileCache = `${root}node_modules/.cache/copyset`;
@@ -91,7 +93,7 @@ export function runScript(script, args) {
     `--heap-growing-percent=${heapGrowthPercent}`,
   ];
   // Only Node 26 gets these flags, because Node does not start with a flag that V8 has dropped.
-  if (node === packagedNode || runningNode === 26) flags.push(fewerCollections, noFastApiCalls);
+  if (node === packagedNode || runningNode === 26) flags.push(fewerCollections, ...safetyFlags);
   if (script.endsWith('.ts')) flags.push(`--import=${new URL('resolve-sources.mjs', import.meta.url).href}`);
   const argv = [...flags, root + script, ...args];
   const env = { ...allocator, UV_THREADPOOL_SIZE: poolThreads, NODE_COMPILE_CACHE: compileCache, ...process.env };

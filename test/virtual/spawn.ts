@@ -1,10 +1,11 @@
 /** Starts Node.js for a simulation. It does not inherit the user's environment, such as the locale. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { join } from 'node:path';
+import { safetyFlags } from '../../bin/runtime.mjs';
 
 const flags = [
   '--disable-warning=ExperimentalWarning',
-  '--no-turbo-fast-api-calls',
+  ...safetyFlags,
   '--min-semi-space-size=32',
   '--max-semi-space-size=32',
 ];
