@@ -7,12 +7,17 @@ import { type Missing, output } from './presence.ts';
 
 type JavaLibraries = { readonly classpath: string };
 
+/** Each answer costs the start of a JVM, so it is kept. */
+let versions: { readonly java: string; readonly maven: string } | undefined;
+
 /** Returns undefined if Java and Maven are in PATH, otherwise what to do. Debian 12 has only older versions. */
 export function whyNoJava(): string | undefined {
   const printed = (program: string) => spawnSync(program, ['--version'], { encoding: 'utf8' }).stdout ?? '';
-  const java = Number(/^javac (\d+)/.exec(printed('javac'))?.[1]);
-  if (java >= 25 && printed('mvn') !== '') return undefined;
-  return 'Java 25 or Maven is missing. Install both, for example with: micromamba install openjdk=25 maven=3.10';
+  versions ??= { java: printed('javac'), maven: printed('mvn') };
+  const [, major, minor] = /Apache Maven (\d+)\.(\d+)/.exec(versions.maven) ?? [];
+  const hasMaven = Number(major) > 3 || (Number(major) === 3 && Number(minor) >= 10);
+  if (hasMaven && Number(/^javac (\d+)/.exec(versions.java)?.[1]) >= 25) return undefined;
+  return 'Java 25 or Maven 3.10 is missing. Install both, for example with: micromamba install openjdk=25 maven=3.10';
 }
 
 /**
@@ -25,7 +30,7 @@ async function javaLibraries(
   excluded = 'none:none',
 ): Promise<JavaLibraries | Missing> {
   const missing = whyNoJava();
-  if (missing !== undefined) return { missing, cannotHave: true };
+  if (missing !== undefined) return { missing };
   const installed = await installOnce(name, [...artifacts, excluded].join(' '), async (folder) => {
     const project = join(folder, 'pom.xml');
     await writeFile(project, projectOf(artifacts, excluded));
@@ -69,7 +74,7 @@ export function hdfsServers(): Promise<JavaLibraries | Missing> {
   );
 }
 
-/** The last version that compares an ETag with an MD5 of its own. */
+/** An old version, which still compares an ETag with an MD5 of its own. */
 export function oldAwsSdk(): Promise<JavaLibraries | Missing> {
   return javaLibraries('aws-sdk-java-2.29', ['software.amazon.awssdk:s3:2.29.52']);
 }
