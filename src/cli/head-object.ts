@@ -36,7 +36,7 @@ export async function headObject(
     const below = found === '' ? '' : ` (${found} under this prefix${advice === '' ? '' : `; ${advice}`})`;
     const near = found === '' ? parentOf(path) : { ...path, key: prefixBelow(path.key) };
     const hint = path.key.includes('*')
-      ? "keys have no wildcards; `cp` chooses objects with -r --exclude '*' --include PATTERN"
+      ? "keys have no wildcards; `cp` and `mv` choose objects with -r --exclude '*' --include PATTERN"
       : `\`copyset ls ${printS3Location(near)}\` shows what is there`;
     throw missing(`${printS3Location(path)} does not exist${below}`, hint);
   }

@@ -27,10 +27,13 @@ function run(line: string) {
 test.each([
   ['cp ./from/a s3:a', 'PutObject'],
   ['cp -r ./from s3:tree --part-bytes 5MiB', 'PutObject'],
+  ['mv -r ./from s3:new', 'PutObject'],
   ['sync ./from s3:tree', 'ListBucket PutObject'],
   ['sync ./from s3:tree --delete', 'ListBucket PutObject DeleteObject'],
   ['cp s3:tree/a ./a', 'GetObject'],
   ['cp s3:tree/a s3:b', 'GetObject PutObject'],
+  ['mv s3:tree/a ./a', 'GetObject DeleteObject'],
+  ['mv s3:tree/a s3:b', 'GetObject PutObject DeleteObject'],
   ['cp -r s3:tree ./to', 'ListBucket GetObject'],
   ['sync s3:tree ./from --delete', 'ListBucket GetObject'],
   ['cp -r s3:tree s3:other', 'ListBucket GetObject PutObject'],

@@ -12,7 +12,7 @@ const scheme = 's3://';
  */
 const bucketNamePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{1,253}[A-Za-z0-9]$/;
 
-/** Parses an argument of `cp` or `sync`. Text without `s3://` is a local path. An empty key means the whole bucket. */
+/** Parses an argument of `cp` or `mv`. Text without `s3://` is a local path. An empty key means the whole bucket. */
 export function parseLocation(text: string): Location {
   if (text.startsWith(scheme)) return parseS3Location(text);
   if (text.startsWith('hf://'))

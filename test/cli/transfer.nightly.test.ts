@@ -322,6 +322,19 @@ describe('cp', () => {
 });
 
 describe('the other commands', () => {
+  test('mv deletes each source after its copy is complete', async () => {
+    await mkdir(join(folder, 'from'));
+    for (const name of ['a', 'b']) await writeFile(join(folder, 'from', name), name);
+    expect((await run('mv', '-r', join(folder, 'from'), 's3://models/x')).code).toBe(0);
+    expect([await readdir(join(folder, 'from')), await keys()]).toEqual([[], ['x/a', 'x/b']]);
+    expect((await run('mv', 's3://models/x/a', 's3://models/y')).code).toBe(0);
+    expect((await run('mv', 's3://models/x/b', join(folder, 'back'))).code).toBe(0);
+    expect([await keys(), await readFile(join(folder, 'back'), 'utf8')]).toEqual([['y'], 'b']);
+    await put('bad/..');
+    expect((await run('mv', '-r', 's3://models/bad', join(folder, 'from'))).code).toBe(3);
+    expect(await keys('bad')).toEqual(['bad/..']);
+  });
+
   test('ls, cat and du', async () => {
     await put('dir/a', Buffer.from('hello'));
     await put('b');

@@ -55,6 +55,7 @@ test('commands write to the bucket of their lock only while it is held', async (
   expect(await run(['cp', file, 's3://other/key'], lost)).toMatchObject({ code: 0 });
   const writes = [
     ['cp', file, 's3://bucket/dir/key'],
+    ['mv', 's3://bucket/dir/key', 's3://other/moved'],
     ['cp', 's3://other/key', 's3://bucket/dir/key'],
     ['rm', 's3://bucket/dir/key'],
     ['sync', 's3://other', 's3://bucket/dir'],

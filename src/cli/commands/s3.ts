@@ -132,20 +132,21 @@ const rb = defineCommand({
   },
 });
 
+/** The arguments of `cp` and `mv`. */
+const fromAndTo = [
+  { name: 'from', text: "s3://BUCKET/KEY or a local path; for several, use -r --exclude '*' --include PATTERN" },
+  {
+    name: 'to',
+    text: 's3://BUCKET/KEY or a local path; a directory, or a key that ends with a slash, keeps the name',
+  },
+] as const;
+
 const cp = defineCommand({
   name: 'cp',
   text: 'copy files to a bucket, objects to files, or objects to other objects; -r copies only what changed',
   arguments: [
-    {
-      name: 'from',
-      text:
-        'hf://[datasets/]NAMESPACE/NAME[@REVISION][/PATH], s3://BUCKET/KEY or a local path; ' +
-        "for several, use -r --exclude '*' --include PATTERN",
-    },
-    {
-      name: 'to',
-      text: 's3://BUCKET/KEY or a local path; a directory, or a key that ends with a slash, keeps the name',
-    },
+    { name: 'from', text: `hf://[datasets/]NAMESPACE/NAME[@REVISION][/PATH], ${fromAndTo[0].text}` },
+    fromAndTo[1],
   ],
   options: [...transferOptionNames, 'versionId', 'force', 'dryRun', 'exclude', 'include'],
   run: async (call, context) =>
@@ -166,6 +167,14 @@ const sync = defineCommand({
   atStake: listExtra,
   deletesLate: true,
   run: (call, context) => runTransfers(call, context, { ...call.options, recursive: true }),
+});
+
+const mv = defineCommand({
+  name: 'mv',
+  text: 'copy like `cp`, and delete each source when its copy is complete',
+  arguments: fromAndTo,
+  options: [...transferOptionNames, 'force', 'dryRun', 'exclude', 'include'],
+  run: (call, context) => runTransfers(call, context, { ...call.options, move: true }),
 });
 
 /** `cat` reads an object in pieces, which are retried separately. */
@@ -302,4 +311,4 @@ async function uploadsOf(client: S3Client, { bucket, key: prefix }: BucketPrefix
   return { uploads, uploadBytes };
 }
 
-export const s3Commands: readonly Command[] = [mb, rb, ls, cp, sync, cat, rm, du];
+export const s3Commands: readonly Command[] = [mb, rb, ls, cp, sync, mv, cat, rm, du];

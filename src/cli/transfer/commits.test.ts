@@ -29,6 +29,24 @@ test('a run with a multipart file is intact after a copy to another bucket', asy
   expect(await latest('other')).toMatchObject(found(1));
 });
 
+test('a move that fails leaves the run whole, and a second attempt takes it along', async () => {
+  for (const step of [1, 2]) await save(step);
+  await box.client.createBucket('other');
+  const move = () => box.run('mv', '-r', box.url(), 's3://other/home/');
+  const deny = (denied: string) => {
+    box.proxy.decide = ({ method, target }) => (method === denied && target.includes('step-2/') ? 'deny' : undefined);
+  };
+  deny('PUT');
+  expect(await move()).toMatchObject({ code: 3, err: expect.stringContaining('The source keeps 3 copied files') });
+  expect(await latest()).toMatchObject(found(2));
+  deny('DELETE');
+  expect((await move()).code).toBe(3);
+  expect(await latest()).toMatchObject(found(2));
+  deny('nothing');
+  expect((await move()).code).toBe(0);
+  expect([await latest(), await latest('other')]).toMatchObject([{ outcome: 'none' }, found(2)]);
+});
+
 test('sync --delete spares commits, and rm -r does not', async () => {
   for (const step of [1, 2]) await save(step);
   await rm(box.path('run/step-1'), { recursive: true });

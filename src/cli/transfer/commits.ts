@@ -9,7 +9,13 @@ import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts
 
 /** The target has commits that the source never had, such as a trainer's own directory. So `--delete` spares them. */
 export function isInCommitFolder(key: string): boolean {
-  return `/${key}`.includes('/.copyset/');
+  return runOfCommit(key) !== undefined;
+}
+
+/** Returns the folder of the run, if the key is among its commits. */
+export function runOfCommit(key: string): string | undefined {
+  const at = `/${key}`.indexOf('/.copyset/');
+  return at < 0 ? undefined : key.slice(0, at);
 }
 
 const maxFolders = 1000;

@@ -1,5 +1,5 @@
 /** Ways in which a command could destroy data or leave some out without saying so. */
-import { chmod, mkdir, rm, stat, symlink, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, rename, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { CommandSandbox, keyKinds } from '../../../test/support/command-sandbox.ts';
 import { runWithText } from '../../../test/support/run-command.ts';
@@ -13,7 +13,7 @@ describe.each(keyKinds)('with %s', (key) => {
 
   afterEach(() => box[Symbol.asyncDispose]());
 
-  test.each(['cp -r', 'sync', 'sync --delete', 'import --overwrite', 'export --overwrite'])(
+  test.each(['mv -r', 'cp -r', 'sync', 'sync --delete', 'import --overwrite', 'export --overwrite'])(
     '%s refuses a source and a target that overlap',
     async (command) => {
       const objects = { 'a/v1/weights': 'one', 'a/v1/v1/weights': 'two' };
@@ -58,7 +58,7 @@ describe.each(keyKinds)('with %s', (key) => {
     const latin1 = (name: string) => Buffer.from(box.path(name), 'latin1');
     await writeFile(latin1('from/café'), 'file');
     await mkdir(latin1('from/thé'));
-    const { code, last, lines } = await box.run('cp', '-r', box.path('from'), box.url('tree'));
+    const { code, last, lines } = await box.run('mv', '-r', box.path('from'), box.url('tree'));
     expect([code, last, JSON.stringify(lines)]).toMatchObject([3, { failed: 2 }, expect.stringContaining('UTF-8')]);
     expect(Object.keys(await box.objects())).toEqual(['tree/a', 'tree/z', 'tree/\uFFFD']);
   });
@@ -71,6 +71,55 @@ describe.each(keyKinds)('with %s', (key) => {
     const result = await box.run(...command.split(' '), box.url('tree'), box.path('to'), '--parallel', '1');
     expect(result).toMatchObject({ code: 3, last: { failed: 2 } });
     expect(await box.files()).toMatchObject({ 'to/a': 'a', 'to/extra': 'extra', 'to/z': 'z' });
+  });
+
+  test('mv copies the links to a file, although it moves that file first', async () => {
+    await box.writeFiles({ 'cache/blobs/1': 'weights', 'cache/snapshot/config': '{}' });
+    await symlink('../blobs/1', box.path('cache/snapshot/model'));
+    await symlink('model', box.path('cache/snapshot/same'));
+    const move = () => box.run('mv', '-r', box.path('cache'), box.url('tree'), '--parallel', '1');
+    box.proxy.next(1, 'deny', ({ target }) => target.endsWith('same'));
+    expect((await move()).code).toBe(3);
+    expect((await move()).code).toBe(0);
+    expect(await box.objects()).toMatchObject({ 'tree/snapshot/model': 'weights', 'tree/snapshot/same': 'weights' });
+    expect(await box.files()).toEqual({});
+  });
+
+  test.each(['path', 'url'] as const)('mv to a %s keeps an object that was replaced after its copy', async (kind) => {
+    await box.putObjects({ a: 'old' });
+    box.proxy.before = ({ method }) => (method === 'DELETE' ? box.putObjects({ a: 'new' }) : undefined);
+    expect((await box.run('mv', box.url('a'), box[kind]('b'))).code).toBe(3);
+    expect({ ...(await box.files()), ...(await box.objects()) }).toEqual({ a: 'new', b: 'old' });
+  });
+
+  test('mv onto itself loses nothing', async () => {
+    await box.putObjects({ 'tree/a': 'only copy' });
+    for (const to of ['tree/a', 'tree/']) expect((await box.run('mv', box.url('tree/a'), box.url(to))).code).toBe(2);
+    expect(await box.objects()).toEqual({ 'tree/a': 'only copy' });
+  });
+
+  test('mv keeps a file that changed while it waited for the rest of its folder', async () => {
+    await box.writeFiles({ 'from/a': 'old', 'from/_SUCCESS': '' });
+    box.proxy.before = ({ target }) =>
+      target.includes('_SUCCESS') ? box.writeFiles({ 'from/a': 'newer' }) : undefined;
+    expect((await box.run('mv', '-r', box.path('from'), box.url('to'))).code).toBe(3);
+    expect(await box.files()).toEqual({ 'from/a': 'newer' });
+  });
+
+  test.each(['COPYSET_DRY_RUN', 'COPYSET_EXCLUDE'])('sync --delete changes nothing while %s is set', async (name) => {
+    await box.writeFiles({ 'from/a': 'a' });
+    await box.putObjects({ 'to/true': 'extra' });
+    const args = ['sync', '--delete', box.path('from'), box.url('to')];
+    const { code, err } = await runWithText(args, { ...box.environment, [name]: 'true' });
+    expect([code, err]).toEqual([2, expect.stringContaining(`does not read ${name}`)]);
+    expect(await box.objects()).toEqual({ 'to/true': 'extra' });
+  });
+
+  test('mv keeps a file that was replaced during its upload', async () => {
+    await box.writeFiles({ a: 'old', next: 'new' });
+    box.proxy.before = ({ method }) => (method === 'PUT' ? rename(box.path('next'), box.path('a')) : undefined);
+    expect((await box.run('mv', box.path('a'), box.url('b'))).code).toBe(3);
+    expect([await box.files(), await box.objects()]).toEqual([{ a: 'new' }, { b: 'old' }]);
   });
 
   test('a file that is changed during its upload does not replace the object', async () => {
@@ -86,8 +135,8 @@ describe.each(keyKinds)('with %s', (key) => {
     await box.putObjects({ 'tree/alias/a': 'one', 'tree/real/a': 'two' });
     await mkdir(box.path('to/real'), { recursive: true });
     await symlink('real', box.path('to/alias'));
-    expect((await box.run('cp', '-r', box.url('tree'), box.path('to'))).code).toBe(3);
-    expect(await box.files()).toEqual({ 'to/real/a': 'two' });
+    expect((await box.run('mv', '-r', box.url('tree'), box.path('to'))).code).toBe(3);
+    expect([await box.files(), await box.objects()]).toEqual([{ 'to/real/a': 'two' }, { 'tree/alias/a': 'one' }]);
   });
 
   test('sync does not rely on a link in the target whose file it deletes', async () => {
@@ -98,30 +147,34 @@ describe.each(keyKinds)('with %s', (key) => {
     expect(await box.files()).toEqual({ 'to/model': 'weights' });
   });
 
-  test('sync does not delete the files of a store', async () => {
+  test('neither mv nor sync deletes the files of a store', async () => {
     const store = { 'here/data/store.json': '{}', 'here/data/lock': '', 'here/data/volumes/v1/segment': 'blocks' };
-    await box.writeFiles({ ...store, 'here/b': 'extra' });
-    await box.putObjects({ 'tree/a': 'a' });
+    await box.writeFiles({ ...store, 'here/a': 'a' });
+    expect((await box.run('mv', '-r', box.path('here'), box.url('tree'))).code).toBe(3);
+    await box.writeFiles({ 'here/b': 'extra' });
     expect((await box.run('sync', box.url('tree'), box.path('here'), '--delete')).code).toBe(3);
     expect(await box.files()).toEqual({ ...store, 'here/a': 'a', 'here/b': 'extra' });
   });
 
-  test.each(['sync --delete s3:tree volume/segments', 'sync --delete s3:tree link', 'cp s3:tree/a volume/segments/1'])(
-    '%s does not touch the files deep in a volume',
-    async (line) => {
-      const volume = { 'volume/identity.json': '{}', 'volume/lock': '', 'volume/segments/1': 'blocks' };
-      await box.writeFiles(volume);
-      await box.putObjects({ 'tree/a': 'a' });
-      await symlink('volume/segments', box.path('link'));
-      const words = line.split(' ');
-      const ends = words.slice(-2).map((word) => (word.startsWith('s3:') ? box.url(word.slice(3)) : box.path(word)));
-      const { code, err } = await box.run(...words.slice(0, -2), ...ends);
-      expect([code, err]).toEqual([2, expect.stringContaining('holds the data of a Copyset store')]);
-      expect(await box.files()).toEqual(volume);
-    },
-  );
+  test.each([
+    'sync --delete s3:tree volume/segments',
+    'sync --delete s3:tree link',
+    'cp s3:tree/a volume/segments/1',
+    'mv -r volume/segments s3:moved',
+    'mv link/1 s3:moved',
+  ])('%s does not touch the files deep in a volume', async (line) => {
+    const volume = { 'volume/identity.json': '{}', 'volume/lock': '', 'volume/segments/1': 'blocks' };
+    await box.writeFiles(volume);
+    await box.putObjects({ 'tree/a': 'a' });
+    await symlink('volume/segments', box.path('link'));
+    const words = line.split(' ');
+    const ends = words.slice(-2).map((word) => (word.startsWith('s3:') ? box.url(word.slice(3)) : box.path(word)));
+    const { code, err } = await box.run(...words.slice(0, -2), ...ends);
+    expect([code, err]).toEqual([2, expect.stringContaining('holds the data of a Copyset store')]);
+    expect(await box.files()).toEqual(volume);
+  });
 
-  test('cp --force fails if its upload was aborted, although an older object looks the same', async () => {
+  test('mv keeps a file whose upload was aborted, although an older object looks the same', async () => {
     await box.writeFiles({ large: 'x'.repeat(6 * 2 ** 20) });
     const args = [box.path('large'), box.url('large'), '--part-bytes', '5MiB'];
     await box.run('cp', ...args);
@@ -129,7 +182,8 @@ describe.each(keyKinds)('with %s', (key) => {
       const uploadId = new URL(target, 'http://host').searchParams.get('uploadId');
       return method === 'POST' && uploadId ? box.client.abortUpload({ ...box.object('large'), uploadId }) : undefined;
     };
-    expect((await box.run('cp', '--force', ...args)).code).toBe(3);
+    expect((await box.run('mv', ...args)).code).toBe(3);
+    expect(Object.keys(await box.files())).toEqual(['large']);
   });
 
   test.each([0o600, 0o750])('a download keeps the permissions of the file that it replaces (%d)', async (mode) => {
@@ -156,7 +210,8 @@ describe.each(keyKinds)('with %s', (key) => {
     await box.putObjects({ a: 'a' });
     await box.writeFiles({ other: '' });
     await symlink('/dev/null', box.path('null'));
-    expect((await box.run('cp', box.url('a'), box.path('null'))).code).toBe(2);
+    expect((await box.run('mv', box.url('a'), box.path('null'))).code).toBe(2);
+    expect(await box.objects()).toEqual({ a: 'a' });
   });
 
   test('no command sends the control characters of a name to the terminal', async () => {

@@ -18,6 +18,7 @@ type NamedPath = { readonly path: string; readonly name: string };
 type LocalFile = NamedPath & {
   readonly kind: 'file';
   readonly bytes: number;
+  readonly isLink: boolean;
 };
 
 export type LocalEntry =
@@ -68,7 +69,7 @@ async function describeFile(named: NamedPath, isLink: boolean): Promise<LocalEnt
   if (partialFile.test(named.name)) return { ...named, kind: 'skipped', reason: 'an unfinished download' };
   try {
     const stats = await stat(named.path);
-    if (stats.isFile()) return { ...named, kind: 'file', bytes: stats.size };
+    if (stats.isFile()) return { ...named, kind: 'file', bytes: stats.size, isLink };
     return { ...named, kind: 'skipped', reason: stats.isDirectory() ? 'a link to a directory' : 'not a regular file' };
   } catch (error) {
     const advice = isLink ? '; repair or remove the link, or use --exclude' : '';

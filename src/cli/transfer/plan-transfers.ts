@@ -16,10 +16,12 @@ import {
   refuseOverlap,
   type S3Location,
 } from '../s3-location.ts';
+import { type Move, refuseMountedObject, refuseUnsafeMove } from './bucket-mounts.ts';
 import type { AddedFiles } from './commits.ts';
 import { copyWithinEndpoint } from './copy-remote.ts';
 import { downloadObject } from './download.ts';
 import { localFiles } from './local-files.ts';
+import type { MovedSources } from './moved-sources.ts';
 import type { NameFilter } from './name-filter.ts';
 import { openSource } from './source-file.ts';
 import { pathBelow, type TargetDirectory } from './target-directory.ts';
@@ -39,6 +41,8 @@ export type TransferPlan = {
   readonly directory: TargetDirectory;
   /** Is told of the files that a recursive upload finds missing in the bucket. */
   readonly added?: AddedFiles;
+  /** For a move: deletes each source when its copy is complete. It needs `mustWrite`. */
+  readonly moved?: MovedSources | undefined;
   /** Called for entries that have no content to copy, such as sockets and unfinished downloads. */
   readonly onSkipped: (skipped: { readonly path: string; readonly name: string; readonly reason: string }) => void;
 };
@@ -63,8 +67,11 @@ async function* uploads(
   const upload = (path: string, key: string, bytes: number): Transfer => {
     const target = { bucket: to.bucket, key };
     const run = async () => {
+      await checkMove(plan, { file: path, object: target, isUpload: true }, context);
       await using source = await openSource(path);
-      return await uploadFile(source, target, { ...context, mustWrite });
+      const outcome = await uploadFile(source, target, { ...context, mustWrite });
+      await plan.moved?.deleteFile(path, source.version);
+      return outcome;
     };
     const isUnchanged = recursive && !mustWrite ? () => isUploaded(path, target, context, plan.added) : undefined;
     return { from: path, to: printS3Location(target), bytes, isUnchanged, run };
@@ -74,7 +81,7 @@ async function* uploads(
     yield upload(from.path, keyFor(to.key, basename(from.path)), source.bytes);
     return;
   }
-  for await (const entry of localFiles(from.path, { filter, deletes: false })) {
+  for await (const entry of localFiles(from.path, { filter, deletes: plan.moved !== undefined })) {
     const { path, name } = entry;
     const transfer = { ...upload(path, prefixBelow(to.key) + name, entry.kind === 'file' ? entry.bytes : 0), name };
     if (entry.kind === 'skipped') plan.onSkipped(entry);
@@ -98,8 +105,11 @@ async function* downloads(
       if (etag === object.etag) await utimes(partial, object.modifiedAtMs / 1000, object.modifiedAtMs / 1000);
     };
     const run = async () => {
+      await checkMove(plan, { file: path, object: source, isUpload: false }, context);
       await directory.makeParents(path);
-      return await downloadObject(source, path, { ...context, client, beforeRename });
+      const outcome = await downloadObject(source, path, { ...context, client, beforeRename });
+      await plan.moved?.deleteObject(source, outcome.etag);
+      return outcome;
     };
     const isUnchanged =
       recursive && !mustWrite ? () => isDownloaded(path, { ...object, ...source }, context) : undefined;
@@ -131,6 +141,13 @@ function readingVersion(client: Connection, version: S3VersionOptions): Connecti
   };
 }
 
+/** Throws if a mount makes a move unsafe. A recursive move was already checked for overlap before it began. */
+async function checkMove({ moved, recursive }: TransferPlan, move: Move, { client }: TransferContext): Promise<void> {
+  if (moved === undefined) return;
+  if (!recursive) await refuseMountedObject(client, move);
+  await refuseUnsafeMove(client, move);
+}
+
 type CopyEnds = { readonly from: S3Location; readonly to: S3Location };
 
 async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: TransferContext): AsyncGenerator<Transfer> {
@@ -141,8 +158,12 @@ async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: Tran
     const target = { bucket: to.bucket, key: toKey };
     if (source.bucket === target.bucket && fromKey === toKey && version.versionId === undefined)
       throw new CopysetError('request.invalid', `${printS3Location(source)} cannot be copied onto itself`);
-    const run = async () =>
-      copyWithinEndpoint({ path: source, info: await client.head(source) }, target, { ...context, client });
+    const run = async () => {
+      const info = await client.head(source);
+      const outcome = await copyWithinEndpoint({ path: source, info }, target, { ...context, client });
+      await plan.moved?.deleteObject(source, info.etag);
+      return outcome;
+    };
     const isUnchanged = recursive && !mustWrite ? () => isCopied(source, target, context) : undefined;
     return { from: printS3Location(source), to: printS3Location(target), bytes, isUnchanged, run };
   };

@@ -42,6 +42,27 @@ test.each(['cp -r ./from s3:to', 'cp -r s3:from s3:to', 'cp -r s3:from ./to'])(
   },
 );
 
+test.each(['mv -r ./from s3:to', 'mv -r s3:from s3:to', 'mv -r s3:from ./to'])(
+  '%s keeps a folder with a last file whole, until a second attempt',
+  async (line) => {
+    const files = { ...filesOf('from/1'), 'from/single': 'data' };
+    await (line.includes('./from') ? box.writeFiles(files) : box.putObjects(files));
+    deny('1/part/z');
+    expect((await run(line)).last).toMatchObject({ failed: 2 });
+    expect(await contents()).toEqual({ ...filesOf('from/1'), 'to/1/a': 'data', 'to/single': 'data' });
+    deny('nothing');
+    expect((await run(line)).code).toBe(0);
+    expect(await contents()).toEqual({ ...filesOf('to/1'), 'to/single': 'data' });
+  },
+);
+
+test('mv keeps the files of a last file that it cannot delete', async () => {
+  await box.putObjects(filesOf('from'));
+  box.proxy.decide = ({ method, target }) => (method === 'DELETE' && target.includes('meta.pt') ? 'deny' : undefined);
+  expect((await run('mv -r s3:from s3:to')).code).toBe(3);
+  expect(await box.objects()).toEqual({ ...filesOf('from'), ...filesOf('to') });
+});
+
 test('an upload leaves an unchanged last file alone, so that it keeps its tags', async () => {
   await box.putObjects(filesOf('to'));
   await box.writeFiles({ ...filesOf('from'), 'from/a': 'new' });

@@ -1,4 +1,4 @@
-/** Runs the transfers of `cp -r` and `sync` so that last files, such as `_SUCCESS`, come last. */
+/** Runs the transfers of `cp -r`, `mv -r` and `sync` so that last files, such as `_SUCCESS`, come last. */
 import { lstat, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { type CopyResult, copyInOrder } from '../../base/last-files/copy-order.ts';

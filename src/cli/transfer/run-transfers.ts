@@ -3,10 +3,12 @@
  * command.
  */
 
+import { dirname } from 'node:path';
 import { mapBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { OptionName, Values } from '../../base/config/options.ts';
+import { counted } from '../../base/counted.ts';
 import { CopysetError, type ErrorCode } from '../../base/errors.ts';
 import type { CopyResult } from '../../base/last-files/copy-order.ts';
 import { isLastFile } from '../../base/last-files/names.ts';
@@ -30,6 +32,7 @@ import {
   SourceNames,
 } from './delete-extra.ts';
 import { localFiles } from './local-files.ts';
+import { MovedSources } from './moved-sources.ts';
 import { type NameFilter, nameFilter } from './name-filter.ts';
 import { filesInTheWay } from './obstacles.ts';
 import { planTransfers, type TransferPlan } from './plan-transfers.ts';
@@ -52,10 +55,13 @@ const fatalCodes: ReadonlySet<ErrorCode> = new Set(['bug', 'access.denied', 'dis
 /** The limit for pieces that wait to be transferred. It is far higher than the objects in progress ever need. */
 const maxWaiting = 2 ** 14;
 
-/** The options in which `cp` and `sync` differ. */
+/** The options in which `cp`, `mv` and `sync` differ. */
 export type TransferTask = Partial<
   Values<'recursive' | 'delete' | 'dryRun' | 'force' | 'versionId' | 'exclude' | 'include'>
->;
+> & {
+  /** Whether to delete each source when its copy is complete. */
+  readonly move?: boolean;
+};
 
 export async function runTransfers(
   call: Call<TransferName>,
@@ -76,9 +82,14 @@ export async function runTransfers(
   await checkLocalEnd(plan, task, client);
   const transferContext = contextOf(options, client, progress);
   const added = new AddedFiles();
-  const transfers = planTransfers({ ...plan, added }, transferContext);
-  const counting = count({ ...plan, onSkipped: () => undefined }, transferContext, progress);
-  const runNow = (transfer: Transfer) => runOne(transfer, progress, { isOnly: !plan.recursive, dryRun });
+  const moved = task.move ? await MovedSources.survey(plan, client) : undefined;
+  const transfers = planTransfers({ ...plan, added, moved }, transferContext);
+  const counting = count({ ...plan, moved, onSkipped: () => undefined }, transferContext, progress);
+  const runNow = async (transfer: Transfer) => {
+    const result = await runOne(transfer, progress, { isOnly: !plan.recursive, dryRun });
+    if (moved && dryRun && result === 'done') progress.deleted(transfer.from, true);
+    return result;
+  };
   const postponed: PostponedDownload[] = [];
   const run = (transfer: Transfer) => {
     if (task.delete && transfer.name !== undefined) names.add(transfer.name);
@@ -93,6 +104,7 @@ export async function runTransfers(
     await counting.stop();
     progress.clear();
   }
+  if (moved) await finishMove(moved, parallel, progress);
   if (task.delete && progress.failed === 0) {
     await deleteExtra(plan, { client, names, dryRun, progress, postponed, isConfirmed: context.isConfirmed });
   } else if (task.delete) {
@@ -104,6 +116,19 @@ export async function runTransfers(
   if (warning !== undefined) progress.note(warning);
   progress.end(dryRun);
   return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
+}
+
+async function finishMove(moved: MovedSources, parallel: number, progress: TransferProgress): Promise<void> {
+  if (progress.failed === 0) {
+    await moved.finish(parallel, (from, thrown) => {
+      const error = toCommandError(thrown);
+      if (endsAll(error)) throw error;
+      progress.fail({ from, to: from, bytes: 0 }, error);
+    });
+  }
+  if (moved.waiting === 0) return;
+  const kept = counted(moved.waiting, 'copied file');
+  progress.note(`The source keeps ${kept} of links, checkpoints or complete folders, because there were errors.`);
 }
 
 /** A listing says whether the object exists, because HEAD may be denied for a missing one. */
@@ -168,6 +193,7 @@ export async function* listExtra(call: Call<TransferName | 'exclude' | 'include'
 
 /** Refuses a local path that belongs to a store, or that is a mount of the bucket at the other end of the transfer. */
 async function checkLocalEnd({ from, to, recursive }: TransferPlan, task: TransferTask, client: S3Client) {
+  if (task.move && from.kind === 'local') await refuseStoreFiles(recursive ? from.path : dirname(from.path));
   if (task.delete && to.kind === 'local') await refuseStoreFiles(to.path);
   const [local, remote] = from.kind === 'local' ? [from, to] : [to, from];
   if (recursive && !task.dryRun && local.kind === 'local' && remote.kind === 'remote')
@@ -176,7 +202,7 @@ async function checkLocalEnd({ from, to, recursive }: TransferPlan, task: Transf
 
 function planOf(
   [from = '', to = '']: readonly string[],
-  { recursive = false, force = false, versionId, exclude = [], include = [] }: TransferTask,
+  { recursive = false, force = false, move = false, versionId, exclude = [], include = [] }: TransferTask,
   onSkipped: TransferPlan['onSkipped'],
 ): TransferPlan {
   if (to === '-') throw new CopysetError('request.invalid', 'to write an object to standard output, use `copyset cat`');
@@ -187,7 +213,9 @@ function planOf(
   if (versionId !== undefined && (recursive || ends.from.kind === 'local'))
     throw new CopysetError('request.invalid', '--version-id copies one version of one object');
   const version = versionId === undefined ? {} : { versionId };
-  return { ...ends, directory: new TargetDirectory(to), recursive, mustWrite: force, version, filter, onSkipped };
+  // A move never skips a copy, because a matching checksum does not show that the target can still be read.
+  const mustWrite = force || move;
+  return { ...ends, directory: new TargetDirectory(to), recursive, mustWrite, version, filter, onSkipped };
 }
 
 export function filterOf({ recursive, exclude, include }: Values<'recursive' | 'exclude' | 'include'>): NameFilter {
@@ -212,7 +240,7 @@ export async function runAll(
 function count(plan: TransferPlan, context: TransferContext, progress: TransferProgress) {
   let isOver = false;
   const finish = progress.startCounting();
-  const counted = (async () => {
+  const done = (async () => {
     for await (const transfer of planTransfers(plan, context)) {
       if (isOver) return;
       progress.expect(transfer);
@@ -220,10 +248,10 @@ function count(plan: TransferPlan, context: TransferContext, progress: TransferP
     finish();
   })();
   // An error is ignored here, because the copies fail for the same reason and report it.
-  counted.catch(() => undefined);
+  done.catch(() => undefined);
   const stop = async () => {
     isOver = true;
-    await counted.catch(() => undefined);
+    await done.catch(() => undefined);
   };
   return { stop };
 }

@@ -1,5 +1,5 @@
 /** A file to upload, with a check that it does not change during the upload. */
-import { constants, type FileHandle, open } from 'node:fs/promises';
+import { constants, type FileHandle, open, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
 import type { S3StreamBody } from '../../clients/s3/client.ts';
@@ -59,6 +59,11 @@ export async function openSource(path: string): Promise<SourceFile> {
   await file.close();
   const problem = stats.isDirectory() ? 'a directory; use -r' : 'not a regular file';
   throw new CopysetError('request.invalid', `${path} is ${problem}`);
+}
+
+/** The version of the file that has this path now. */
+export async function versionAt(path: string): Promise<string> {
+  return versionOf(await stat(path, { bigint: true }));
 }
 
 type FileStats = { readonly size: bigint; readonly mtimeNs: bigint; readonly ino: bigint };

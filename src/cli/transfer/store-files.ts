@@ -1,6 +1,7 @@
 /**
  * Recognizes the data directory and the volumes of a store, so that no transfer deletes or replaces their files.
- * `copyset dev` creates its store below the current directory, where `sync --delete` could otherwise destroy it.
+ * `copyset dev` creates its store below the current directory, where `mv -r .` or `sync --delete` could otherwise
+ * destroy it.
  */
 import { lstat, realpath } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';

@@ -61,7 +61,10 @@ export class TargetDirectory {
     return allocated.includes(name) || (await this.#findTwin(name, allocated)) !== undefined;
   }
 
-  /** Creates the directories above a path, and syncs them to disk, because the user may delete the object next. */
+  /**
+   * Creates the directories above a path. The new directories are synced to disk, because `mv` deletes the object
+   * afterwards.
+   */
   async makeParents(path: string): Promise<void> {
     const parent = resolve(dirname(path));
     try {

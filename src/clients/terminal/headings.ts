@@ -19,6 +19,7 @@ export const headings = {
     ls: single,
     cp: single,
     sync: single,
+    mv: single,
     cat: single,
     rm: single,
     du: single,

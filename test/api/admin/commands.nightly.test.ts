@@ -46,6 +46,7 @@ const lines: Readonly<Record<string, string>> = {
   'checkpoint commit': 's3://models/a/step-1 --step 1',
   'hub rm': 'team/model --yes',
   cp: 's3://models/a s3://models/b',
+  mv: 's3://models/a s3://models/b',
   sync: 's3://models/a s3://models/b',
   import: 's3://models s3://models --from-endpoint http://127.0.0.1:1',
   export: 's3://models s3://models --to-endpoint http://127.0.0.1:1',

@@ -124,6 +124,7 @@ test.each<[string, string, Record<string, string>?]>([
   ['rm README.md', 'does not delete local files'],
   ['rm -r s3://models', 'delete 1 object under'],
   ['rm -r --yes s3://models/typo', 'Nothing matched; `copyset ls s3://models/`'],
+  ['mv s3://models/README.md ./to --dry-run', 'would delete s3://models/README.md'],
   ['cp -r s3://models ./to --version-id 1', 'one version of one object'],
   ['export s3://models ./to', '`copyset sync s3://models/ '],
   ['export s3://models hdfs://nn:9870/to', '`copyset target add NAME s3://models/ hdfs://nn:9870/to`'],

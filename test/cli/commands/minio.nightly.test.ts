@@ -84,11 +84,11 @@ describeClient('MinIO', await programsOf('minio', [minioService.condaPackage]), 
   const textAt = async (bucket: string, key: string) =>
     Buffer.from(await minio.getBytes({ bucket, key }, { maxBytes: 100 })).toString();
 
-  test('cp refuses a target with a leading slash, which MinIO drops', async () => {
+  test('mv refuses a target with a leading slash, which MinIO drops', async () => {
     const objects = { 'a/v1/weights': 'one', 'a/v1/v1/weights': 'two' };
     await minio.createBucket('slash');
     for (const [key, text] of Object.entries(objects)) await minio.put({ bucket: 'slash', key }, Buffer.from(text));
-    const { code, lines } = await runAtMinio('cp', '-r', '--parallel', '1', 's3://slash/a/v1', 's3://slash//a');
+    const { code, lines } = await runAtMinio('mv', '-r', '--parallel', '1', 's3://slash/a/v1', 's3://slash//a');
     expect([code, JSON.stringify(lines)]).toEqual([3, expect.stringContaining('this service takes')]);
     for (const [key, text] of Object.entries(objects)) expect(await textAt('slash', key)).toBe(text);
     expect((await Array.fromAsync(minio.listUploads('slash'))).flat()).toEqual([]);

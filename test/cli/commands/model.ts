@@ -1,5 +1,5 @@
 /**
- * A simple model of `cp` and `sync`. It says which source belongs where, and judges the state after a command.
+ * A simple model of `cp`, `mv` and `sync`. It says which source belongs where, and judges the state after a command.
  *
  * Places are written as `file:NAME` and `object:NAME`.
  */
@@ -15,7 +15,7 @@ export type State = {
 };
 
 export type Command = {
-  readonly verb: 'cp' | 'cp -r' | 'sync' | 'sync --delete';
+  readonly verb: 'cp' | 'mv' | 'cp -r' | 'mv -r' | 'sync' | 'sync --delete';
   readonly from: string;
   readonly to: string;
   /** Names that end with this are excluded. */
@@ -49,7 +49,8 @@ export function judge(command: Command, { before, after }: Record<'before' | 'af
     if (identityOf(before, place) === identityOf(after, place)) continue;
     const isAsked = placesOf(after).includes(place)
       ? pairs.some((pair) => pair.to === place && isCopied(pair))
-      : mayDeleteExtra && extra.includes(place);
+      : (verb.startsWith('mv') && pairs.some((pair) => pair.from === place && isCopied(pair))) ||
+        (mayDeleteExtra && extra.includes(place));
     expect(isAsked, `${place} was changed or deleted, which nobody asked for`).toBe(true);
   }
   expect(after.badNames).toEqual(before.badNames);
@@ -61,8 +62,9 @@ export function judge(command: Command, { before, after }: Record<'before' | 'af
       'exit code 0 although these were not copied',
     ).toEqual([]);
     const withoutMarkers = extra.filter((place) => !place.endsWith('/')); // those of existing directories may stay
+    const doomed = [...(verb.startsWith('mv') ? pairs.map((pair) => pair.from) : []), ...withoutMarkers];
     expect(
-      withoutMarkers.filter((place) => after.stored.has(place)),
+      doomed.filter((place) => after.stored.has(place)),
       'exit code 0 although these are left',
     ).toEqual([]);
   }
@@ -76,7 +78,7 @@ export function judge(command: Command, { before, after }: Record<'before' | 'af
 }
 
 function isRecursive({ verb }: Command): boolean {
-  return verb !== 'cp';
+  return verb !== 'cp' && verb !== 'mv';
 }
 
 function isWithin(inner: string, outer: string): boolean {

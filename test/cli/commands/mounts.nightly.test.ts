@@ -29,9 +29,12 @@ describeClient('s3fs', s3fs, ({ path }) => {
     const objects = { 'a/v1/weights': 'one', 'a/v1/v1/weights': 'two' };
     await box.putObjects(objects);
     await using _ = await mountBucket(box);
-    const cases = ['cp -r', 'sync --delete'].flatMap((verb) =>
-      ['a a', 'a/v1 a', 'a a/v1'].map((names) => ({ verb, names })),
-    );
+    const cases = [
+      ...['mv -r', 'cp -r', 'sync --delete'].flatMap((verb) =>
+        ['a a', 'a/v1 a', 'a a/v1'].map((names) => ({ verb, names })),
+      ),
+      { verb: 'mv', names: 'a/v1/weights a/v1/weights' },
+    ];
     for (const { verb, names } of cases) {
       const [file = '', key = ''] = names.split(' ');
       const ends = [box.path(`mount/home/${file}`), box.url(key)];
@@ -41,8 +44,9 @@ describeClient('s3fs', s3fs, ({ path }) => {
       }
     }
     expect(await box.objects()).toMatchObject(objects);
-    expect((await box.run('cp', '-r', box.path('mount/home/a/v1'), box.url('b'))).code).toBe(0);
-    expect(await box.objects()).toMatchObject({ 'b/weights': 'one', 'b/v1/weights': 'two' });
+    expect((await box.run('mv', '-r', box.path('mount/home/a/v1'), box.url('b'))).code).toBe(0);
+    // FUSE deletes a file that was open a moment later, so a listing can still have it.
+    await expect.poll(() => box.objects()).toMatchObject({ 'b/weights': 'one', 'b/v1/weights': 'two' });
   });
 
   test('sync and cp notice an edit through s3fs that keeps the size', async () => {
@@ -58,6 +62,19 @@ describeClient('s3fs', s3fs, ({ path }) => {
 });
 
 describeClient('rclone', 'missing' in s3fs ? s3fs : findProgram('rclone'), ({ path }) => {
+  test('mv loses nothing through a mount of the bucket that delays its writes', async () => {
+    await using box = await CommandSandbox.start();
+    const objects = { 'q/a': 'the only copy' };
+    await box.putObjects(objects);
+    const key = `access_key_id=${testKey.accessKeyId},secret_access_key='${testKey.secretAccessKey}'`;
+    const remote = `:s3,provider=Other,endpoint='${box.proxy.endpoint}',${key}:bucket/home`;
+    const cache = ['--vfs-cache-mode', 'writes', '--vfs-write-back', '1h', '--cache-dir', box.path('cache')];
+    await using _ = await mount(path, ['mount', '--daemon', ...cache, remote, box.path('mount')], box.path('mount'));
+    const ends = [box.path('mount/q'), box.url('q')];
+    for (const args of [ends, ends.toReversed()]) expect((await box.run('mv', '-r', ...args)).code).toBe(3);
+    expect(await box.objects()).toEqual(objects);
+  });
+
   test('a download keeps the old file if the mount reports a failure only when the new one is closed', async () => {
     await using box = await CommandSandbox.start();
     await box.writeFiles({ 'below/file': 'old' });
@@ -78,7 +95,8 @@ describeClient('rclone', 'missing' in s3fs ? s3fs : findProgram('rclone'), ({ pa
     await using _ = await mount(path, args, box.path('mount'));
     expect((await box.run('sync', box.url('one'), box.path('mount/synced'), '--delete')).code).toBe(0);
     expect(await readdir(box.path('mount/synced'))).toHaveLength(1);
-    expect((await box.run('cp', '-r', box.url('two'), box.path('mount/copied'), '--parallel', '1')).code).toBe(3);
-    expect(await readFile(box.path('mount/copied/A'), 'utf8')).toBe('upper');
+    expect((await box.run('mv', '-r', box.url('two'), box.path('mount/moved'), '--parallel', '1')).code).toBe(3);
+    expect(await readFile(box.path('mount/moved/A'), 'utf8')).toBe('upper');
+    expect(await box.objects()).toMatchObject({ 'two/a': 'lower' });
   });
 });

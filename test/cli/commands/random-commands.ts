@@ -1,4 +1,4 @@
-/** Runs random `cp` and `sync` commands on random trees, with injected errors, and lets the model judge them. */
+/** Runs random `cp`, `mv` and `sync` commands on random trees, with injected errors, and lets the model judge them. */
 import { mkdir, readdir, readFile, rm, rmdir, stat, symlink, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
@@ -12,7 +12,7 @@ const names = ['a', 'a', 'v1', 'v1', 'A', 'b c+%41', 'é\x1b\n', 'x.tmp'];
 const namesOnlyForKeys = ['..', '.', ''];
 const fileRoots = ['one', 'one', 'two', 'one/v1'];
 const objectRoots = ['p', 'p', 'q', 'p/v1', 'p/v1/v1', 'pp'];
-const verbs = ['cp', 'cp -r', 'sync', 'sync --delete', 'sync --delete'] as const;
+const verbs = ['cp', 'mv', 'cp -r', 'mv -r', 'mv -r', 'sync', 'sync --delete', 'sync --delete'] as const;
 const faults: readonly Unruly[] = ['deny', 'deny', 'full', 'lose', 'cut', 'throttle'];
 const versioning = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
 const commandsPerSeed = 6;
@@ -80,7 +80,7 @@ function chooseCommand(random: Random, { stored, links }: State): Command {
     (kind === 'file' ? fileRoots : objectRoots).map((root) => `${kind}:${root}`).filter(isDirect);
   const dryRun = random.float() < 0.1;
   const sources = [...stored.keys(), ...links.keys()].filter((place) => place.startsWith(`${fromKind}:`));
-  if (verb === 'cp') {
+  if (verb === 'cp' || verb === 'mv') {
     const to = `${pick(random, rootsOf(toKind))}/${pick(random, ['single', 'x.tmp'])}`;
     const isDirectory =
       links.get(to) === 'directory' || [...stored.keys(), ...links.keys()].some((place) => place.startsWith(`${to}/`));

@@ -1,4 +1,4 @@
-/** The commands that copy and delete objects. */
+/** The commands that copy, move and delete objects. */
 
 import { readFile, writeFile } from 'node:fs/promises';
 import { pick } from '../../../../src/base/random.ts';
@@ -88,6 +88,30 @@ export const transfers: Topic = {
         await desk.refused(`sync ${desk.newPath()} s3://${fixture.bucket} --delete`, /no such|not exist/i);
         await desk.refused(`sync s3://${fixture.bucket}/typo s3://${fixture.bucket}/a --delete`, /typo/);
         await checkFixture(desk, fixture);
+      },
+    },
+    mv: {
+      'between prefixes': dangerous(async (desk) => {
+        const { bucket, files } = await newFixture(desk, { ...someFiles(), ...newFiles(['b/1']) });
+        await desk.change(`mv -r s3://${bucket}/a s3://${bucket}/b`);
+        await checkFixture(desk, { bucket, files: { ...without(files, 'a/'), ...below(files, 'a/', 'b/') } });
+      }),
+      'to a folder': dangerous(async (desk) => {
+        const { bucket, files } = await newFixture(desk);
+        const folder = await newFolder(desk);
+        await desk.change(`mv -r s3://${bucket}/a ${folder}`);
+        await checkFolder(folder, below(files, 'a/', ''));
+        await checkFixture(desk, { bucket, files: without(files, 'a/') });
+      }),
+      'onto itself, or into a full bucket': async (desk) => {
+        const [fixture, full] = [await newFixture(desk), await newFixture(desk, {})];
+        const folder = await newFolder(desk, fixture.files);
+        await desk.run(`bucket quota ${full.bucket} 1KiB`);
+        await desk.refused(`mv s3://${fixture.bucket}/a/1 s3://${fixture.bucket}/a/1`, /same|itself/);
+        for (const source of [`s3://${fixture.bucket}`, folder])
+          await desk.refused(`mv -r ${source} s3://${full.bucket}`, /quota/i);
+        await checkFixture(desk, fixture);
+        await checkFolder(folder, fixture.files);
       },
     },
     rm: {
