@@ -347,6 +347,13 @@ describe('command line', () => {
     expect(await run('status more')).toMatchObject({ code: 2 });
   });
 
+  test.each(['frob', 'checkpoint accept s3://runs/a', 'help frob', 'help backup frob', 'backup create --adopt'])(
+    'the error for the unknown name in `%s` points to the changelog',
+    async (line) => {
+      expect(await run(line)).toMatchObject({ code: 2, err: expect.stringContaining('CHANGELOG.md') as unknown });
+    },
+  );
+
   test('names an invalid option', async () => {
     const { code, err } = await run('dev --listen 9');
     expect([code, err]).toEqual([2, 'copyset: --listen is "9"; expected HOST:PORT\n']);

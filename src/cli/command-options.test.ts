@@ -56,11 +56,24 @@ test('the file gives the root key and the catalog to move or to verify', async (
   expect((await resolve('catalog verify', { config })).values.catalog).toBe('etcd://db');
 });
 
-test('no forgotten variable changes what a command does', async () => {
-  const words = ['FORCE', 'DELETE', 'YES', 'OVERWRITE', 'RECURSIVE', 'VERSIONS', 'POLICY', 'OTHER_SITE_IS_GONE'];
-  const forgotten = Object.fromEntries(words.map((word) => [`COPYSET_${word}`, 'true']));
+test.each(['force', 'delete', 'yes', 'dry-run', 'exclude', 'overwrite', 'recursive', 'policy', 'other-site-is-gone'])(
+  'a variable for --%s stops the commands with that flag, and changes no other',
+  async (word) => {
+    const variable = `COPYSET_${word.replaceAll('-', '_').toUpperCase()}`;
+    for (const { name, options } of withDirectory) {
+      const resolved = resolve(name, {}, { [variable]: 'true' });
+      if (options.map(flagOf).includes(`--${word}`))
+        await expect(resolved, name).rejects.toThrow(`unset ${variable}, and pass --${word} instead`);
+      else expect((await resolved).values, name).toEqual((await resolve(name, {})).values);
+    }
+  },
+);
+
+test('no command refuses the variables that `copyset lock` or Kubernetes sets', async () => {
+  const words = ['LOCK', 'LOCKS', 'LOCK_TOKEN', 'PORT', 'SERVICE_HOST', 'SERVICE_PORT'];
+  const environment = Object.fromEntries(words.map((word) => [`COPYSET_${word}`, '1']));
   for (const { name } of withDirectory)
-    expect((await resolve(name, {}, forgotten)).values, name).toEqual((await resolve(name, {})).values);
+    expect((await resolve(name, {}, environment)).values, name).toEqual((await resolve(name, {})).values);
 });
 
 test.each([

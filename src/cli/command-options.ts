@@ -13,6 +13,7 @@ import {
   type Given,
   type Resolved,
   rejectMisspelledVariables,
+  rejectUnreadVariables,
   resolveOptions,
   resolveWithOrigins,
 } from '../base/config/resolve.ts';
@@ -35,6 +36,7 @@ export async function optionsOf(
   { serviceFile = '/etc/copyset.yaml', localStore = 'copyset-data' } = {},
 ): Promise<CommandOptions> {
   const { options: names, inFile } = command;
+  rejectUnreadVariables(names, environment);
   const { XDG_STATE_HOME: stateHome } = environment;
   const defaults = { ...(stateHome ? { stateDir: join(stateHome, 'copyset') } : {}), ...command.defaults };
   const path = names.includes('config') ? resolveOptions(['config'], given, environment).config : undefined;

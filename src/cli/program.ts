@@ -4,6 +4,7 @@ import { CommanderError, Option, Command as Parser } from 'commander';
 import type { Option as OptionEntry } from '../base/config/option.ts';
 import { byTopic, defaultText, flagOf, hasFlag, type OptionName, options } from '../base/config/options.ts';
 import type { Given } from '../base/config/resolve.ts';
+import { seeChangelog } from '../base/config/spelling.ts';
 import { variableOf } from '../base/config/variables.ts';
 import { type Command, commandsOf, type ExitCode, exitCodes, hasTopics } from '../clients/terminal/command.ts';
 import { headings } from '../clients/terminal/headings.ts';
@@ -114,6 +115,9 @@ async function commandsFor(args: readonly string[]): Promise<readonly Command[]>
   return [...commands, ...planCommands];
 }
 
+const unknownCommand = 'commander.unknownCommand';
+const unknownNameCodes = [unknownCommand, 'commander.unknownOption'];
+
 /** Runs one command line and resolves with the exit code. `args` does not include `node` or the script's path. */
 export async function runProgram(args: readonly string[], terminal: Terminal): Promise<ExitCode> {
   let exitCode: ExitCode = exitCodes.ok;
@@ -126,6 +130,7 @@ export async function runProgram(args: readonly string[], terminal: Terminal): P
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
     // Commander has already printed the error message.
+    if (unknownNameCodes.includes(error.code)) terminal.err(`${seeChangelog}\n`);
     return error.exitCode === 0 ? exitCodes.ok : exitCodes.badInput;
   }
 }
@@ -177,7 +182,8 @@ function addHelp(program: Parser, all: readonly Command[], terminal: Terminal): 
 }
 
 function subcommandOf(parser: Parser, word: string): Parser {
-  return parser.commands.find((each) => each.name() === word) ?? parser.error(`error: unknown command '${word}'`);
+  const found = parser.commands.find((each) => each.name() === word);
+  return found ?? parser.error(`error: unknown command '${word}'`, { code: unknownCommand });
 }
 
 /** `entry` is the parser of the command's first word. */

@@ -43,7 +43,7 @@ describe('a configuration file', () => {
   test.each<[string, string, string[]]>([
     [
       'a misspelled key',
-      'unknown key `volumse` at copyset.yaml:3; did you mean `volumes`?',
+      'unknown key `volumse` at copyset.yaml:3; did you mean `volumes`? If an earlier release had this name, CHANGELOG.md',
       ['dir: /a', '', 'volumse: 3'],
     ],
     ['a key in camel case', '`memoryBytes` at copyset.yaml:1; did you mean `memory-bytes`?', ['memoryBytes: 1GiB']],
@@ -147,7 +147,7 @@ test('flags override the environment, then the file, then defaults; each value h
 
 test('misspelled environment variables are reported, unrelated ones ignored', () => {
   const wanted: OptionName[] = ['volumes', 'listen', 'dir', 'rootSecretKeyFile'];
-  const message = 'unknown environment variable COPYSET_VOLUMSE; did you mean COPYSET_VOLUMES?';
+  const message = 'unknown environment variable COPYSET_VOLUMSE; did you mean COPYSET_VOLUMES? If an earlier release';
   expect(() => rejectMisspelledVariables(wanted, { COPYSET_VOLUMSE: '3' })).toThrow(message);
   const injected = ['SERVICE_HOST', 'SERVICE_PORT', 'PORT', 'PORT_9000_TCP', 'PORT_9000_TCP_ADDR', 'SERVICE_PORT_S3'];
   const others = [...injected, 'DOMAIN', 'JSON'].map((name) => [`COPYSET_${name}`, 'x']);

@@ -5,7 +5,7 @@ import { CopysetError } from '../errors.ts';
 import { verifyChecksumLine } from './checksum-line.ts';
 import type { Option } from './option.ts';
 import { keyOf, type OptionName, options } from './options.ts';
-import { nearestName } from './spelling.ts';
+import { nearestName, seeChangelog } from './spelling.ts';
 import { type RowsType, readValue, type ValueType } from './value.ts';
 
 export type FileEntry = { readonly value: unknown; readonly line: number };
@@ -71,8 +71,8 @@ function fieldsOf(pairs: readonly Pair<Node, Node | null>[], known: readonly str
 
 function unknownKey(key: string, where: string, known: readonly string[]): CopysetError {
   const near = nearestName(key, known);
-  const suggestion = near === undefined ? `known keys: ${known.join(', ')}` : `did you mean \`${near}\`?`;
-  return invalid(`unknown key \`${key}\` at ${where}; ${suggestion}`);
+  const suggestion = near === undefined ? `known keys: ${known.join(', ')}.` : `did you mean \`${near}\`?`;
+  return invalid(`unknown key \`${key}\` at ${where}; ${suggestion} ${seeChangelog}`);
 }
 
 function readNode(type: ValueType<unknown>, field: Field, locator: Locator): unknown {

@@ -2,13 +2,15 @@
 import { CopysetError } from '../errors.ts';
 import type { ConfigFile } from './file.ts';
 import type { Option } from './option.ts';
-import { flagOf, keyOf, type OptionName, options, type Values } from './options.ts';
-import { nearestName } from './spelling.ts';
+import { flagOf, type OptionName, options, type Values } from './options.ts';
+import { nearestName, seeChangelog } from './spelling.ts';
 import { readValue } from './value.ts';
-import { variablePrefix as prefix, variableOf } from './variables.ts';
+import { asVariable, variablePrefix as prefix, variableOf } from './variables.ts';
 
 /** `copyset lock` sets these for its command. They are not options. */
 const lockVariables = ['COPYSET_LOCK', 'COPYSET_LOCKS', 'COPYSET_LOCK_TOKEN'];
+
+const allNames = Object.keys(options) as OptionName[];
 
 export type Given = Readonly<Record<string, string | boolean | undefined>>;
 export type Environment = Readonly<Record<string, string | undefined>>;
@@ -55,8 +57,7 @@ export function resolveOptions<Name extends OptionName>(
  */
 export function rejectMisspelledVariables(names: readonly OptionName[], environment: Environment): void {
   // The name of another option is no misspelling, even if that option has no variable.
-  const others = (Object.keys(options) as OptionName[]).map((name) => prefix + keyOf(name).replaceAll('-', '_'));
-  const known = new Set([...others.map((name) => name.toUpperCase()), ...lockVariables]);
+  const known = new Set([...allNames.map(asVariable), ...lockVariables]);
   const wanted = names.flatMap((name) => variableOf(name)?.slice(prefix.length) ?? []);
   for (const variable of Object.keys(environment)) {
     if (!variable.startsWith(prefix) || known.has(variable)) continue;
@@ -64,9 +65,26 @@ export function rejectMisspelledVariables(names: readonly OptionName[], environm
     if (near === undefined) continue;
     throw new CopysetError(
       'request.invalid',
-      `unknown environment variable ${variable}; did you mean ${prefix}${near}?`,
+      `unknown environment variable ${variable}; did you mean ${prefix}${near}? ${seeChangelog}`,
     );
   }
+}
+
+/**
+ * Throws `request.invalid` if a variable is named like one of these options, which does not read it. A user who has set
+ * COPYSET_DRY_RUN would otherwise lose data. The variables of a server are allowed, because commands often run in its
+ * environment: COPYSET_LISTEN is the server's address, although `balancer` has a flag `--listen` of its own.
+ */
+export function rejectUnreadVariables(names: readonly OptionName[], environment: Environment): void {
+  const hasReader = (variable: string) => allNames.some((name) => variableOf(name) === variable);
+  const unread = names.filter((name) => environment[asVariable(name)] !== undefined && !hasReader(asVariable(name)));
+  if (unread.length === 0) return;
+  const [variables, flags] = [asVariable, flagOf].map((spell) => unread.map(spell).join(' and '));
+  throw new CopysetError(
+    'request.invalid',
+    `this command does not read ${variables}, so nothing was done; unset ${variables}, and pass ${flags} instead. ` +
+      seeChangelog,
+  );
 }
 
 type ResolvedValue = { readonly value: unknown; readonly origin: string };

@@ -15,6 +15,10 @@ export const variablePrefix = 'COPYSET_';
 
 /** The environment variable of an option, if it has one: `nodeName` becomes `COPYSET_NODE_NAME`. */
 export function variableOf(name: OptionName): string | undefined {
-  if (!withVariable.has(name)) return undefined;
+  return withVariable.has(name) ? asVariable(name) : undefined;
+}
+
+/** Spells an option as a variable, whether or not it has one. */
+export function asVariable(name: OptionName): string {
   return variablePrefix + flagOf(name).slice(2).replaceAll('-', '_').toUpperCase();
 }

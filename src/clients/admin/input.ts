@@ -1,5 +1,6 @@
 /** Validates the input of an operation against its schema in operations.ts. */
 import * as v from 'valibot';
+import { seeChangelog } from '../../base/config/spelling.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type Input, type OperationName, operationOf } from './operations.ts';
 
@@ -30,7 +31,8 @@ function parseObject(name: OperationName, body: Buffer): object {
 
 /** The messages of the library quote the value, which may be a secret, and would end up in the audit log. */
 function describe({ type, kind, expected, message }: v.BaseIssue<unknown>, field: string): string {
-  if (type === 'strict_object') return expected === 'never' ? `unknown field "${field}"` : `${field} is missing`;
+  if (type === 'strict_object')
+    return expected === 'never' ? `unknown field "${field}". ${seeChangelog}` : `${field} is missing`;
   if (type === 'regex' || type === 'check') return `${field} ${message}`;
   if (type === 'integer') return `${field} must be a whole number`;
   const article = kind === 'schema' && type !== 'picklist' ? 'of type ' : '';

@@ -4,7 +4,7 @@ import type { Option } from '../../base/config/option.ts';
 import { options } from '../../base/config/options.ts';
 import { type Defaults, resolveOptions } from '../../base/config/resolve.ts';
 import { type ServerValues, serverOptionNames } from '../../base/config/server-values.ts';
-import { nearestName } from '../../base/config/spelling.ts';
+import { nearestName, seeChangelog } from '../../base/config/spelling.ts';
 import { address, readValue, type ValueType } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
@@ -48,7 +48,10 @@ function readSetting(name: string, value: unknown): unknown {
   const known = settingNames.find((each) => each === name);
   if (known === undefined) {
     const near = name === 'dir' ? 'directory' : nearestName(name, ['directory', 'onLog', 'signal', ...settingNames]);
-    throw new CopysetError('request.invalid', `unknown option ${name}${near ? `; did you mean ${near}?` : ''}`);
+    throw new CopysetError(
+      'request.invalid',
+      `unknown option ${name}${near ? `; did you mean ${near}?` : '.'} ${seeChangelog}`,
+    );
   }
   const { type }: Option = options[known];
   if (typeof value === 'string') return readValue(type, value, name);

@@ -5,6 +5,7 @@
  */
 
 import { utf8 } from '../../base/bytes.ts';
+import { seeChangelog } from '../../base/config/spelling.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { parseJsonWithin } from '../../base/json.ts';
 import { type OperationName, operationNames, operations } from '../../clients/admin/operations.ts';
@@ -222,7 +223,7 @@ function expandAdminAction(pattern: string, scope: Scope, isStored: boolean): re
   if (pattern.toLowerCase() === readOnlyGroup.toLowerCase()) return readOnlyActions;
   const named = scope.adminActions.filter(matcherOf(pattern));
   if (named.length > 0 || isStored) return named;
-  throw malformed(`Action ${pattern} matches no operation of the admin API`);
+  throw malformed(`Action ${pattern} matches no operation of the admin API. ${seeChangelog}`);
 }
 
 /** The names of actions are not case-sensitive. */

@@ -11,6 +11,7 @@ import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import { Hono } from 'hono';
 import { currentTeam } from '../../../base/async/current-team.ts';
 import type { TeamPlaces } from '../../../base/async/team-places.ts';
+import { seeChangelog } from '../../../base/config/spelling.ts';
 import { CopysetError, isCopysetError, toWire } from '../../../base/errors.ts';
 import { jsonLine } from '../../../base/json-line.ts';
 import { type AuditEntry, type AuditLog, type AuditRoom, failureOf } from '../../../base/observe/audit.ts';
@@ -41,7 +42,9 @@ export function handlerOf(server: Server): Handler {
   }
   app.get(openApiPath, async () => json(200, (await import('./openapi.ts')).openApiDocument()));
   app.notFound(({ req }) =>
-    refusal(new CopysetError('not_found', `this server has no operation ${req.path}; see ${openApiPath}`)),
+    refusal(
+      new CopysetError('not_found', `this server has no operation ${req.path}; see ${openApiPath}. ${seeChangelog}`),
+    ),
   );
   app.onError(refusal);
   // A program that embeds a store must keep its own Request and Response classes.

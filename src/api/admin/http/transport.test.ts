@@ -3,6 +3,7 @@ import { request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { seeChangelog } from '../../../base/config/spelling.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { silentAudit } from '../../../base/observe/audit.ts';
 import { silentLog } from '../../../base/observe/log.ts';
@@ -211,7 +212,7 @@ describe('over the socket', () => {
   test.each([
     [{}, 'drainVolume: volume is missing'],
     [{ volume: 1 }, 'drainVolume: volume must be of type string'],
-    [{ volume: 'a', hurry: true }, 'drainVolume: unknown field "hurry"'],
+    [{ volume: 'a', hurry: true }, `drainVolume: unknown field "hurry". ${seeChangelog}`],
     [[], 'drainVolume: the input must be an object'],
   ])('the input %j is refused', async (input, message) => {
     const draining = connectAdmin(folder).drainVolume(input as { volume: string });
@@ -252,6 +253,7 @@ describe('over TCP', () => {
     expect((await get('/v1/scrub')).status).toBe(400);
     expect((await get('/')).status).toBe(404);
     expect((await get('/v1/constructor')).status).toBe(404);
+    expect((await get('/v1/removeBackups')).text).toContain(seeChangelog);
     expect(far.calls).toEqual([]);
   });
 
