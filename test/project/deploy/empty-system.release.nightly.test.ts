@@ -142,6 +142,11 @@ if (releaseFolder !== undefined) {
     ).toEqual([]);
   });
 
+  test('the Debian package has the changelog where the errors about unknown names point', async () => {
+    const script = 'dpkg-deb --fsys-tarfile "$1" | tar -xO ./usr/share/doc/copyset/CHANGELOG.md';
+    expect(await shell(dist, script, files.debian)).toContain('### Upgrade steps');
+  });
+
   test('the Debian package has the pinned Node and etcd, and the bill has their versions and hashes', async () => {
     const { components } = JSON.parse(await readFile(join(dist, files.sbom), 'utf8')) as {
       components: { name: string }[];

@@ -83,6 +83,10 @@ test('the package contains the planner, which is loaded on demand', async () => 
   await execute(process.execPath, [join(installed, 'bin/copyset.mjs'), 'plan', 'model'], { cwd: folder });
 });
 
+test('the package contains the changelog, to which the errors about unknown names point', async () => {
+  expect(await readFile(join(installed, 'CHANGELOG.md'), 'utf8')).toContain('### Upgrade steps');
+});
+
 test('a TypeScript program starts a store, uploads an object with the AWS SDK, and ends by itself', async () => {
   const tested = (name: string) => `${name}@${locked[`node_modules/${name}`]?.version}`;
   await npm('install', tested('@aws-sdk/client-s3'), tested('@types/node'));
