@@ -2,6 +2,7 @@
 
 /** These modules select drivers. Others may import only the types of a driver. */
 export const driverUsers: readonly string[] = [
+  'store/migrations',
   'store/startup',
   'store/managed-etcd',
   'features/edge',
@@ -36,6 +37,7 @@ export const ioFolders: readonly string[] = [
   'store/kv/sqlite',
   'store/kv/etcd',
   'store/kv/postgres',
+  'store/migrations/edge.ts',
   'store/cache/connection.ts',
   'store/replica/layout-planner.ts',
   'store/replica/layout-planner-main.ts',
@@ -47,6 +49,7 @@ export const ioFolders: readonly string[] = [
   'clients/transfer',
   'clients/admin',
   'clients/balancer',
+  'store/migrations',
   'store/startup',
   'store/cluster',
   'store/managed-etcd',

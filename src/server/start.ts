@@ -450,7 +450,7 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const blockThreads = new BlockThreads();
   const node = { ...options, own, blockThreads, version, runner, incomingBytes, calls, countLapse, onWaiting };
   const opened = await (url === undefined
-    ? openLocalStore(stack, { ...options, own, jobs }, call)
+    ? openLocalStore(stack, { ...options, own, jobs, onWaiting }, call)
     : managed === undefined
       ? openNode(stack, await withFormerSettings({ ...node, url }), call)
       : explainWhileWaiting(managed, monitoring, () => openManagedStore(stack, { ...node, url, managed }, call)));

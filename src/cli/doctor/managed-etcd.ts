@@ -15,8 +15,8 @@ const readableByOthers = 0o004;
 
 /** Works without a quorum, and while the node is stopped. Rejects if etcd, site.json or the site key is unusable. */
 export async function checkManagedEtcd(directory: string): Promise<Diagnosis[]> {
-  const { path, version } = await findEtcd();
   const file = await readSiteFile(directory);
+  const { path, version } = await findEtcd(file.etcdVersion);
   if (file.member !== undefined) checkEtcdVersion(version, file.etcdVersion ?? version);
   return [
     { check, state: 'ok', message: `This node can run etcd ${version} (${path}).` },

@@ -34,7 +34,11 @@ export async function lockCatalog(options: LockOptions, { signal }: CallOptions 
   }
 }
 
-function refuseIfUnusable({ movedTo, endpoint }: LeaseRecord, { copyOf, movingTo }: LockOptions): void {
+/** Throws if the record of the lock says that the catalog must not be used for this purpose. */
+export function refuseIfUnusable(
+  { movedTo, endpoint }: LeaseRecord,
+  { copyOf, movingTo }: Pick<LockOptions, 'copyOf' | 'movingTo'> = {},
+): void {
   if (copyOf !== undefined && movedTo === undefined) {
     throw new CopysetError(
       'already_exists',

@@ -14,7 +14,7 @@ import { anySignal, type CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import { requireFormatLevel } from '../../base/format-level.ts';
+import { requireFormatLevel, requireReleasedLevel } from '../../base/format-level.ts';
 import type { ProcessId } from '../../base/ids.ts';
 import { isObstacle } from '../../base/obstacles.ts';
 import type { Commit, CommitResult, Entry, Expectation, Kv } from '../kv/kv.ts';
@@ -32,6 +32,8 @@ export type LeaseOptions = {
   readonly durationMs: number;
   /** Called once for each lapse, when the holder notices it. */
   readonly onLapse?: (() => void) | undefined;
+  /** Whether the holder will migrate the catalog, which may therefore have the format of an earlier release. */
+  readonly migratesFormat?: boolean;
 };
 
 /** A lease and its heartbeat, as they were read. */
@@ -111,7 +113,7 @@ export async function takeLease(
   call: CallOptions = {},
 ): Promise<Lease | undefined> {
   const { clock, keys, process } = options;
-  const base = await readTokenBase(options.kv, call).catch(undefinedIfAway);
+  const base = await readTokenBase(options, call).catch(undefinedIfAway);
   if (base === undefined) return undefined;
   const token = 1 + Math.max(base, free.lease === undefined ? 0 : leaseCodec.decode(free.lease.value).token);
   const record = leaseCodec.encode({ ...given, token, process });
@@ -129,9 +131,10 @@ export async function takeLease(
  * A restored store has none of the original's leases, but its tokens must be higher than theirs. A lease is the first
  * thing that a process writes to a shared catalog, so this function also refuses a catalog in an unsupported format.
  */
-async function readTokenBase(kv: Kv, call: CallOptions): Promise<number> {
+async function readTokenBase({ kv, migratesFormat = false }: LeaseOptions, call: CallOptions): Promise<number> {
   const store = (await readRecord(kv, storeCodec, storeKey, call))?.record;
-  if (store !== undefined) requireFormatLevel(store.formatLevel, 'The catalog');
+  if (store !== undefined)
+    (migratesFormat ? requireReleasedLevel : requireFormatLevel)(store.formatLevel, 'The catalog');
   return store?.tokenBase ?? 0;
 }
 

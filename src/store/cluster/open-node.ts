@@ -23,6 +23,7 @@ import { connectRpc } from '../rpc/connect.ts';
 import { listenRpc, type RpcListener } from '../rpc/listen.ts';
 import type { RpcHandler, RpcHandlers } from '../rpc/rpc.ts';
 import { withoutSecrets } from '../startup/catalog/catalog-url.ts';
+import { type OnWaiting, openMigratedDatabase } from '../startup/catalog/earlier-format.ts';
 import { type Database, openDatabase, withoutJournals } from '../startup/catalog/shared-catalog.ts';
 import { type DirectoryOptions, readOwnFile } from '../startup/directory/open-directory.ts';
 import type { NodeLabels } from '../startup/failure-domain.ts';
@@ -72,8 +73,7 @@ export type NodeOptions = NodeSettings &
     /** Counts the calls of other nodes. */
     readonly calls?: Counter;
     readonly countLapse?: () => void;
-    /** Called with the reason while the start is delayed, and with undefined afterwards. */
-    readonly onWaiting: (reason: string | undefined, cause?: 'locked') => void;
+    readonly onWaiting: OnWaiting;
   };
 
 /** What a node uses of the world around it, apart from its disks. A simulation replaces all of it. */
@@ -104,9 +104,9 @@ export async function openNode(
   const own = { ...options.own, isShared: true };
   const { clock, random, log, memory } = own;
   const key = requireRootKey(options);
-  const { kv: database, close } = await waitForDatabase(options, call);
-  stack.defer(close);
   const process = newId<ProcessId>(random);
+  const { kv: database, close } = await waitForDatabase(options, process, call);
+  stack.defer(close);
   const encryptsBlocks = options.encryptBlocks === 'on' || options.tls !== undefined;
   const transport = { encryptsBlocks, memory, threads: options.blockThreads, silenceMs: leaseMs };
   const { listener, address } = await listen(options, { ...transport, callee: process });
@@ -176,18 +176,19 @@ function requireRootKey({ rootKey }: NodeOptions): AccessKey {
   throw new CopysetError('request.invalid', `the nodes of a site need the same root key: ${advice}`);
 }
 
-async function waitForDatabase(options: Starting, call: CallOptions): Promise<Database> {
-  const { url, own, onWaiting } = options;
+async function waitForDatabase(options: Starting, process: ProcessId, call: CallOptions): Promise<Database> {
+  const { url, onWaiting } = options;
   // A node with managed etcd gives its advice on the admin socket.
   const advice = url === managedCatalog ? '' : '. If that lasts, run `copyset catalog recover`';
   for (;;) {
     try {
-      return await options.openDatabase(url, own.path);
+      return await openMigratedDatabase(options, process, call);
     } catch (error) {
-      if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'busy', 'not_serving')) throw error;
-      onWaiting(
-        error.code === 'not_serving' ? error.message : `The catalog does not answer: ${error.message}${advice}`,
-      );
+      if (isCopysetError(error, 'conflict')) onWaiting('Another node is migrating the catalog.', 'locked');
+      else if (isCopysetError(error, 'not_serving')) onWaiting(error.message);
+      else if (isCopysetError(error, 'kv.unreachable', 'kv.unknown_outcome', 'timeout', 'busy'))
+        onWaiting(`The catalog does not answer: ${error.message}${advice}`);
+      else throw error;
       await options.systemClock.sleep(retryMs, call);
     }
   }

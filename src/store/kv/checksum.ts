@@ -5,12 +5,28 @@
  * A driver that knows the revision of a record before it writes the record includes the revision as well.
  */
 import { hex } from '../../base/bytes.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { crc32c } from '../../base/hash.ts';
 
 export const checksumBytes = 4;
 /** An operator needs the whole key to repair the record. Only a damaged key is longer than this. */
 const maxShownKeyBytes = 2048;
+
+/** The first format level at which the drivers store checksums. */
+export const firstCheckedLevel = 11;
+
+/** A driver refuses a database without checksums with this error, before it writes anything. */
+export function uncheckedError(what: string): CopysetError {
+  const problem = `${what} has the format of an earlier release`;
+  const details = { layout: 'unchecked' };
+  return new CopysetError('format.unknown_version', `${problem}. Start a server with it, which migrates it`, {
+    details,
+  });
+}
+
+export function isUncheckedError(error: unknown): boolean {
+  return isCopysetError(error, 'format.unknown_version') && error.details.layout === 'unchecked';
+}
 
 function checksumOf(key: Uint8Array, value: Uint8Array, revision: number): number {
   return (crc32c(value, crc32c(key, key.byteLength)) ^ revision ^ Math.floor(revision / 2 ** 32)) >>> 0;

@@ -8,7 +8,7 @@ import { CopysetError } from '../../base/errors.ts';
 /** `version` has the form `3.7.4`. */
 export type EtcdProgram = { readonly path: string; readonly version: string };
 
-const packaged = join(import.meta.dirname, '../../../libexec/etcd');
+const packagedEtcd = join(import.meta.dirname, '../../../libexec/etcd');
 export const supportedEtcd = 'etcd 3.6.9 or later';
 const howToInstall =
   `Copyset's Debian package and image include etcd. Otherwise put ${supportedEtcd} in PATH; ` +
@@ -26,9 +26,17 @@ export function etcdEnvironment(): NodeJS.ProcessEnv {
   };
 }
 
-/** Prefers the package's etcd to the one in PATH. Rejects with `precondition_failed` if it is missing or too old. */
-export async function findEtcd(): Promise<EtcdProgram> {
-  const path = existsSync(packaged) ? packaged : 'etcd';
+/**
+ * Prefers the package's etcd to the one in PATH, unless it cannot follow the version that the node has `used`, as after
+ * an upgrade from a much earlier release. Rejects with `precondition_failed` if etcd is missing or too old.
+ */
+export async function findEtcd(used?: string, packaged = packagedEtcd): Promise<EtcdProgram> {
+  if (!existsSync(packaged)) return await inspect('etcd');
+  const own = await inspect(packaged);
+  return used === undefined || canFollow(own.version, used) ? own : await inspect('etcd').catch(() => own);
+}
+
+async function inspect(path: string): Promise<EtcdProgram> {
   const refuse = (problem: string) => new CopysetError('precondition_failed', `${problem}. ${howToInstall}`);
   const running = promisify(execFile)(path, ['--version'], { env: etcdEnvironment(), cwd: '/', timeout: 60_000 });
   const { stdout } = await running.catch(({ code, message }: NodeJS.ErrnoException) => {
@@ -59,14 +67,18 @@ export function isSupported(version: string): boolean {
   return minor > 6 || (minor === 6 && patch >= 9);
 }
 
-/** Throws `precondition_failed` unless etcd `own` can open the data, or join the cluster, of etcd `used`. */
-export function checkEtcdVersion(own: string, used: string): void {
+function canFollow(own: string, used: string): boolean {
   const [next, previous] = [partsOf(own), partsOf(used)];
   const mayUpgrade = previous.minor !== 5 || previous.patch >= 26;
-  if (next.minor === previous.minor || (next.minor === previous.minor + 1 && mayUpgrade)) return;
+  return next.minor === previous.minor || (next.minor === previous.minor + 1 && mayUpgrade);
+}
+
+/** Throws `precondition_failed` unless etcd `own` can open the data, or join the cluster, of etcd `used`. */
+export function checkEtcdVersion(own: string, used: string): void {
+  if (canFollow(own, used)) return;
   throw new CopysetError(
     'precondition_failed',
-    `This machine has etcd ${own}, but the site uses ${used}. Install etcd 3.${previous.minor} here. etcd cannot go ` +
-      'back or skip a minor version, and 3.6 needs 3.5.26 first',
+    `This machine has etcd ${own}, but the site uses ${used}. Install etcd 3.${partsOf(used).minor} in PATH. ` +
+      'etcd cannot go back or skip a minor version, and 3.6 needs 3.5.26 first',
   );
 }

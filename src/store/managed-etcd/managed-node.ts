@@ -72,7 +72,7 @@ export async function openManagedNode(stack: AsyncDisposableStack, options: Mana
   await lockSiteFile(stack, directory);
   const file = await readSiteFile(directory);
   const siteKey = await loadSiteKey(directory);
-  const program = await findEtcd();
+  const program = await findEtcd(file.etcdVersion);
   if (file.member !== undefined) checkEtcdVersion(program.version, file.etcdVersion ?? program.version);
   const others = file.record.nodes.flatMap(({ id, address }) => (id === file.self.id ? [] : address));
   const named = await readNewAddresses(directory);

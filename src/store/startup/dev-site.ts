@@ -15,6 +15,7 @@ import { openOsDisk } from '../disk/os/os-disk.ts';
 import { serveKv } from '../kv/socket/serve-kv.ts';
 import { openSqliteKv } from '../kv/sqlite/sqlite-kv.ts';
 import { socketScheme } from './catalog/catalog-url.ts';
+import { convertDevCatalog } from './catalog/earlier-format.ts';
 import { makeDirectory } from './directory/make-directory.ts';
 import { readOwnFile } from './directory/open-directory.ts';
 import { loadRootKey } from './directory/root-key.ts';
@@ -84,6 +85,7 @@ export function devCatalogPath(directory: string): string {
 
 /** No journals protect this database, so every commit is synced. */
 async function serveSqlite(stack: AsyncDisposableStack, directory: string): Promise<string> {
+  await convertDevCatalog(devCatalogPath(directory), directory);
   const kv = await openSqliteKv({ path: devCatalogPath(directory), random: systemRandom, synchronous: 'full' });
   stack.defer(() => kv.close());
   const path = join(directory, 'catalog.sock');

@@ -8,7 +8,8 @@ import { placesOf } from '../../base/config/initial-volumes.ts';
 import type { Jobs } from '../../base/jobs/jobs.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { isReplacedKey, openDataKey } from '../access/data-key.ts';
-import { openCatalog } from './catalog/open-catalog.ts';
+import { migrateLocalCatalog, type OnWaiting, rebuildUncheckedDatabase } from './catalog/earlier-format.ts';
+import { type OpenCatalogOptions, openCatalog } from './catalog/open-catalog.ts';
 import { type DirectoryOptions, openDirectory } from './directory/open-directory.ts';
 import { loadRootKey } from './directory/root-key.ts';
 import { checkStore, type OpenStore, prepareStore, type StoreSettings } from './prepare-store.ts';
@@ -16,6 +17,7 @@ import { checkStore, type OpenStore, prepareStore, type StoreSettings } from './
 export type LocalStoreOptions = StoreSettings & {
   readonly own: DirectoryOptions;
   readonly jobs: Jobs;
+  readonly onWaiting?: OnWaiting;
   /** By default, the key in the data directory. */
   readonly rootKey?: AccessKey | undefined;
 };
@@ -30,7 +32,7 @@ export async function openLocalStore(
   const directory = await openDirectory(own, call);
   stack.defer(() => directory.close());
   const { home, clock, random, log } = own;
-  const catalog = await openCatalog({
+  const parts: OpenCatalogOptions = {
     directory,
     folder: join(own.path, 'catalog'),
     jobs,
@@ -40,10 +42,13 @@ export async function openLocalStore(
     random,
     log,
     ...call,
-  });
+  };
+  await rebuildUncheckedDatabase(parts, options);
+  const catalog = await openCatalog(parts);
   stack.defer(() => catalog.close());
   throwIfAborted(call.signal);
   const { kv } = catalog;
+  await migrateLocalCatalog(kv, directory, options, call);
   const places = placesOf(own.initialVolumes);
   const store = await prepareStore({ kv, directory, clock: systemClock, copies, places });
   const isReplaced = ({ secretAccessKey }: AccessKey) => isReplacedKey(kv, secretAccessKey, call);

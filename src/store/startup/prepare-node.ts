@@ -65,6 +65,7 @@ export async function prepareDirectory(
 ): Promise<StoreDirectory> {
   const { own, catalog, node } = preparation;
   const directory = await joinStore(own, store.id);
+  await directory.raiseFormatLevel();
   if ((await readClasses(kv, call)).length === 0) await createEngineVolumes(kv, directory, preparation);
   const entries = await collectRecords(kv, volumeCodec, allVolumes, call);
   if (directory.initialised) await findConfigured(directory, own.initialVolumes, entries);

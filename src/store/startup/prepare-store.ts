@@ -8,7 +8,7 @@ import { type Clock, deadline } from '../../base/clock.ts';
 import type { VolumeSpec } from '../../base/config/initial-volumes.ts';
 import { absoluteLocation, isUrl, shareEngine } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { lowestFormatLevel, requireFormatLevel } from '../../base/format-level.ts';
+import { lowestFormatLevel, requireReleasedLevel } from '../../base/format-level.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
@@ -143,7 +143,7 @@ function putVolume(entry: VolumeEntry): Put {
 }
 
 function checkSettings(stored: StoreEntry, { copies }: StoreSettings): void {
-  requireFormatLevel(stored.formatLevel, 'The catalog');
+  requireReleasedLevel(stored.formatLevel, 'The catalog');
   if (copies !== undefined && copies !== stored.copies)
     throw new CopysetError(
       'request.invalid',

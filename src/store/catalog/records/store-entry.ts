@@ -1,13 +1,21 @@
 /** The store: its id, its format level, and the settings that cannot change after its creation. */
 import { accountIdOf, type StoreId } from '../../../base/ids.ts';
-import { idField, textField, uintField } from '../codec/fields.ts';
+import { bytesField, idField, recordField, textField, uintField } from '../codec/fields.ts';
 import { keyOf } from '../codec/keys.ts';
-import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { defineRecord, optional, type RecordCodec, type RecordOf, required } from '../codec/record.ts';
+
+const migrationFields = {
+  /** The records before this key have the current format, and the others that of `formatLevel`. */
+  next: required(1, bytesField),
+  /** The numbers of records that have been migrated, and that the catalog had at the beginning. */
+  done: required(2, uintField),
+  total: required(3, uintField),
+};
 
 const fields = {
   id: required(1, idField<StoreId>()),
   createdAtMs: required(2, uintField),
-  /** Multihash code of the hash that names blocks. */
+  /** Multihash code of the hash with which the store has named its first blocks. Each name states its own hash. */
   hashAlgorithm: required(3, uintField),
   /** The default number of replicas for new buckets. */
   copies: required(4, uintField),
@@ -17,10 +25,20 @@ const fields = {
   accountId: optional(6, textField),
   /** Only in a store that was restored: all fencing tokens are higher than this number. */
   tokenBase: optional(7, uintField),
+  /** Set while the records are brought into the current format; see store/migrations. */
+  migration: optional(8, recordField(defineRecord('migration', 1, migrationFields))),
 };
 
 export type StoreEntry = RecordOf<typeof fields>;
-export const storeCodec = defineRecord('store', 3, fields);
+
+const atRest = defineRecord('store', 3, fields);
+/** Earlier releases would misread a catalog that has records of two formats, so they must refuse this version. */
+const inMigration = defineRecord('store', 4, fields);
+
+export const storeCodec: RecordCodec<StoreEntry> = {
+  encode: (store) => (store.migration === undefined ? atRest : inMigration).encode(store),
+  decode: (bytes) => inMigration.decode(bytes),
+};
 export const storeKey = keyOf('store');
 
 export function accountIdOfStore({ id, accountId }: StoreEntry): string {

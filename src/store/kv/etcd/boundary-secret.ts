@@ -8,7 +8,7 @@ import type { Page, Read } from './answers.ts';
 import { commitError, type EtcdClient } from './client.ts';
 import { putOf, unchangedSince } from './transaction.ts';
 
-const secretBytes = 16;
+export const secretBytes = 16;
 
 export class BoundarySecret {
   readonly #client: EtcdClient;

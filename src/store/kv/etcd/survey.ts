@@ -6,10 +6,12 @@ import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { settlesWithin } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
+import { uncheckedError } from '../checksum.ts';
 import type { DatabaseMember, DatabaseMembers } from '../members.ts';
 import { orDamage, verifiedRecords } from './answers.ts';
 import { Endpoint, type EndpointOptions, generated } from './endpoint.ts';
 import { Cluster } from './generated/rpc_pb.js';
+import { isUnchecked, layoutReads } from './layout.ts';
 import { type Member, refuseOtherConnection, transactionCall } from './member.ts';
 import { addressesIn, describeMembers, haveSameMembers, isSameCluster, ownViews, type View } from './own-cluster.ts';
 import { type KeySpace, putOf, readOf } from './transaction.ts';
@@ -258,6 +260,7 @@ export class Survey {
   }
 
   async #test(address: string): Promise<TestedAnswer> {
+    if (this.#own === undefined) await this.#refuseUnchecked(address);
     const answer = await this.#list(address);
     try {
       return { ...answer, works: true, ...(await this.#readAddresses(address)) };
@@ -265,6 +268,13 @@ export class Survey {
       if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'busy')) throw error;
       return { ...answer, works: false, recorded: [] };
     }
+  }
+
+  /** Records without checksums would count as damage, and the marks for that would disturb the earlier release. */
+  async #refuseUnchecked(address: string): Promise<void> {
+    const success = layoutReads(this.#options.space).map((read) => readOf({ ...read, serializable: true }));
+    const { pages } = await this.#endpoint(address).call(transactionCall, { success });
+    if (isUnchecked(pages)) throw uncheckedError(`The catalog in etcd at ${address}`);
   }
 
   /** The read is linearizable, so only a member that has a leader and is up to date answers it. */

@@ -58,6 +58,7 @@ type KeySpaceOptions = { readonly ownsCluster?: boolean; readonly keysPerWindow?
  * - `r` exists while a client has the permit to compare the members (permit.ts);
  * - `s` is the secret of the hash that chooses the boundaries;
  * - `t` is the revision to which the change log was trimmed;
+ * - `u` exists while checksums are added to the entries of an earlier release (store/migrations);
  * - `v` + a member's id is the start time of its last process that was compared (referee.ts);
  * - `x` is written when the change log is cut, and `x` + `ID STATE` marks a damaged member (exclusions.ts).
  *
@@ -75,6 +76,7 @@ export class KeySpace {
   readonly addresses: Uint8Array;
   readonly permit: Uint8Array;
   readonly trimmed: Uint8Array;
+  readonly unchecked: Uint8Array;
   readonly marks: Uint8Array;
   /** The range in which every record must verify. If the store owns the cluster, it covers damaged prefixes too. */
   readonly all: Range;
@@ -91,6 +93,7 @@ export class KeySpace {
     this.addresses = concatBytes(prefix, utf8('m'));
     this.secretKey = concatBytes(prefix, utf8('s'));
     this.trimmed = concatBytes(prefix, utf8('t'));
+    this.unchecked = concatBytes(prefix, utf8('u'));
     this.permit = concatBytes(prefix, utf8('r'));
     this.marks = concatBytes(prefix, utf8('x'));
     this.all = ownsCluster
@@ -352,11 +355,15 @@ function effects(commit: Commit, space: KeySpace, placeholder: Placeholder): Req
     const value = { compare: [exists], success: [deleteOf(inside)], failure: [placeholder({ delete: [key] })] };
     return { request: { case: 'requestTxn', value } };
   };
-  const boundaries = space.boundariesIn(commit).map(({ key, isDeleted }) => {
+  const puts = put.map(({ key, value }) => putOf(space.inside(key), value));
+  return [...puts, ...deletes.map(removalOf), ...boundaryEffects(commit, space)];
+}
+
+export function boundaryEffects(commit: Commit, space: KeySpace): RequestOp[] {
+  return space.boundariesIn(commit).map(({ key, isDeleted }) => {
     const listed = concatBytes(space.boundaries.key, key);
     return isDeleted ? deleteOf(listed) : putOf(listed);
   });
-  return [...put.map(({ key, value }) => putOf(space.inside(key), value)), ...deletes.map(removalOf), ...boundaries];
 }
 
 /** The number of keys that the commit writes. */

@@ -1,7 +1,8 @@
 /** The tables and procedures of the catalog, and their creation. See docs/formats/catalog-postgres.md. */
 import pg from 'pg';
 import { CopysetError } from '../../../base/errors.ts';
-import { lowestFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel, requireReleasedLevel } from '../../../base/format-level.ts';
+import { firstCheckedLevel, uncheckedError } from '../checksum.ts';
 
 /** The quoted names of the schema and of everything in it. */
 export type Names = ReturnType<typeof namesIn>;
@@ -73,14 +74,15 @@ export async function prepareSchema(client: pg.Client, names: Names): Promise<vo
 async function checkFormat(client: pg.Client, { schema, head }: Names): Promise<void> {
   const [row] = (await client.query<{ format: number }>(`SELECT format FROM ${head}`)).rows;
   if (row === undefined) throw new CopysetError('catalog.damaged', `${head} is empty`);
-  requireFormatLevel(row.format, `The schema ${schema} in PostgreSQL`);
+  const what = `The schema ${schema} in PostgreSQL`;
+  if (requireReleasedLevel(row.format, what) < firstCheckedLevel) throw uncheckedError(what);
 }
 
 /**
  * The low fill factor of `head` leaves room to update its row within the same page. Updates adjust its checksum and
  * never compute it anew, so the constraint rejects every update of a damaged row.
  */
-function createTables({ schema, entries, log, head }: Names): string {
+export function createTables({ schema, entries, log, head }: Names): string {
   return `
     CREATE SCHEMA IF NOT EXISTS ${schema};
     CREATE TABLE ${entries} (

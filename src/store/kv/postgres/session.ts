@@ -94,6 +94,8 @@ export async function openSession(options: SessionOptions, previous?: Session): 
 function throwNoPrimary(error: AggregateError): never {
   const failures = error.errors as CopysetError[];
   if (failures.length === 1) throw failures[0] as CopysetError;
+  const refusal = failures.find(({ code }) => code === 'format.unknown_version');
+  if (refusal !== undefined) throw refusal;
   throw new CopysetError('kv.unreachable', failures.map(({ message }) => message).join('; '), { cause: error });
 }
 

@@ -5,12 +5,14 @@
  */
 
 import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
-import { type Clock, deadline } from '../../../base/clock.ts';
+import { type Clock, deadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRunner, Round } from '../../../base/jobs/runner.ts';
 import type { ArbiterStatus } from '../../../clients/admin/replication-status.ts';
+import { isUncheckedError } from '../../kv/checksum.ts';
 import type { Commit, CommitResult, Entry, Kv, Revision } from '../../kv/kv.ts';
-import { openCatalogAt, withoutSecrets } from './catalog-url.ts';
+import { convertArbiter } from '../../migrations/unchecked/database.ts';
+import { openCatalogAt, openUncheckedAt, withoutSecrets } from './catalog-url.ts';
 
 export type ArbiterOptions = {
   readonly url: string;
@@ -31,15 +33,20 @@ const defaultKeepHistoryMs = 30 * 60_000;
 const maxClosingMs = 1_000;
 
 /** Opens the arbiter's keys. They are apart from those of a catalog, even if that has the same URL. */
-export function openArbiterAt(url: string): Promise<Kv> {
-  return openCatalogAt(url, 'arbiter');
+export function openArbiterAt(url: string, call: CallOptions = {}): Promise<Kv> {
+  return openCatalogAt(url, 'arbiter').catch(async (error: unknown) => {
+    if (!isUncheckedError(error)) throw error;
+    await using unchecked = await openUncheckedAt(url, 'arbiter');
+    await convertArbiter(unchecked, systemClock, call);
+    return await openCatalogAt(url, 'arbiter');
+  });
 }
 
 export class Arbiter implements Pick<Kv, 'get' | 'commit'> {
   readonly #options: ArbiterOptions;
   readonly #job: BackgroundJob;
   #opening: Promise<Kv> | undefined;
-  #isClosed = false;
+  readonly #closed = new AbortController();
   #failure: string | undefined;
   /** The revision to which the next trim goes, and the time at which it was the newest. */
   #trimPoint: { readonly revision: Revision; readonly atMs: number } | undefined;
@@ -70,7 +77,7 @@ export class Arbiter implements Pick<Kv, 'get' | 'commit'> {
 
   /** Does not wait long for an arbiter that hangs. */
   async close(): Promise<void> {
-    this.#isClosed = true;
+    this.#closed.abort(new CopysetError('closed', 'the arbiter was closed'));
     await this.#job.stop();
     using limit = deadline(this.#options.clock, maxClosingMs, 'closing the arbiter');
     const closing = this.#opening?.then((kv) => kv.close()) ?? Promise.resolve();
@@ -79,8 +86,8 @@ export class Arbiter implements Pick<Kv, 'get' | 'commit'> {
 
   /** All callers wait for the same attempt. Once one has succeeded, the driver reconnects by itself. */
   #connected({ signal }: CallOptions): Promise<Kv> {
-    if (this.#isClosed) return Promise.reject(new CopysetError('closed', 'the arbiter was closed'));
-    this.#opening ??= openArbiterAt(this.#options.url).catch((cause: unknown) => {
+    if (this.#closed.signal.aborted) return Promise.reject(this.#closed.signal.reason);
+    this.#opening ??= openArbiterAt(this.#options.url, { signal: this.#closed.signal }).catch((cause: unknown) => {
       this.#opening = undefined;
       // A certificate file that cannot be read is no bug either.
       throw new CopysetError('kv.unreachable', toCopysetError(cause).message, { cause });

@@ -10,6 +10,7 @@ import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
 import type { SpaceUsage } from '../../kv/etcd/space.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { type DatabaseMembers, etcdTimeoutMs } from '../../kv/members.ts';
+import type { UncheckedDatabase } from '../../migrations/unchecked/database.ts';
 
 /** A database that several servers can use. */
 export type SharedKv = Kv & {
@@ -27,21 +28,40 @@ export type SharedKv = Kv & {
  */
 export const socketScheme = 'socket:';
 
-/**
- * Opens the database at `url`. Drivers are imported on demand, because loading their libraries delays the start. The
- * arbiter has its own schema or prefix, so that it can share a database with a catalog.
- */
-export async function openCatalogAt(url: string, use: 'catalog' | 'arbiter' = 'catalog'): Promise<SharedKv> {
-  if (/^postgres(ql)?:\/\//.test(url)) {
+/** The arbiter has its own schema or prefix, so that it can share a database with a catalog. */
+const places = {
+  catalog: { schema: 'copyset', suffix: '' },
+  arbiter: { schema: 'copyset_arbiter', suffix: '-arbiter' },
+} as const;
+
+type Use = keyof typeof places;
+
+function isPostgres(url: string): boolean {
+  return /^postgres(ql)?:\/\//.test(url);
+}
+
+/** Opens the database at `url`. Drivers are imported on demand, because loading their libraries delays the start. */
+export async function openCatalogAt(url: string, use: Use = 'catalog'): Promise<SharedKv> {
+  if (isPostgres(url)) {
     const { openPostgresKv } = await import('../../kv/postgres/postgres-kv.ts');
-    return openPostgresKv({ url, ...(use === 'arbiter' && { schema: 'copyset_arbiter' }) });
+    return openPostgresKv({ url, schema: places[use].schema });
   }
   if (url.startsWith('etcd://')) {
     const { openEtcdKv } = await import('../../kv/etcd/etcd-kv.ts');
-    return openEtcdKv(await etcdOptions(url, use === 'arbiter' ? '-arbiter' : ''));
+    return openEtcdKv(await etcdOptions(url, places[use].suffix));
   }
   if (url.startsWith(socketScheme)) return openSocket(url.slice(socketScheme.length));
   throw new CopysetError('request.invalid', `${withoutSecrets(url)}: the catalog is at postgres://… or etcd://…`);
+}
+
+/** Opens a database that `openCatalogAt` has refused because its records have no checksums. */
+export async function openUncheckedAt(url: string, use: Use = 'catalog'): Promise<UncheckedDatabase> {
+  if (isPostgres(url)) {
+    const { openUncheckedPostgres } = await import('../../migrations/unchecked/postgres.ts');
+    return openUncheckedPostgres(url, places[use].schema);
+  }
+  const { openUncheckedEtcd } = await import('../../migrations/unchecked/etcd.ts');
+  return openUncheckedEtcd(await etcdOptions(url, places[use].suffix));
 }
 
 async function openSocket(path: string): Promise<Kv> {

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { requireFormatLevel } from '../../../base/format-level.ts';
 import { type JobControl, Jobs } from '../../../base/jobs/jobs.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
@@ -66,6 +67,7 @@ async function* run(
       random: systemRandom,
       log: silentLog,
     });
+    requireFormatLevel(store.formatLevel, `The store in ${directory}`);
     const jobs = new Jobs(systemClock);
     yield* jobs.follow(
       jobs.start(request, (job) => work(store, join(directory, 'catalog'), job)),

@@ -4,6 +4,7 @@ import { SlowCalls } from '../../../base/async/slow-calls.ts';
 import { deadline } from '../../../base/clock.ts';
 import { engineCopiesOf, isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { lowestFormatLevel } from '../../../base/format-level.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
@@ -76,6 +77,10 @@ export class StoreDirectory {
     return this.#file.initialised;
   }
 
+  get formatLevel(): number {
+    return this.#file.format ?? lowestFormatLevel;
+  }
+
   /** Where the catalog is, if it is not on this machine. */
   get catalog(): string | undefined {
     return this.#file.catalog;
@@ -122,6 +127,11 @@ export class StoreDirectory {
 
   async markInitialised(): Promise<void> {
     if (!this.initialised || !this.#isWritten) await this.#write((file) => ({ ...file, initialised: true }));
+  }
+
+  /** Makes earlier releases refuse the directory. */
+  async raiseFormatLevel(): Promise<void> {
+    if (this.formatLevel < lowestFormatLevel) await this.#write((file) => ({ ...file, format: lowestFormatLevel }));
   }
 
   async recordNode(node: string): Promise<void> {

@@ -5,7 +5,7 @@
  */
 import { absoluteLocation } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { lowestFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel, requireReleasedLevel } from '../../../base/format-level.ts';
 import type { StoreId, VolumeId } from '../../../base/ids.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
@@ -18,6 +18,8 @@ import { parseCheckedJson, printCheckedJson } from './checked-json.ts';
 export type KnownVolume = { readonly id: VolumeId; readonly path: string };
 
 export type StoreFile = {
+  /** The format level, which is the lowest current one by default. */
+  readonly format?: number;
   readonly storeId: StoreId;
   /** Whether the catalog was created. For a node of a site: whether the catalog lists the node's first volumes. */
   readonly initialised: boolean;
@@ -41,7 +43,7 @@ export async function readStoreFile(disk: Disk): Promise<StoreFile | undefined> 
     const advice = 'Restore it from a copy, or move it away and start the server with all its volumes configured';
     throw new CopysetError('format.damaged', `${disk.root}/${fileName} is damaged. ${advice}`);
   }
-  requireFormatLevel(content.format, `The store in ${disk.root}`);
+  requireReleasedLevel(content.format, `The store in ${disk.root}`);
   return {
     ...content,
     volumes: content.volumes.map(({ id, path }) => ({ id, path: absoluteLocation(path, disk.root) })),

@@ -10,6 +10,8 @@ import { KV } from '../../kv/etcd/generated/rpc_pb.js';
 import type { ManagedCluster } from '../../kv/etcd/survey.ts';
 import { KeySpace } from '../../kv/etcd/transaction.ts';
 import { etcdTimeoutMs } from '../../kv/members.ts';
+import type { UncheckedDatabase } from '../../migrations/unchecked/database.ts';
+import { openUncheckedEtcd } from '../../migrations/unchecked/etcd.ts';
 import { nodeCredentials } from './authority.ts';
 import { readSiteFile } from './site-file.ts';
 import { readSiteKey } from './site-key.ts';
@@ -35,6 +37,13 @@ export async function openCatalogOfNode(directory: string): Promise<EtcdKv> {
   const tls = await nodeCredentials(await readSiteKey(directory), []);
   const checkSoleVoter = (endpoint: Endpoint) => refuseOldCopy(endpoint, changeCount);
   return openSiteCatalog({ cluster, voters: () => voters, checkSoleVoter, tls });
+}
+
+/** Works like `openCatalogOfNode` for a catalog whose records have no checksums. */
+export async function openUncheckedOfNode(directory: string): Promise<UncheckedDatabase> {
+  const { cluster, voters } = await readSiteFile(directory);
+  const tls = await nodeCredentials(await readSiteKey(directory), []);
+  return openUncheckedEtcd({ endpoints: voters, managed: { cluster, voters: () => voters }, prefix, tls });
 }
 
 /**

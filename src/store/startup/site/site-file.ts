@@ -3,7 +3,7 @@
  * The format is described in docs/formats/data-directory.md.
  */
 import { CopysetError } from '../../../base/errors.ts';
-import { lowestFormatLevel, requireFormatLevel } from '../../../base/format-level.ts';
+import { lowestFormatLevel, requireReleasedLevel } from '../../../base/format-level.ts';
 import type { SiteNode, SiteRecord } from '../../catalog/records/site.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
@@ -32,6 +32,8 @@ type Replacement = {
 };
 
 export type SiteFile = {
+  /** The format level, if it is that of an earlier release. It stays until the catalog has been migrated. */
+  readonly format?: number | undefined;
   readonly self: SiteNode;
   /** The id of the site's cluster. The node uses no other one. */
   readonly cluster: string;
@@ -67,8 +69,9 @@ export async function findSiteFile(directory: string): Promise<SiteFile | undefi
   const bytes = await readWholeFile(openOsDisk(directory), fileName);
   if (bytes === undefined) return undefined;
   const path = `${directory}/${fileName}`;
-  const { format, ...file } = parseCheckedJson<SiteFile & { format: number }>(bytes);
-  if (format !== undefined) requireFormatLevel(format, `The store in ${directory}`);
+  const { format, ...rest } = parseCheckedJson<SiteFile>(bytes);
+  const isEarlier = requireReleasedLevel(format ?? lowestFormatLevel, `The store in ${directory}`) < lowestFormatLevel;
+  const file = isEarlier ? { format, ...rest } : rest;
   const hasLists = Array.isArray(file.voters) && Array.isArray(file.record?.nodes);
   if (hasLists && typeof file.cluster === 'string' && typeof file.self?.id === 'string') return file as SiteFile;
   throw damaged(path);
@@ -94,6 +97,9 @@ export async function readSiteFile(directory: string): Promise<SiteFile> {
   throw new CopysetError('not_found', `${directory} is not a node of a site that runs its own etcd. ${advice}`);
 }
 
-export async function writeSiteFile(directory: string, file: SiteFile): Promise<void> {
-  await replaceFile(openOsDisk(directory), fileName, printCheckedJson({ format: lowestFormatLevel, ...file }));
+export async function writeSiteFile(
+  directory: string,
+  { format = lowestFormatLevel, ...file }: SiteFile,
+): Promise<void> {
+  await replaceFile(openOsDisk(directory), fileName, printCheckedJson({ format, ...file }));
 }

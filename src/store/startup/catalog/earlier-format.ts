@@ -1,0 +1,111 @@
+/** Opens the catalogs of earlier releases, and has store/migrations bring them into the current format. */
+import { rename, rm } from 'node:fs/promises';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { systemClock } from '../../../base/clock.ts';
+import { managedCatalog } from '../../../base/config/value.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { newId, type ProcessId } from '../../../base/ids.ts';
+import { silentLog } from '../../../base/observe/log.ts';
+import { systemRandom } from '../../../base/random.ts';
+import { openOsDisk } from '../../disk/os/os-disk.ts';
+import { firstCheckedLevel, isUncheckedError } from '../../kv/checksum.ts';
+import type { Kv } from '../../kv/kv.ts';
+import { type Migration, migrateFormat } from '../../migrations/catalog.ts';
+import { showingProgress } from '../../migrations/progress.ts';
+import { migrateSharedFormat, type SharedMigration } from '../../migrations/shared-catalog.ts';
+import { convertCatalog } from '../../migrations/unchecked/database.ts';
+import { findUncheckedSqlite } from '../../migrations/unchecked/sqlite.ts';
+import { type DirectoryOptions, readOwnFile } from '../directory/open-directory.ts';
+import type { StoreDirectory } from '../directory/store-directory.ts';
+import { openUncheckedAt } from './catalog-url.ts';
+import { databasePath, removeDatabase } from './database.ts';
+import { type OpenCatalogOptions, openCatalog } from './open-catalog.ts';
+import type { Database } from './shared-catalog.ts';
+
+/** Called with the reason while the start is delayed, and with undefined afterwards. */
+export type OnWaiting = (reason: string | undefined, cause?: 'locked') => void;
+
+type Starting = {
+  readonly own: Pick<DirectoryOptions, 'path' | 'home' | 'clock' | 'log'>;
+  readonly onWaiting?: OnWaiting | undefined;
+};
+
+function migrationOf({ own: { path, clock, log }, onWaiting }: Starting, { signal }: CallOptions): Migration {
+  const onProgress = showingProgress(clock, (text) => onWaiting?.(text, 'locked'));
+  return { directory: path, clock, log, onProgress, signal };
+}
+
+/**
+ * Replaces a database without checksums by one that is built from the journals. It is built in another folder, because
+ * the earlier release needs its own database to repair journals that are missing or damaged.
+ */
+export async function rebuildUncheckedDatabase(options: OpenCatalogOptions, starting: Starting): Promise<void> {
+  const { directory, folder } = options;
+  if (directory.formatLevel >= firstCheckedLevel || !directory.initialised) return;
+  const beside = `${folder}/new`;
+  const { onProgress } = migrationOf(starting, options);
+  const onRebuild: OpenCatalogOptions['onRebuild'] = ({ doneBytes, totalBytes }) =>
+    onProgress?.({ step: `reading its journals (${Math.floor((100 * doneBytes) / Math.max(1, totalBytes))}%)` });
+  await rm(beside, { recursive: true, force: true });
+  try {
+    await (await openCatalog({ ...options, folder: beside, waitsForJournals: false, onRebuild })).close();
+    await removeDatabase(folder);
+    await rename(databasePath(beside), databasePath(folder));
+  } catch (cause) {
+    if (!isCopysetError(cause, 'journal.missing', 'journal.damaged')) throw cause;
+    const advice = 'The catalog was not migrated. Mount all disks, or repair the store with the release that wrote it';
+    throw new CopysetError(cause.code, `${cause.message}. ${advice}`, { cause });
+  } finally {
+    await rm(beside, { recursive: true, force: true });
+  }
+}
+
+/** The lock of the data directory keeps a server of the earlier release away. */
+export async function migrateLocalCatalog(
+  kv: Kv,
+  directory: StoreDirectory,
+  starting: Starting,
+  call: CallOptions,
+): Promise<void> {
+  const raiseLevel = () => directory.raiseFormatLevel();
+  await migrateFormat(kv, migrationOf(starting, call), raiseLevel);
+  await raiseLevel();
+  starting.onWaiting?.(undefined);
+}
+
+type NodeStart = Starting & {
+  readonly url: string;
+  readonly openDatabase: (url: string, directory: string) => Promise<Database>;
+};
+
+/** Opens the catalog of a node, and migrates it if necessary. After any failure, the call can be repeated. */
+export async function openMigratedDatabase(node: NodeStart, process: ProcessId, call: CallOptions): Promise<Database> {
+  const { url, own } = node;
+  const storeId = (await readOwnFile(own.home, own.log))?.storeId;
+  const migration = { ...migrationOf(node, call), process, storeId };
+  const database = await node.openDatabase(url, own.path).catch(async (error: unknown) => {
+    if (!isUncheckedError(error)) throw error;
+    await using unchecked = await (url === managedCatalog
+      ? (await import('../site/site-catalog.ts')).openUncheckedOfNode(own.path)
+      : openUncheckedAt(url));
+    await convertCatalog(unchecked, migration);
+    return await node.openDatabase(url, own.path);
+  });
+  try {
+    await migrateSharedFormat(database.kv, migration);
+    return database;
+  } catch (error) {
+    await database.close();
+    throw error;
+  }
+}
+
+/** Converts the database of a development site, whose nodes then migrate its records. */
+export async function convertDevCatalog(path: string, directory: string): Promise<void> {
+  await using unchecked = findUncheckedSqlite(path);
+  if (unchecked === undefined) return;
+  const own = { path: directory, home: openOsDisk(directory), clock: systemClock, log: silentLog };
+  const process = newId<ProcessId>(systemRandom);
+  const migration: SharedMigration = { ...migrationOf({ own }, {}), process, storeId: undefined };
+  await convertCatalog(unchecked, migration);
+}
