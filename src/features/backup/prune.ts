@@ -128,7 +128,11 @@ async function inspect(repository: Repository, { kv }: Source, call: CallOptions
  * A missing snapshot may come back, but until then its data looks like garbage. So the schedule does not prune, because
  * only the operator knows whether `backup rm` has removed it. Without the last snapshot, the operator needs `--force`.
  */
-function requireOwnSnapshots(repository: Repository, view: StoreView, { isScheduled }: PruneOptions): void {
+export function requireOwnSnapshots(
+  repository: Repository,
+  view: StoreView,
+  { isScheduled }: Pick<PruneOptions, 'isScheduled'>,
+): void {
   const { record, noted } = view;
   const { url } = repository.files;
   const refusal = (what: string, hint: string, command: string) =>

@@ -8,6 +8,7 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import { createSnapshot, renewBase } from '../../../src/features/backup/create-snapshot.ts';
+import { requireOwnSnapshots } from '../../../src/features/backup/prune.ts';
 import { readRecords } from '../../../src/features/backup/records.ts';
 import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
 import { Repositories } from '../../../src/features/backup/service/repositories.ts';
@@ -267,4 +268,22 @@ test('a restore stays unfinished after a failover, even if none of its calls has
   const restoring = restoreObjects(backups.open(), await backups.backUp(), { ...context, kv: { ...kv, status } }, {});
   await expect(restoring).rejects.toThrow('failed over');
   expect((await findBucket(kv, 'runs')).record.restore).toMatchObject({ bucket: 'runs' });
+});
+
+test('the search for missing snapshots looks at each snapshot once', async () => {
+  const backups = await startWith(1, 100);
+  const snapshot = await backups.backUp();
+  const ids = Array.from({ length: 1_000 }, () => backups.repository.newId());
+  let looks = 0;
+  const snapshots = ids.slice(1).map((id) => ({
+    ...snapshot,
+    get id() {
+      looks += 1;
+      return id;
+    },
+  }));
+  const noted = new Map(ids.map((id) => [id, true]));
+  const view = { snapshots, own: snapshots, damaged: [], noted, isContested: false, record: { snapshot: ids.at(-1) } };
+  expect(() => requireOwnSnapshots(backups.repository, view, { isScheduled: true })).toThrow('lacks 1 snapshot');
+  expect(looks).toBe(snapshots.length);
 });
