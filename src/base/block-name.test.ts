@@ -22,10 +22,14 @@ test('the name of "abc" is its BLAKE3 hash and the algorithm byte 0x1e', () => {
   expect(digestOf(nameBlock([utf8('a'), utf8('bc')]))).toBe(digest);
 });
 
-test('a name with another algorithm is refused, not compared', () => {
-  expect(hasName([utf8('abc')], `${digest}1e` as BlockName)).toBe(true);
-  expect(hasName([utf8('abd')], `${digest}1e` as BlockName)).toBe(false);
-  expect(() => hasName([utf8('abc')], `${digest}12` as BlockName)).toThrow('another hash than BLAKE3');
+test('a name is checked by its own algorithm, and refused if that is unknown', () => {
+  const bySha256 = 'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad12';
+  for (const known of [`${digest}1e`, bySha256] as BlockName[]) {
+    expect(hasName([utf8('a'), utf8('bc')], known)).toBe(true);
+    expect(hasName([utf8('abd')], known)).toBe(false);
+  }
+  expect(hasName([utf8('abc')], `${digest}12` as BlockName)).toBe(false);
+  expect(() => hasName([utf8('abc')], `${digest}80` as BlockName)).toThrow('does not know');
 });
 
 test('names can be decoded again; text and bytes sort alike', async () => {

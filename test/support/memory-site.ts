@@ -22,7 +22,6 @@ import { newAccessKey } from '../../src/store/startup/directory/root-key.ts';
 export type MemorySiteOptions = {
   /** A root key from the configuration, which the site cannot replace. */
   readonly rootKey?: AccessKey;
-  readonly hashAlgorithm?: number;
 };
 
 /** The pauses of the group are this many times shorter than in production. */
@@ -57,12 +56,12 @@ export class MemorySite implements AsyncDisposable {
     this.account = { key: this.storedKey, accountId: '' };
   }
 
-  static async start(name: string, { rootKey, hashAlgorithm = nameAlgorithm }: MemorySiteOptions = {}) {
+  static async start(name: string, { rootKey }: MemorySiteOptions = {}) {
     const site = new MemorySite(name, rootKey);
     const store = {
       id: newId<StoreId>(random),
       createdAtMs: 0,
-      hashAlgorithm,
+      hashAlgorithm: nameAlgorithm,
       copies: 1,
       formatLevel: lowestFormatLevel,
     };

@@ -81,14 +81,15 @@ async function printBlockCopies(
   return states;
 }
 
-function describe({ digest, holds, fromByte, bytes, placement, copies }: BlockCopies): string {
+function describe({ block, digest, holds, fromByte, bytes, placement, copies }: BlockCopies): string {
   const what = holds === 'manifest' ? 'manifest' : `from byte ${fromByte}`;
   const where = copies.map(({ state, path, kind, domain, reason, fragment }) => {
     const part = fragment === undefined ? '' : `${fragment.holds} ${fragment.index}`.padEnd(11);
     const place = path === '' ? `(${reason})` : `${path}  (${kind} at ${domain}: ${reason})`;
     return `    ${state.padEnd(11)}  ${part}${place}\n`;
   });
-  return [`b3sum ${digest}  ${what}, ${printBytes(bytes)}\n`, `    ${describePlacement(placement)}\n`, ...where].join(
+  const tool = block.endsWith('12') ? 'sha256sum' : 'b3sum';
+  return [`${tool} ${digest}  ${what}, ${printBytes(bytes)}\n`, `    ${describePlacement(placement)}\n`, ...where].join(
     '',
   );
 }

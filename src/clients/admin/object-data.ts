@@ -40,7 +40,7 @@ export type BlockPlacement = {
 /** The copies of one block. The blocks of the manifest (the block list) come first, then the data blocks in order. */
 export type BlockCopies = {
   readonly block: string;
-  /** The BLAKE3 hash of the block's data, as `b3sum` prints it. */
+  /** The hash of the block's data, as `b3sum` prints it, or `sha256sum` if `block` ends with 12. */
   readonly digest: string;
   readonly holds: 'data' | 'manifest';
   /** The block's offset in the object, or 0 for a manifest. */

@@ -22,6 +22,7 @@ import type { Content, VersionRecord } from '../catalog/records/version.ts';
 import { reserveId } from '../catalog/reserved-id.ts';
 import { maxAttempts } from '../catalog/stored.ts';
 import type { BlockLocation } from '../replica/block-store.ts';
+import { sealNamed } from '../volume/stored-form.ts';
 import { announceWrite } from './announcement.ts';
 import { checkBlock, checkName } from './content/check-name.ts';
 import { checksumOfContent } from './content/checksums.ts';
@@ -30,7 +31,7 @@ import { declaredHash, verifyDeclaredHash } from './content/declared-hash.ts';
 import { opaqueEtag } from './content/etags.ts';
 import { decodeNode, entryBytes, walkContent } from './content/manifest.ts';
 import { walkWithCachedNodes } from './content/read-content.ts';
-import { ContentBuilder, writeContent } from './content/write-content.ts';
+import { writeContent } from './content/write-content.ts';
 import type { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
 import { chooseEncryption, openContentKey, wrapContentKey } from './encryption/content-keys.ts';
@@ -224,36 +225,43 @@ async function shareContent(
   return { classId, blocks, manifest, manifestDepth };
 }
 
-/** Writes the source's blocks into the session's class. Rejects with `block.unavailable` if one is not intact. */
+/**
+ * Writes the source's blocks into the session's class. They keep their names, even those of an older hash, because
+ * sites compare the names in their versions. Rejects with `block.unavailable` if a block is not intact.
+ */
 export async function moveContent(
   context: ObjectContext,
   session: WriteSession,
   { source, options }: ContentCopy,
 ): Promise<Content> {
-  const move = async (ref: BlockRef) => {
+  const { classId } = session;
+  const write = async (block: BlockLocation, bytes: Uint8Array) => {
+    await checkName(context, block, bytes, options);
+    await session.writeSealed(sealNamed(block.name, [bytes], classId), options);
+  };
+  const costs = new ListCosts(context.pace, options);
+  const readNode = async (block: BlockLocation) => {
+    const bytes = await context.blocks.read(block, options);
+    using _bytes = giveAtEnd([bytes]);
+    await costs.add(bytes.byteLength);
+    await write(block, bytes);
+    return decodeNode(bytes);
+  };
+  const moved = new BoundedMap<BlockRef['name'], true>(context.limits.maxTrackedBlocks);
+  for await (const { ref } of walkContent(context, source, { ...options, readNode, skipsRepeats: true })) {
+    if (moved.get(ref.name)) continue;
     await context.pace?.pay(ref.bytes, options);
     using _memory = await acquireForBlock(context.memory, ref.bytes, options);
     const block = { name: ref.name, classId: source.classId };
-    // The write hashes the bytes anyway. Without a range, the read would do so, too.
+    // `write` hashes the bytes. Without a range, the read would do so, too.
     const range = { from: 0, to: ref.bytes, of: ref.bytes };
     const bytes = await context.blocks.read(block, { ...options, range, skipsTiers: true });
     using _bytes = giveAtEnd([bytes]);
-    const written = await session.write([bytes], options);
-    // Wrong bytes only become garbage. The names also differ if the old one has another hash function.
-    if (written.ref.name !== ref.name) await checkName(context, block, bytes, options);
-    return written.ref;
-  };
-  const builder = new ContentBuilder(context, session, options);
-  const costs = new ListCosts(context.pace, options);
-  const moved = new BoundedMap<BlockRef['name'], BlockRef>(context.limits.maxTrackedBlocks);
-  for await (const { ref } of walkContent(context, source, options)) {
-    const known = moved.get(ref.name);
-    const written = known ?? (await move(ref));
-    if (known === undefined) moved.set(ref.name, written);
-    else await costs.add(entryBytes);
-    await builder.add(written);
+    await write(block, bytes);
+    moved.set(ref.name, true);
   }
-  return builder.finish();
+  const { blocks, manifest, manifestDepth } = source;
+  return { classId, blocks, manifest, manifestDepth };
 }
 
 /** A copy waits only for memory that it releases itself, so the deadline of the request is enough. */

@@ -5,15 +5,25 @@
 import { crc32 } from 'node:zlib';
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { nameBlock } from '../../base/block-name.ts';
+import { sha256Name } from '../../../test/support/sha256-names.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
+import { digestOf, nameBlock } from '../../base/block-name.ts';
 import { concatBytes, equalBytes } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
-import { blake3, type Crc, sha256, wasmCrc32c } from '../../base/hash.ts';
+import { type Crc, sha256, wasmCrc32c } from '../../base/hash.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MemoryVolume } from './memory/memory-volume.ts';
 import { readBlockChunks, readBlockRange, readWholeBlock } from './read-block.ts';
-import { chunkBytes, decodeHeader, findChunkDamage, findDamage, sealBlock, toStoredForm } from './stored-form.ts';
+import {
+  chunkBytes,
+  decodeHeader,
+  findChunkDamage,
+  findDamage,
+  sealAt,
+  sealBlock,
+  toStoredForm,
+} from './stored-form.ts';
 
 const crc32c = await wasmCrc32c();
 const volumeId = '0123456789abcdef' as VolumeId;
@@ -21,35 +31,40 @@ const payload = seededRandom(5).bytes(2 * chunkBytes + 300);
 const payloadBytes = payload.byteLength;
 const chunkBounds = [0, chunkBytes, 2 * chunkBytes, payloadBytes];
 
-/** The address has class 3, and is that of a whole copy. */
-const address = { name: nameBlock([payload]), classId: 3, fragment: 0 };
+const versions = [
+  { version: 3, address: { name: sha256Name(payload), classId: 3, fragment: 0 } },
+  { version: 4, address: { name: nameBlock([payload]), classId: 3, fragment: 0 } },
+] as const;
+
+type Version = { readonly version: number; readonly address: BlockAddress };
 
 /** Builds the stored form with a table of this checksum, which is wrong unless it is CRC-32. */
-function formOf(crc: Crc): Uint8Array {
+function formOf({ version, address }: Version, crc: Crc): Uint8Array {
   const header = Buffer.alloc(128);
   header.write('CSB1', 'latin1');
-  header.writeUInt16LE(4, 4);
-  header.write(`${address.name}000300${volumeId}`, 8, 'hex');
+  header.writeUInt16LE(version, 4);
+  header.write(`${address.name}00030${address.fragment}${volumeId}`, 8, 'hex');
   header.writeUInt32LE(payloadBytes, 52);
   header.writeUInt32LE(payloadBytes, 60);
   header.writeUInt32LE(65_536, 68);
   header.writeUInt32LE(crc32c(header.subarray(0, 124)), 124);
   const chunks = chunkBounds.slice(1).map((to, at) => payload.subarray(chunkBounds[at], to));
   const table = new Uint8Array(Uint32Array.from(chunks, (chunk) => crc(chunk)).buffer);
-  return concatBytes(header, payload, table, sha256(header, blake3([payload]), table));
+  return concatBytes(header, payload, table, sha256(header, Buffer.from(digestOf(address.name), 'hex'), table));
 }
 
-async function volumeWith(stored: Uint8Array): Promise<MemoryVolume> {
+async function volumeWith(address: BlockAddress, stored: Uint8Array): Promise<MemoryVolume> {
   const volume = new MemoryVolume({ id: volumeId, clock: systemClock });
-  const block = sealBlock([payload], 3);
+  const block = sealAt(address, [payload]);
   await volume.put(block);
   volume.corrupt(block.address, () => stored);
   return volume;
 }
 
-describe('a block of version 4', () => {
+describe.each(versions)('a block of version $version', (version) => {
+  const { address } = version;
   const expected = { address, volumeId };
-  const stored = formOf(crc32);
+  const stored = formOf(version, crc32);
 
   test('is intact', () => {
     expect(decodeHeader(stored)).toEqual({ address, volumeId, payloadBytes });
@@ -58,7 +73,7 @@ describe('a block of version 4', () => {
   });
 
   test('can be read completely and in ranges', async () => {
-    const volume = await volumeWith(stored);
+    const volume = await volumeWith(address, stored);
     expect(equalBytes(await readWholeBlock(volume, address), payload)).toBe(true);
     expect(equalBytes(await readBlockChunks(volume, address), payload)).toBe(true);
     const end = fc.nat(payloadBytes);
@@ -80,7 +95,7 @@ describe('a block of version 4', () => {
         flipped[at] = (flipped[at] as number) ^ (1 << (bit & 7));
         expect(findChunkDamage(flipped, expected)).toContain('its chunks and their checksums');
         const read = readBlockRange(
-          await volumeWith(flipped),
+          await volumeWith(address, flipped),
           address,
           { from: 0, to: payloadBytes },
           { payloadBytes },
@@ -92,9 +107,9 @@ describe('a block of version 4', () => {
   });
 
   test('is damaged if its table uses another checksum, even with a correct digest', async () => {
-    const mixed = formOf(crc32c);
+    const mixed = formOf(version, crc32c);
     expect(findDamage(mixed, expected)).toContain('its chunks and their checksums');
-    const volume = await volumeWith(mixed);
+    const volume = await volumeWith(address, mixed);
     const readers = [readWholeBlock, readBlockChunks];
     const reads = readers.map((read) => read(volume, address));
     reads.push(readBlockRange(volume, address, { from: 70, to: 80 }, { payloadBytes }));
@@ -104,5 +119,15 @@ describe('a block of version 4', () => {
 
 test('new blocks are of version 4, byte for byte', () => {
   const written = concatBytes(...toStoredForm(sealBlock([payload], 3), volumeId));
-  expect(equalBytes(written, formOf(crc32))).toBe(true);
+  expect(equalBytes(written, formOf(versions[1], crc32))).toBe(true);
+});
+
+test.each([
+  versions[0],
+  { version: 5, address: { ...versions[0].address, fragment: 1 } },
+  { version: 6, address: { ...versions[1].address, fragment: 1 } },
+])('repair writes version $version as earlier releases did', (version) => {
+  const written = concatBytes(...toStoredForm(sealAt(version.address, [payload]), volumeId));
+  expect(equalBytes(written, formOf(version, crc32))).toBe(true);
+  expect(findDamage(written, { address: version.address, volumeId })).toBeUndefined();
 });

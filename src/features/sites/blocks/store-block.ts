@@ -14,7 +14,7 @@ import { type ArrivedBlock, maxManifestBytes } from './download.ts';
 export type Block = { readonly name: BlockName; readonly bytes?: number | undefined };
 
 export type StoreOptions = CallOptions & {
-  /** Gets a block that this site lacks. */
+  /** Gets a block that this site lacks, and verifies it against its name. */
   readonly fetch: (block: Block) => Promise<ArrivedBlock>;
   /** Limits the bytes of the blocks that are read in this site. Without it, the caller must limit them. */
   readonly memory?: Semaphore | undefined;
@@ -36,9 +36,7 @@ export async function storeBlock(session: WriteSession, block: Block, options: S
   const { fetch, signal, isBackground = false, isAbsent } = options;
   if (isAbsent !== true && (await adopt(session, block, options))) return;
   using arrived = await fetch(block).catch(blameSource);
-  const sealed = arrived.seal(session.classId);
-  if (sealed.address.name !== block.name) throw new CopysetError('block.damaged', 'a block arrived with wrong bytes');
-  await session.writeSealed(sealed, { signal, isBackground });
+  await session.writeSealed(arrived.seal(session.classId), { signal, isBackground });
 }
 
 /** Stores all blocks of the content, including those of its manifest. */

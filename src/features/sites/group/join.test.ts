@@ -58,12 +58,10 @@ describe('nothing changes on either side', () => {
     await expectRefusal(a, c, third, 'does not know this invitation');
   });
 
-  test('if the hash, the configured root key, a user name or a policy does not fit', async () => {
+  test('if the configured root key, a user name or a policy does not fit', async () => {
     await using a = await MemorySite.start('a');
     await a.addKey('ann');
     const invited = await a.invite('b');
-    await using hash = await MemorySite.start('b', { hashAlgorithm: 0x12 });
-    await expectRefusal(a, hash, invited, 'by another hash');
     await using key = await MemorySite.start('b', { rootKey: { ...a.account.key, secretAccessKey: 'another one' } });
     await expectRefusal(a, key, invited, `root-access-key-id ${a.account.key.accessKeyId}`);
 

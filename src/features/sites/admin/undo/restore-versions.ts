@@ -7,6 +7,7 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
 import { Semaphore } from '../../../../base/async/semaphore.ts';
 import { give } from '../../../../base/block-memory.ts';
+import { hasName } from '../../../../base/block-name.ts';
 import { settlesWithin } from '../../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { MiB } from '../../../../base/units.ts';
@@ -29,6 +30,7 @@ import { absent, type Stored, unchanged } from '../../../../store/catalog/stored
 import { type NewVersion, type PutVersion, putVersion, reloadBucket } from '../../../../store/catalog/versions.ts';
 import { WriteSession } from '../../../../store/object/content/write-session.ts';
 import type { BlockLocation } from '../../../../store/replica/block-store.ts';
+import { sealNamed } from '../../../../store/volume/stored-form.ts';
 import { type ArrivedBlock, type Downloader, maxManifestBytes } from '../../blocks/download.ts';
 import { type Block, storeContent } from '../../blocks/store-block.ts';
 import { withNewObjects } from '../../link/losses.ts';
@@ -213,10 +215,12 @@ export class Restorer {
       using held = new DisposableStack();
       held.use(await this.#memory.acquire(Math.min(this.#memory.capacity, block.bytes ?? maxManifestBytes), options));
       const content = held.adopt(await context.blocks.read(block, { ...options, skipsTiers: true }), give);
+      if (!hasName([content], block.name))
+        throw new CopysetError('block.damaged', `block ${block.name} was read with wrong bytes`);
       const kept = held.move();
       return {
         content,
-        seal: (classId) => context.blocks.seal([content], classId),
+        seal: (classId) => sealNamed(block.name, [content], classId),
         [Symbol.dispose]: () => kept.dispose(),
       };
     };
