@@ -212,6 +212,13 @@ describe('the identity file', () => {
     expect(decodeIdentity(bytes, 'copyset-volume', 'here')).toEqual(identity);
   });
 
+  test('of every release is accepted, and that of a build between releases is not', () => {
+    const decode = (version: number) =>
+      decodeIdentity(encodeIdentity({ ...identity, version }, 'copyset-volume'), 'copyset-volume', 'here');
+    for (const version of [1, 11]) expect(decode(version)).toEqual({ ...identity, version });
+    expect(() => decode(12)).toThrow('no release has written');
+  });
+
   test('is reported as damaged with any bit flipped or byte missing', () => {
     for (let at = 0; at < bytes.byteLength - 1; at++) {
       const flipped = bytes.with(at, (bytes[at] as number) ^ 1);

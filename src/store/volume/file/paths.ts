@@ -31,3 +31,8 @@ export function parseSegmentFileName(name: string): SegmentFileName | undefined 
   if (match === null) return undefined;
   return { segment: Number.parseInt(String(match[1]), 16), kind: kinds[match[2] as keyof typeof kinds] };
 }
+
+/** Earlier releases kept the files of deleted segments for reuse. Nothing in them is needed. */
+export function isSpareName(name: string): boolean {
+  return /^[0-9a-f]{8}\.spare$/.test(name);
+}

@@ -241,6 +241,13 @@ describe('a start finds', () => {
     expect(Object.keys(await trial.files())).not.toContain('00000001.idx');
   });
 
+  test('a spare file of an earlier release, and deletes it', async () => {
+    const trial = await Trial.create();
+    await put(trial.memory, 'segments/00000007.spare', 'old frames');
+    await trial.open();
+    expect(Object.keys(await trial.files())).not.toContain('00000007.spare');
+  });
+
   test('foreign files and ignores them', async () => {
     const trial = await Trial.create();
     await put(trial.memory, 'segments/notes.txt');

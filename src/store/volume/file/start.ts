@@ -14,7 +14,14 @@ import type { Ledger, LedgerLoader, LoadedSegment } from '../segment/ledger.ts';
 import type { ActiveSegment } from './append-log.ts';
 import type { GroupWriter } from './group-writer.ts';
 import { type VolumeGuard, volumeGone } from './guard.ts';
-import { parseSegmentFileName, type SegmentFileName, segmentPath, segmentsPath, sidecarPath } from './paths.ts';
+import {
+  isSpareName,
+  parseSegmentFileName,
+  type SegmentFileName,
+  segmentPath,
+  segmentsPath,
+  sidecarPath,
+} from './paths.ts';
 import type { PositionFile } from './position-file.ts';
 import { type FoundFrames, readFrames, readSealed, type SegmentFile } from './read-frames.ts';
 
@@ -71,19 +78,21 @@ export async function loadSegments(parts: StartParts): Promise<Started> {
 }
 
 /**
- * Returns the ascending numbers of each kind of file. Deletes sidecars without a segment, which a compaction can leave
- * behind.
+ * Returns the ascending numbers of each kind of file. Deletes spare files, and sidecars without a segment, which a
+ * compaction can leave behind.
  */
 async function listSegmentFiles({ disk, guard, loader }: StartParts) {
   const numbers: Record<SegmentFileName['kind'], number[]> = { segment: [], sidecar: [] };
+  const spares: string[] = [];
   const parsing = visiting(await listNames(disk), (text) => {
     const name = parseSegmentFileName(text);
     if (name !== undefined) numbers[name.kind].push(name.segment);
+    else if (isSpareName(text)) spares.push(`${segmentsPath}/${text}`);
   });
   await loader.run(parsing);
   const segments = new Set(numbers.segment);
   const orphans = numbers.sidecar.filter((segment) => !segments.has(segment));
-  if (guard.retired === undefined) for (const segment of orphans) await disk.remove(sidecarPath(segment));
+  if (guard.retired === undefined) for (const path of [...orphans.map(sidecarPath), ...spares]) await disk.remove(path);
   return numbers;
 }
 

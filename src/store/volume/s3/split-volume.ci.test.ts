@@ -11,6 +11,7 @@ import type { StoreId } from '../../../base/ids.ts';
 import { seededRandom, systemRandom } from '../../../base/random.ts';
 import type { S3Client } from '../../../clients/s3/client.ts';
 import { openS3Client } from '../../../clients/s3/open-s3-client.ts';
+import { decodeLine, encodeLine } from '../identity.ts';
 import { readWholeBlock } from '../read-block.ts';
 import { type SealedBlock, sealBlock } from '../stored-form.ts';
 import type { Volume } from '../volume.ts';
@@ -119,6 +120,33 @@ test('blocks that are written at the same time need few objects, and survive a r
   await expectAll(again, [...blocks.slice(1), large]);
   const listed = (await again.list({ limit: 1000 })).map(({ address }) => address.name);
   expect(listed).toEqual([...blocks.slice(1), large].map(({ address }) => address.name).sort());
+});
+
+test('a volume of an early release has packs if its version is 2, and its list of packs counts', async () => {
+  const rewrite = async (key: string, format: string, version: number, without: string) => {
+    const path = { bucket: 'bucket', key };
+    const bytes = await place.client.getBytes(path, { maxBytes: 10_000 });
+    const fields = Object.entries(decodeLine(bytes, { format, version: 99 }, key));
+    const kept = fields.filter(([name]) => name !== 'version' && name !== without);
+    await place.client.put(path, encodeLine({ format, version }, Object.fromEntries(kept)));
+  };
+  const [block, late] = blocks as [SealedBlock, SealedBlock];
+  const first = await open();
+  await first.put(block);
+  await first.put(late);
+  await first.close();
+  // The second pack arrives only after the next owner has made its list.
+  const path = { bucket: 'bucket', key: (await packs()).findLast((key) => /-\d+$/.test(key)) as string };
+  const pack = await place.client.getBytes(path, { maxBytes: 10_000 });
+  await place.client.delete(path);
+  await (await open()).close();
+  await place.client.put(path, pack);
+  await rewrite(`${place.prefix}identity.json`, 'copyset-volume-s3', 2, 'hasPacks');
+  await rewrite(`${place.prefix}packs/00000002.json`, 'copyset-volume-s3-packs', 1, 'token');
+  const volume = await open();
+  await volume.check();
+  await expectAll(volume, [block]);
+  expect(volume.blocks).toBe(1);
 });
 
 describe('after damage at the endpoint', () => {
