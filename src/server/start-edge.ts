@@ -10,7 +10,7 @@ import { fromUtf8, utf8 } from '../base/bytes.ts';
 import { steadyClock, systemClock } from '../base/clock.ts';
 import type { Address } from '../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
-import { lowestFormatLevel, requireFormatLevel } from '../base/format-level.ts';
+import { lowestFormatLevel, requireReleasedLevel } from '../base/format-level.ts';
 import { systemRandom } from '../base/random.ts';
 import { MiB } from '../base/units.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
@@ -30,6 +30,7 @@ import { Stamps } from '../store/catalog/stamps.ts';
 import type { Disk } from '../store/disk/disk.ts';
 import { openOsDisk } from '../store/disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../store/disk/whole-file.ts';
+import { migrateEdge } from '../store/migrations/edge.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
 import { databasePath, openVerified, removeDatabase } from '../store/startup/catalog/database.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
@@ -136,19 +137,19 @@ function memberOf(options: EdgeServerOptions): MemberSettings | undefined {
   return listen && { name, listen, address, encryptsBlocks: encryptBlocks === 'on' || tls !== undefined };
 }
 
-/** Combines the options with those of the last start, and stores the result. */
+/** Combines the options with those of the last start, migrates an old directory, and stores the result. */
 async function settle(home: Disk, { token, budgetBytes, upstream }: EdgeServerOptions): Promise<Settings> {
   const bytes = await readWholeFile(home, settingsPath);
   const stored = bytes && (JSON.parse(fromUtf8(bytes) ?? '') as Settings & { readonly format?: number });
-  if (stored !== undefined) requireFormatLevel(stored.format, `The edge in ${home.root}`);
+  const level = stored ? requireReleasedLevel(stored.format, `The edge in ${home.root}`) : lowestFormatLevel;
   const others = stored ? [] : (await home.list('')).filter((name) => !/^(lock|lost\+found|edge\.json)/.test(name));
   if (others.length > 0)
     throw new CopysetError('not_empty', `${home.root} holds ${others[0]}; choose an empty directory for an edge`);
   // The addresses belong to the upstream of the old token.
   const kept = token === undefined || token === stored?.token ? stored : { budgetBytes: stored?.budgetBytes };
   const next = {
-    format: lowestFormatLevel,
     ...kept,
+    format: Math.max(level, lowestFormatLevel),
     ...(token && { token }),
     ...(budgetBytes && { budgetBytes }),
     ...(upstream && { upstream }),
@@ -158,10 +159,15 @@ async function settle(home: Disk, { token, budgetBytes, upstream }: EdgeServerOp
     throw new CopysetError('request.invalid', `The first start of an edge needs --token and --budget. ${advice}`);
   }
   parseToken(next.token ?? '');
+  if (level < lowestFormatLevel) await migrateEdge(home, openView);
   // A full disk must not prevent a restart.
   if (JSON.stringify(next) !== JSON.stringify(stored))
     await replaceFile(home, settingsPath, utf8(JSON.stringify(next)));
   return next as Settings;
+}
+
+function openView(path: string) {
+  return openVerified({ path, random: systemRandom, limits: viewLimits });
 }
 
 /** Opens the edge's catalog. A damaged one is replaced, because a scan fills it again. */
@@ -170,7 +176,7 @@ async function openContext(
   directory: string,
   { shares, monitoring }: { readonly shares: MemoryShares; readonly monitoring: Monitoring },
 ) {
-  const open = () => openVerified({ path: databasePath(directory), random: systemRandom, limits: viewLimits });
+  const open = () => openView(databasePath(directory));
   const kv = await open().catch(async (error: unknown) => {
     if (!isCopysetError(error, 'catalog.damaged')) throw error;
     monitoring.log.warn('The list of objects is damaged. The edge will scan its buckets again.', { error });
