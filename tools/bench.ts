@@ -6,6 +6,7 @@ const benchmarks = {
   cluster: 'Measures how a site scales, and compares it with other clusters.',
   fleet: 'Measures how long many edges need to load one model.',
   'large-store': 'Compares the costs in a store of millions of objects with those in a small one.',
+  migration: 'Measures the first start on a large store of an earlier release.',
   overview: 'Draws the charts of the README and of docs/benchmarks.md from saved results.',
   peers: 'Compares Copyset with other object stores.',
   planner: "Compares the planner's predictions with running stores.",

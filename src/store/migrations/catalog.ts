@@ -46,6 +46,7 @@ export type Migration = Rewriting & {
 export type Records = Pick<Kv, 'range'>;
 
 const recordsPerPage = 2_000;
+const afterAllKeys = Uint8Array.of(0xff);
 /** This leaves room in a commit for one more record of maximum size. */
 const bytesPerCommit = 512 * KiB;
 /** etcd would otherwise reach its quota with the history of the rewritten records. */
@@ -123,6 +124,8 @@ async function rewrite(kv: Kv, first: Stored<StoreEntry>, options: Rewriting): P
     untrimmedBytes = 0;
     await trimLog(kv, options);
   }
+  // The derived records have the current format, so they must not be mapped after a crash.
+  store = await replaceStore(kv, store, { ...store.record, migration: { next: afterAllKeys, done, total } }, options);
   options.onProgress?.({ step: 'counting buckets and quotas' });
   await deriveRecords(kv, level, options);
   // The readers of the change log then scan the catalog, instead of meeting records of the earlier format.

@@ -1,12 +1,11 @@
 /** The file that keeps a catalog as it was before its migration. docs/formats/data-directory.md describes it. */
-import { createReadStream, createWriteStream } from 'node:fs';
+import { createWriteStream } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { pipeline } from 'node:stream/promises';
-import { createGunzip, createGzip } from 'node:zlib';
-import { fromHex, hex } from '../../base/bytes.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { createGzip } from 'node:zlib';
+import { hex } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import type { Put } from '../kv/kv.ts';
 
@@ -31,21 +30,4 @@ export async function keepCatalog(path: string, pages: AsyncIterable<readonly Pu
   const disk = openOsDisk(dirname(path));
   await disk.rename(basename(temporary), basename(path));
   await disk.syncDirectory('');
-}
-
-/** Yields the records in key order. Rejects with `format.damaged`, at the latest after the last record. */
-export async function* readKeptCatalog(path: string): AsyncGenerator<Put> {
-  const damaged = (reason: string) => new CopysetError('format.damaged', `${path} is no intact catalog: ${reason}`);
-  const input = createReadStream(path).compose(createGunzip());
-  try {
-    for await (const line of createInterface({ input })) {
-      const [key, value] = line.split(' ').map(fromHex);
-      if (key === undefined || value === undefined) throw damaged('a line has no record');
-      yield { key, value };
-    }
-  } catch (error) {
-    throw isCopysetError(error) ? error : damaged((error as Error).message);
-  } finally {
-    input.destroy();
-  }
 }
