@@ -2,7 +2,6 @@
  * Maps the catalog records of earlier releases to today's format. Each released format has one step, which never
  * changes afterwards. What needs more than one record is left to derive.ts.
  */
-import { hex } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Put } from '../../kv/kv.ts';
 import { toLevel11 } from './to-level-11.ts';
@@ -34,8 +33,16 @@ export function migrateRecord(level: number, record: Put): Put | undefined {
     }
   } catch (cause) {
     if (!isCopysetError(cause, 'format.damaged', 'format.unknown_version')) throw cause;
-    const problem = `The record with the key ${hex(record.key)} cannot be migrated from format level ${level}`;
+    const problem = `The record with the key ${printable(record.key)} cannot be migrated from format level ${level}`;
     throw new CopysetError(cause.code, `${problem}: ${cause.message}`, { cause });
   }
   return result;
+}
+
+/** Keeps the names of buckets and objects readable between the ids. */
+function printable(key: Uint8Array): string {
+  const isPlain = (byte: number) => byte > 0x20 && byte < 0x7f && byte !== 0x25;
+  return Array.from(key, (byte) =>
+    isPlain(byte) ? String.fromCharCode(byte) : `%${Buffer.of(byte).toString('hex')}`,
+  ).join('');
 }

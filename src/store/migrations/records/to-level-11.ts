@@ -113,8 +113,6 @@ const link = editing((fields) => {
   fields.change(6, position);
 });
 
-const linkReport = editing((fields) => fields.change(3, position));
-
 const grant: Change = (name) =>
   new ByteWriter().byte(1).varint(1).block(Buffer.from(unknownBucketId, 'hex')).varint(2).block(name).finish();
 
@@ -171,15 +169,18 @@ const changes: readonly (readonly [keyStart: string, Change])[] = [
   ['c', editing((catalogCopy) => catalogCopy.delete(4))],
   ['ge', edge],
   ['j', logHead],
-  ['k', linkReport],
   ['l', link],
   ['u\0', version],
   // derive.ts counts the bytes of the kept records.
   ['u\x01', editing((tally) => tally.set(8, uint(0)))],
 ];
 
-/** Claims on blocks (C) and the latest change (X) were left over from the first release, and their letters are reused. */
-const dropped = ['C', 'X'];
+const dropped = [
+  // Claims on blocks and the latest change were left over from the first release, and their letters are used again.
+  ...['C', 'X'],
+  // The positions in the reports of links lack a field, and the keys of queued cuts lack a team. Both can be spared.
+  ...['k', 'w'],
+];
 
 export function toLevel11({ key, value }: Put): Put | undefined {
   if (dropped.some((start) => startsWith(key, start))) return undefined;
