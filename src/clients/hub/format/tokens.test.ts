@@ -16,3 +16,10 @@ test.for([
   expect([isGenuine(token, 'guess', 'hub'), isGenuine(token, 'secret', 'other')]).toEqual([false, false]);
   expect(isGenuine(token.replace(/zz\d+zz/, 'zz5zz'), 'secret', 'hub')).toBe(false);
 });
+
+test('a token without a scope is also accepted in the second form, in which the first hub issued it', () => {
+  const token = 'hf_copyset_WyJBQkMiLCIiLCIiLDAsImYxYmZjMTlmMzI5YTU0MDNiMjM5MGM1YTQ1OWU1NTU5Il0';
+  expect(payloadOf(token)).toEqual({ accessKeyId: 'ABC' });
+  expect(isGenuine(token, 'secret', 'hub')).toBe(true);
+  expect([isGenuine(token, 'guess', 'hub'), isGenuine(token, 'secret', 'other')]).toEqual([false, false]);
+});

@@ -9,6 +9,7 @@
  * character of a field, and `z` itself, is written as `z` and two hex digits.
  *
  * A token with a scope has a second form, because a path can contain any character. Only the server makes such tokens.
+ * Users may still have tokens of that form without a scope, and those stay valid as long as their key.
  *
  *     "hf_copyset_" base64url(JSON of [access key id, session token, scope, expiry, signature])
  */
@@ -41,7 +42,8 @@ export function makeToken(payload: TokenPayload, secretAccessKey: string, bucket
 export function isGenuine(token: string, secretAccessKey: string, bucket: string): boolean {
   const payload = payloadOf(token);
   if (payload === undefined) return false;
-  const genuine = makeToken(payload, secretAccessKey, bucket);
+  const form = token.startsWith(jsonPrefix) ? jsonToken : plainToken;
+  const genuine = form(signedFields(payload, secretAccessKey, bucket));
   // Hashes are compared, so that the time reveals nothing about the right token.
   return equalBytes(sha256(utf8(token)), sha256(utf8(genuine)));
 }
