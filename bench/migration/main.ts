@@ -36,7 +36,9 @@ async function measureStart(store: LargeStore) {
   const startMs = performance.now();
   await using server = await whenReady(store.launch());
   const seconds = (performance.now() - startMs) / 1_000;
-  return { seconds, ...(await usageOf(server.ready.pid)) };
+  const usage = await usageOf(server.ready.pid);
+  await server.end();
+  return { seconds, ...usage };
 }
 
 const { releases, sizes, kinds, json, dir } = optionsOrExit(readOptions);

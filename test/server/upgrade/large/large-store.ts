@@ -63,9 +63,10 @@ export class LargeStore {
       await client.putParts(bucket, keyAt(0), parts);
       await client.put(bucket, keyAt(1), small);
       await store.#run('bucket', 'quota', bucket, '100TiB');
+      await server.end();
     }
     await repeatRecords(store.directory, objects);
-    await using _ = await whenReady(store.launch(release));
+    await (await whenReady(store.launch(release))).end();
     return store;
   }
 
