@@ -37,7 +37,6 @@ export const ioFolders: readonly string[] = [
   'store/kv/sqlite',
   'store/kv/etcd',
   'store/kv/postgres',
-  'store/migrations/edge.ts',
   'store/cache/connection.ts',
   'store/replica/layout-planner.ts',
   'store/replica/layout-planner-main.ts',
