@@ -43,7 +43,7 @@ describe('a configuration file', () => {
   test.each<[string, string, string[]]>([
     [
       'a misspelled key',
-      'unknown key `volumse` at copyset.yaml:3; did you mean `volumes`? If an earlier release had this name, CHANGELOG.md',
+      'unknown key `volumse` at copyset.yaml:3; did you mean `volumes`? If an earlier release had this name',
       ['dir: /a', '', 'volumse: 3'],
     ],
     ['a key in camel case', '`memoryBytes` at copyset.yaml:1; did you mean `memory-bytes`?', ['memoryBytes: 1GiB']],

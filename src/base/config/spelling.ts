@@ -2,7 +2,8 @@
 
 /** The end of every error about an unknown name. The Debian package and the image have the file in that directory. */
 export const seeChangelog =
-  'If an earlier release had this name, CHANGELOG.md has the upgrade step; see /usr/share/doc/copyset or the npm package.';
+  'If an earlier release had this name, see CHANGELOG.md for the upgrade step ' +
+  '(in /usr/share/doc/copyset, or in the npm package).';
 
 /** Returns the most similar known name, if it differs by at most two letters or by at most a third of its letters. */
 export function nearestName(given: string, known: readonly string[]): string | undefined {
