@@ -32,8 +32,8 @@ type Bucket = Pick<
 };
 
 /**
- * `level` is the one that the catalog had before its records were mapped. Call this before anything is served, and again
- * if it was interrupted. Its memory grows only with the number of buckets.
+ * `level` is the one that the catalog had before its records were mapped. Call this before anything is served, and
+ * again if it was interrupted. Its memory grows only with the number of buckets.
  */
 export async function deriveRecords(
   kv: Kv,

@@ -79,7 +79,7 @@ const examples = zstdDecompressSync(readFileSync(`${import.meta.dirname}/old-rec
   .split('\n')
   .map((text) => {
     const { key, value, ...line } = JSON.parse(text) as Line;
-    const record: Put = { key: Uint8Array.fromHex(key), value: Uint8Array.fromHex(value) };
+    const record: Put = { key: Buffer.from(key, 'hex'), value: Buffer.from(value, 'hex') };
     return { ...line, level: levels[line.release], record };
   });
 

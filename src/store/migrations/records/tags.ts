@@ -71,7 +71,7 @@ export function editing(edit: (fields: Fields) => void): Change {
   };
 }
 
-/** Works like `editing`, but is much faster for a record of version 1 that has none of the tags, and leaves it alone. */
+/** Works like `editing`, but quickly skips a record of version 1 that has none of the tags. */
 export function editingIfAny(tags: readonly number[], edit: (fields: Fields) => void): Change {
   const change = editing(edit);
   return (record) => {
