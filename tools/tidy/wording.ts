@@ -7,6 +7,7 @@ import { isTestCode, productPath, type Rule, type Source, type Violation } from 
 
 /** The files that read the messages of other programs, each with the reason. */
 const foreignMessages: Readonly<Record<string, string>> = {
+  'store/migrations/records/to-level-11.ts': 'Earlier releases stored some causes only as text.',
   'base/encryption/transit.ts': 'Vault has one status for several failures.',
   'clients/admin/remote-transport.ts': 'Node.js reports some errors of OpenSSL only as EPROTO.',
   'clients/balancer/nginx.ts': 'nginx prints its version as text.',
