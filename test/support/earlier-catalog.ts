@@ -8,7 +8,7 @@ import type { Kv, Put } from '../../src/store/kv/kv.ts';
 import { Fields, listOf, uint } from '../../src/store/migrations/records/tags.ts';
 
 export const earlierStoreId = '0123456789abcdef' as StoreId;
-const bucketId = Uint8Array.fromHex('00112233445566ff');
+const bucketId = Buffer.from('00112233445566ff', 'hex');
 
 function recordOf(fields: Readonly<Record<number, Uint8Array>>): Uint8Array {
   const record = new Fields(Uint8Array.of(1));
@@ -28,7 +28,7 @@ export function earlierRecords(objects: number): Put[] {
     const name = utf8(`step-${at}`);
     const identity = { 1: name, 2: one, 3: none, 4: none, 5: one, 6: none, 7: one };
     const content = { 8: uint(7), 9: utf8('etag'), 10: one, 11: listOf([]), 14: listOf([uint(5), uint(2)]) };
-    const tail = Uint8Array.fromHex('00fffffffffffffffe0000');
+    const tail = Buffer.from('00fffffffffffffffe0000', 'hex');
     return {
       key: concatBytes(utf8('O'), bucketId, name, tail),
       value: recordOf({ ...identity, ...content, 16: listOf([]) }),
