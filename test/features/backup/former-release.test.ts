@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
 import { prune } from '../../../src/features/backup/prune.ts';
+import { keysOf } from '../../../src/features/backup/service/operations.ts';
 import { chooseSnapshot, listSnapshots } from '../../../src/features/backup/service/snapshots.ts';
 import { noteDamage, verifySnapshot } from '../../../src/features/backup/verify.ts';
 import type { Source } from '../../../src/features/backup/write-access.ts';
@@ -176,4 +177,11 @@ test('another key is told from damage', async () => {
     await backups.files.put(name, [present(await backups.files.get(name, { from: 0, to: bytes - 1 }, {}), name)], {});
   }
   expect((await backups.open().snapshots()).damaged).toHaveLength(2);
+});
+
+test('a snapshot that does not list its keys needs those that a pruning has found', () => {
+  const snapshots = [{}, { neededKeys: ['new'] }];
+  expect(keysOf(snapshots, undefined)).toBeUndefined();
+  expect(keysOf(snapshots, ['old'])).toEqual(['new', 'old']);
+  expect(keysOf(snapshots.slice(1), ['old'])).toEqual(['new']);
 });

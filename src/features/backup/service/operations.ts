@@ -43,7 +43,10 @@ function requireCurrentCatalog({ isCatalogOld }: BackupParts): void {
  * Returns the keys that the snapshots need. Those of an early release do not list theirs, so `recorded` stands in for
  * them. It is undefined until a pruning has read them, and so is the result.
  */
-function keysOf(snapshots: readonly Snapshot[], recorded: readonly string[] | undefined): string[] | undefined {
+export function keysOf(
+  snapshots: readonly Pick<Snapshot, 'neededKeys'>[],
+  recorded: readonly string[] | undefined,
+): string[] | undefined {
   const lists = snapshots.map(({ neededKeys }) => neededKeys ?? recorded);
   return lists.every((list) => list !== undefined) ? new NeededKeys(lists.flat()).list : undefined;
 }
