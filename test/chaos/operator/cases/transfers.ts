@@ -112,6 +112,7 @@ export const transfers: Topic = {
           await desk.refused(`mv -r ${source} s3://${full.bucket}`, /quota/i);
         await checkFixture(desk, fixture);
         await checkFolder(folder, fixture.files);
+        await desk.run(`bucket quota ${full.bucket} none`);
       },
     },
     rm: {
