@@ -1,5 +1,6 @@
 /** The names of a release come from its commit, so no list can be taken again to make this test pass. */
 import { expect, test } from 'vitest';
+import { whyNoCommit } from '../../history.ts';
 import { documentedNames } from './documented-names.ts';
 import { type Sources, sourcesAt, workingTree } from './sources.ts';
 import { unlistedNames } from './unlisted-names.ts';
@@ -10,7 +11,9 @@ const releases = ['f6a5159b1', '33f4c31c2', '28558e9ff', '6abb0f502', 'dfbf5e47b
 const changelog = workingTree.read('CHANGELOG.md') ?? '';
 const current = documentedNames(workingTree);
 
-test.each(releases)('each name of the release %s exists, or CHANGELOG.md has its upgrade step', (release) => {
+test.for(releases)('each name of the release %s exists, or CHANGELOG.md has its upgrade step', (release, { skip }) => {
+  const missing = whyNoCommit(release);
+  skip(missing !== undefined, missing);
   const released = documentedNames(sourcesAt(release));
   expect(released.length).toBeGreaterThan(100);
   expect(unlistedNames(released, current, changelog)).toEqual([]);

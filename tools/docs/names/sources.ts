@@ -1,5 +1,5 @@
 /** Reads the files of this working tree or of a commit in the same way. */
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { root } from '../../process.ts';
 
@@ -18,8 +18,6 @@ export const workingTree: Sources = {
 
 /** Throws if this clone lacks the commit. */
 export function sourcesAt(commit: string): Sources {
-  if (spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: root }).status !== 0)
-    throw new Error(`this clone lacks the release ${commit}; fetch the whole history with \`git fetch --unshallow\``);
   const git = (...args: string[]) => execFileSync('git', args, { cwd: root, encoding: 'utf8', maxBuffer: 2 ** 26 });
   const paths = git('ls-tree', '-r', '-z', '--name-only', commit).split('\0');
   return {
