@@ -1,8 +1,9 @@
 /**
  * Measures the time and memory of the first start on the store of an earlier release, and of the next start:
- * `npm run bench -- migration [--objects N,...] [--releases COMMIT,...] [--only sqlite,etcd,postgres] [--json] [--dir PATH]`.
+ * `npm run bench -- migration [--objects N,...] [--releases COMMIT,...] [--only sqlite,etcd,postgres] [--json]
+ * [--dir PATH]`.
  *
- * Half of the objects have parts, and their bucket has a quota. The releases are installed from the history of this clone.
+ * Half of the objects have parts, and their bucket has a quota. The releases are installed from git.
  */
 import { parseArgs } from 'node:util';
 import { type CatalogKind, catalogKinds, LargeStore } from '../../test/server/upgrade/large/large-store.ts';
@@ -50,7 +51,8 @@ for (const objects of sizes) {
       const [first, next] = [await measureStart(store), await measureStart(store)];
       const describe = ({ seconds, cpuSeconds, peakRssMiB }: typeof first) =>
         `${seconds.toFixed(1)} s (${cpuSeconds.toFixed(1)} s of CPU time), ${Math.round(peakRssMiB)} MiB`;
-      const text = `${release}, ${kind}, ${objects} objects: first start ${describe(first)}; next start ${describe(next)}`;
+      const starts = `first start ${describe(first)}; next start ${describe(next)}`;
+      const text = `${release}, ${kind}, ${objects} objects: ${starts}`;
       console.log(json ? JSON.stringify({ release, kind, objects, first, next }) : text);
     }
   }

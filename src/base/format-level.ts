@@ -26,10 +26,10 @@ export function requireReleasedLevel(stated: number | undefined, what: string): 
   if (unreleasedLevels.includes(level)) {
     throw new CopysetError(
       'format.unknown_version',
-      `${what} has format level ${level}, which no release has written. It was not changed. Serve it with the program ` +
-        'that wrote it, start a new store with its own directory, volumes, catalog and backups, and copy the objects ' +
-        'into that one with `copyset import --all-buckets --from-endpoint OLD_URL --from-credentials OLD_KEY_FILE ' +
-        '--dir NEW_DIRECTORY`',
+      `${what} has format level ${level}, which no release has written. It was not changed. Serve it with the ` +
+        'program that wrote it, start a new store with its own directory, volumes, catalog and backups, and copy ' +
+        'the objects into that one with `copyset import --all-buckets --from-endpoint OLD_URL --from-credentials ' +
+        'OLD_KEY_FILE --dir NEW_DIRECTORY`',
     );
   }
   return level;

@@ -17,8 +17,8 @@ function recordOf(fields: Readonly<Record<number, Uint8Array>>): Uint8Array {
 }
 
 /**
- * In key order. The bucket has no MD5 ETags, which a second mapping would turn on. The versions all change, the bound of
- * the stamps moves, and the cursor is dropped.
+ * In key order. The bucket has no MD5 ETags, which a second mapping would turn on. The versions all change, the bound
+ * of the stamps moves, and the cursor is dropped.
  */
 export function earlierRecords(objects: number): Put[] {
   const store = { id: earlierStoreId, createdAtMs: 1, hashAlgorithm: 0x1e, copies: 1, formatLevel: 6 };

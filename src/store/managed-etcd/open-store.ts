@@ -47,7 +47,7 @@ export async function openManagedStore(
     throw error;
   });
   storeSignal.throwIfAborted();
-  await node.update(({ format: _, ...file }) => file);
+  await node.update((file) => ({ ...file, format: undefined }));
   if (options.rootKey === undefined) stack.use(keepRootKeyCopies(node, opened.directory));
   const restarted = Promise.withResolvers<CopysetError>();
   const onRestart = () => {

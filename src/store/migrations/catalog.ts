@@ -9,7 +9,7 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { emptyBytes, equalBytes, successor } from '../../base/bytes.ts';
+import { emptyBytes, equalBytes, successor, totalBytes } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { lowestFormatLevel, requireReleasedLevel } from '../../base/format-level.ts';
@@ -163,24 +163,25 @@ function changeOf(level: number, record: Put): Writes {
 }
 
 /** `next` is the key after the last of the `records` that the writes cover. */
-type Batch = Writes & { readonly records: number; readonly bytes: number; readonly next: Uint8Array };
+type Batch = { put: Put[]; delete: Uint8Array[]; records: number; bytes: number; next: Uint8Array };
 
 function* batchesOf(page: readonly Put[], level: number, maxWrites: number): Generator<Batch> {
   const existing = new Set(page.map(({ key }) => mapKey(key)));
-  let [put, deleted, records, bytes]: [Put[], Uint8Array[], number, number] = [[], [], 0, 0];
+  const newBatch = (): Omit<Batch, 'next'> => ({ put: [], delete: [], records: 0, bytes: 0 });
+  let batch = newBatch();
   for (const record of page) {
     const change = changeOf(level, record);
     const [result] = change.put;
     const hasMoved = result !== undefined && change.delete.length > 0;
     assert(!hasMoved || !existing.has(mapKey(result.key)), 'a migrated record does not replace another one');
-    put.push(...change.put);
-    deleted.push(...change.delete);
-    records += 1;
-    bytes += result === undefined ? 0 : bytesOfEntry(result);
-    bytes += change.delete.length * record.key.byteLength;
-    if (put.length + deleted.length + 2 <= maxWrites && bytes < bytesPerCommit && record !== page.at(-1)) continue;
-    yield { put, delete: deleted, records, bytes, next: successor(record.key) };
-    [put, deleted, records, bytes] = [[], [], 0, 0];
+    batch.put.push(...change.put);
+    batch.delete.push(...change.delete);
+    batch.records += 1;
+    batch.bytes += (result === undefined ? 0 : bytesOfEntry(result)) + totalBytes(change.delete);
+    const hasRoom = batch.put.length + batch.delete.length + 2 <= maxWrites && batch.bytes < bytesPerCommit;
+    if (hasRoom && record !== page.at(-1)) continue;
+    yield { ...batch, next: successor(record.key) };
+    batch = newBatch();
   }
 }
 

@@ -186,6 +186,7 @@ function* batchesOf(entries: readonly Entry[]): Generator<Entry[]> {
     bytes += bytesOfEntry(entry);
     if (batch.length < batchLimits.records && bytes < batchLimits.bytes && entry !== entries.at(-1)) continue;
     yield batch;
-    [batch, bytes] = [[], 0];
+    batch = [];
+    bytes = 0;
   }
 }

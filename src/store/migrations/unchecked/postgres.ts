@@ -66,7 +66,8 @@ class UncheckedPostgres implements UncheckedDatabase {
     const { revision, incarnation } = await this.#readHead(conversion);
     if (revision !== conversion.revision) throw changedMeanwhile();
     await run(`ALTER TABLE ${entries} RENAME TO unchecked_entries; DROP TABLE ${log}, ${head};
-               DROP PROCEDURE IF EXISTS ${commitBatch}; DROP FUNCTION IF EXISTS ${varint}; ${createTables(this.#names)}`);
+               DROP PROCEDURE IF EXISTS ${commitBatch}; DROP FUNCTION IF EXISTS ${varint}`);
+    await run(createTables(this.#names));
     await this.#copyRows(former, conversion);
     await run(`DROP TABLE ${former}`);
     await run(
@@ -93,7 +94,8 @@ class UncheckedPostgres implements UncheckedDatabase {
       if (last === undefined) return;
       const columns = [page.map(({ key }) => key), page.map(stored), page.map(({ revision }) => revision)];
       await this.#query(insert, columns, { signal });
-      [from, done] = [successor(last.key), done + page.length];
+      from = successor(last.key);
+      done += page.length;
       onProgress?.(done);
     }
   }
@@ -107,7 +109,8 @@ class UncheckedPostgres implements UncheckedDatabase {
 
   async #read(table: string, { from, to, limit }: RangeQuery, call: CallOptions): Promise<Entry[]> {
     const rows = await this.#query<{ key: Buffer; value: Buffer; revision: string }>(
-      `SELECT key, value, revision FROM ${table} WHERE key >= $1 AND ($2::bytea IS NULL OR key < $2) ORDER BY key LIMIT $3`,
+      `SELECT key, value, revision FROM ${table}
+       WHERE key >= $1 AND ($2::bytea IS NULL OR key < $2) ORDER BY key LIMIT $3`,
       [asBuffer(from), to && asBuffer(to), limit],
       call,
     );

@@ -145,7 +145,7 @@ describe.for([
       return node;
     };
     const results = await Promise.allSettled(nodes.map(convert));
-    const outcomes = results.map((result) => (result.status === 'fulfilled' ? 'done' : result.reason.code));
+    const outcomes = results.map((result) => (result.status === 'fulfilled' ? 'done' : String(result.reason.code)));
     expect(outcomes.toSorted()).toEqual(['conflict', 'conflict', 'done']);
     await expectMigrated(database, nodes[outcomes.indexOf('done')] ?? nodes[0]);
   });

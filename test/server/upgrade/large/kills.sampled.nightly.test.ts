@@ -65,10 +65,9 @@ test.for([
     await sleep(afterMs);
     program.signal('SIGKILL');
     await program.ended;
-    const stage = ['The catalog has been migrated', 'is being migrated. Delete'].findIndex((text) =>
-      program.err.includes(text),
-    );
-    const moment = `killed after ${Math.round(afterMs)} of ${Math.round(durationMs)} ms, ${['after the end', 'during the changes'][stage] ?? 'before the changes'}`;
+    const stage = ['being migrated. Delete', 'has been migrated'].filter((text) => program.err.includes(text)).length;
+    const when = ['before the changes', 'during the changes', 'after the end'][stage];
+    const moment = `${release}, ${kind}: killed after ${Math.round(afterMs)} of ${Math.round(durationMs)} ms, ${when}`;
     console.log(moment);
     expect(await expectWhole(store, store.launch()), moment).toEqual(expected);
   }
