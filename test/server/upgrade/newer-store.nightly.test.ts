@@ -2,13 +2,13 @@
  * An older version must not change data of a newer one. It reports the problem and leaves every byte as it is. Each
  * version number on disk is tested.
  */
-import { createHash } from 'node:crypto';
-import { cp, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
+import { cp, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { S3Client } from '../../support/client.ts';
 import { copyset, startDev } from '../../support/dev-process.ts';
+import { hashFiles } from './hash-files.ts';
 import { raiseStoredForms, startMarkers } from './markers.ts';
 import { raiseRecord } from './newer-records.ts';
 
@@ -38,10 +38,10 @@ describe('a store with a newer format', () => {
   test.each(Object.entries(startMarkers))('is rejected because of %s, and nothing in it changes', async (_, raise) => {
     const store = await copyOf();
     raise(store);
-    const before = await contentOf(store);
+    const before = await hashFiles(store);
     const { code, err } = await copyset('dev', '--json', '--listen', '127.0.0.1:0', '--dir', store);
     expect([code, err]).toEqual([2, expect.stringContaining('written by another version of Copyset')]);
-    expect(await contentOf(store)).toEqual(before);
+    expect(await hashFiles(store)).toEqual(before);
   });
 
   test('its newer blocks are neither served, repaired nor deleted', async () => {
@@ -71,10 +71,10 @@ describe('a store with a newer format', () => {
       const store = await copyOf();
       const unchanged = await raiseRecord(store, kind);
       if (database === 'lost') await rm(join(store, 'catalog'), { recursive: true });
-      const before = await contentOf(store);
+      const before = await hashFiles(store);
       const { code, err } = await copyset('dev', '--json', '--listen', '127.0.0.1:0', '--dir', store);
       expect([code, err]).toEqual([2, expect.stringContaining('record has version')]);
-      if (database === 'present') expect(await contentOf(store)).toEqual(before);
+      if (database === 'present') expect(await hashFiles(store)).toEqual(before);
       await unchanged();
     },
   );
@@ -94,25 +94,7 @@ describe('a store with a newer format', () => {
   });
 });
 
-/** A hash of every file, except for locks and temporary files of SQLite. */
-async function contentOf(directory: string, suffix = ''): Promise<ReadonlyMap<string, string>> {
-  const files = await readdir(directory, { recursive: true, withFileTypes: true });
-  const kept = files.filter((file) => file.isFile() && file.name.endsWith(suffix) && !/^lock|-shm$/.test(file.name));
-  const hashed = await Promise.all(
-    kept.map(async ({ parentPath, name }) => {
-      const path = join(parentPath, name);
-      return [
-        path,
-        createHash('sha256')
-          .update(await readFile(path))
-          .digest('hex'),
-      ] as const;
-    }),
-  );
-  return new Map(hashed);
-}
-
 /** The content that existed before; segments only grow at their end. */
-function segmentsOf(store: string): Promise<ReadonlyMap<string, string>> {
-  return contentOf(join(store, 'volumes'), '.seg');
+function segmentsOf(store: string): Promise<Record<string, string>> {
+  return hashFiles(join(store, 'volumes'), '.seg');
 }

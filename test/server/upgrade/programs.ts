@@ -1,26 +1,23 @@
 /** The two programs of the upgrade test. Both run with the current dependencies. */
-import { execFileSync, spawnSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
 import { cp, mkdir, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { supportedFormatLevel } from '../../../src/base/format-level.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { whyNoCommit } from '../../../tools/history.ts';
 import { root } from '../../../tools/process.ts';
-import { exampleOf, newestBaseline } from './baseline/examples.ts';
+import { newestBaseline } from './baseline/examples.ts';
 import { edit } from './markers.ts';
 
 /** By default, the previous release is the program that wrote the newest baseline. */
-const commit = process.env.COPYSET_PREVIOUS ?? readFileSync(exampleOf(newestBaseline, 'commit'), 'utf8').trim();
+const commit = process.env.COPYSET_PREVIOUS ?? newestBaseline;
 
 export const nextVersion = '99.0.0';
 export const nextFormatLevel = supportedFormatLevel + 1;
 
 /** Returns the reason why the tests of upgrades cannot run, if there is one. */
 export function whyNoUpgrade(): string | undefined {
-  const isInClone = spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: root }).status === 0;
-  return isInClone
-    ? whyNoEtcd()
-    : `this clone lacks the commit ${commit} of the previous release; fetch the whole history`;
+  return whyNoCommit(commit) ?? whyNoEtcd();
 }
 
 /** Returns the directory of the previous release. */

@@ -3,14 +3,12 @@
  * write, and one node goes back in between. Each version continues and restores the backups of the other. After
  * `format enable`, the previous release refuses to start.
  */
-import { createHash } from 'node:crypto';
-import { readdir, readFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { hex } from '../../../src/base/bytes.ts';
 import { scanRecords } from '../../../src/store/catalog/stored.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { withEtcd } from '../../store/cluster/operated-site.ts';
+import { hashFiles } from './hash-files.ts';
 import { Installation, type Member, members, nodes, runWith } from './installation.ts';
 import { expectObjects, Load, type Objects } from './load.ts';
 import { buildNext, nextFormatLevel, nextVersion, unpackPrevious, whyNoUpgrade } from './programs.ts';
@@ -75,14 +73,7 @@ async function expectIntact(all: Installation): Promise<void> {
 /** The records of the shared catalog, and a hash of each file. Locks and SQLite's shared memory are left out. */
 async function contentOf(all: Installation, catalog: string): Promise<Record<string, unknown>> {
   const content: Record<string, unknown> = {};
-  for (const member of members)
-    for (const file of await readdir(all.path(member), { recursive: true, withFileTypes: true })) {
-      const path = join(file.parentPath, file.name);
-      if (file.isFile() && !/^lock|-shm$/.test(file.name))
-        content[path] = createHash('sha256')
-          .update(await readFile(path))
-          .digest('hex');
-    }
+  for (const member of members) Object.assign(content, await hashFiles(all.path(member)));
   const kv = await openCatalogAt(catalog);
   try {
     const everything = { from: Uint8Array.of(0), to: Uint8Array.of(255) };

@@ -10,12 +10,12 @@ import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { S3Client } from '../../support/client.ts';
 import { copyset, type DevProcess, startDev } from '../../support/dev-process.ts';
 import { copiesOn, isIntact } from '../../support/segment-frames.ts';
-import { baselines, confirmDate, exampleOf, pack, unpack } from './baseline/examples.ts';
+import { confirmDate, exampleOf, pack, releasesWith, unpack } from './baseline/examples.ts';
 import { makeStore } from './make-store.ts';
 import { bucket, differences, keptObjects, patternOf, unfinished } from './small-store.ts';
 import { completeUpload } from './unfinished-upload.ts';
 
-const versions = [...baselines, 'current'];
+const versions = [...releasesWith('store.tar.zst'), 'current'];
 const copies = 3;
 
 let folder: string;

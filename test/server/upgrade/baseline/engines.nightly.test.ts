@@ -9,15 +9,15 @@ import { readWholeBlock } from '../../../../src/store/volume/read-block.ts';
 import { whyNoHdfs } from '../../../../tools/engines/hdfs.ts';
 import { whyNoPostgres } from '../../../../tools/engines/postgres.ts';
 import { blocks, deletedBlock, entry, exampleVolume, places, startDatabase } from './engines.ts';
-import { baselines, openExample } from './examples.ts';
+import { openExample, releasesWith } from './examples.ts';
 
 const missing = { s3: undefined, hdfs: await whyNoHdfs(), postgres: whyNoPostgres() };
 
-describe.each(baselines)('version %s', { timeout: 400_000 }, (version) => {
+describe.each(releasesWith('engines.tar.zst'))('release %s', { timeout: 400_000 }, (release) => {
   test.for(['s3', 'hdfs'] as const)('its volume in %s is read and written', async (engine, { skip }) => {
     skip(missing[engine] !== undefined, missing[engine]);
     await using stack = new AsyncDisposableStack();
-    const folder = join(stack.use(await openExample(version, 'engines')).path, engine);
+    const folder = join(stack.use(await openExample(release, 'engines')).path, engine);
     const place = await places[engine](stack);
     for (const file of await readdir(folder, { recursive: true, withFileTypes: true })) {
       const path = join(file.parentPath, file.name);
@@ -33,7 +33,7 @@ describe.each(baselines)('version %s', { timeout: 400_000 }, (version) => {
   test('its catalog in PostgreSQL is read and written', async ({ skip }) => {
     skip(missing.postgres !== undefined, missing.postgres);
     await using stack = new AsyncDisposableStack();
-    const { path } = stack.use(await openExample(version, 'engines'));
+    const { path } = stack.use(await openExample(release, 'engines'));
     const database = await startDatabase(stack);
     database.run('psql', '--set=ON_ERROR_STOP=1', '--file', join(path, 'postgres.sql'));
     const kv = stack.adopt(await openCatalogAt(database.url), (opened) => opened.close());

@@ -1,25 +1,46 @@
-/** Finds, packs and unpacks the stored examples. Each version has a folder next to this file. */
+/** Finds, packs and unpacks the stored examples. Each release has a folder next to this file. */
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import { connectAdmin } from '../../../../src/clients/admin/client.ts';
 
-/** The versions that have this example, oldest first. */
-export function versionsWith(name: string): string[] {
-  return readdirSync(import.meta.dirname)
-    .filter((version) => /^\d/.test(version) && readdirSync(exampleOf(version, '')).includes(name))
-    .sort(new Intl.Collator('en', { numeric: true }).compare);
+/** Lists every example with its checksum, in the order in which they were added. */
+export const listFile = join(import.meta.dirname, 'checksums.txt');
+
+export const examples = readFileSync(listFile, 'utf8')
+  .split('\n')
+  .filter((line) => line !== '')
+  .map((line) => {
+    const [checksum = '', release = '', name = ''] = line.split(/ +|\//);
+    return { checksum, release, name };
+  });
+
+/** The releases that have this example, oldest first. */
+export function releasesWith(name: string): string[] {
+  return examples.filter((example) => example.name === name).map(({ release }) => release);
 }
 
-/** The versions with a whole set of examples. A version in development may have only its records. */
-export const baselines = versionsWith('commit');
-export const newestBaseline = baselines.at(-1) ?? '';
+/** The newest release with a whole set of examples. A later one may have added only records. */
+export const newestBaseline = releasesWith('store.tar.zst').at(-1) ?? '';
 
-export function exampleOf(version: string, name: string): string {
-  return join(import.meta.dirname, version, name);
+export function exampleOf(release: string, name: string): string {
+  return join(import.meta.dirname, release, name);
+}
+
+/** The lines of a text example, from all releases. */
+export function linesOf(name: string): string[] {
+  return releasesWith(name).flatMap((release) => readFileSync(exampleOf(release, name), 'utf8').trim().split('\n'));
+}
+
+/** Records and fields may be renamed, so only the stored bytes of records count. */
+export function checksumOf(release: string, name: string): string {
+  const content = readFileSync(exampleOf(release, name));
+  const fixed = name === 'records.jsonl' ? String(content.toString().match(/"bytes":"\w*"/g)) : content;
+  return createHash('sha256').update(fixed).digest('hex');
 }
 
 export function scratchFolder() {
@@ -27,9 +48,9 @@ export function scratchFolder() {
 }
 
 /** Unpacks an example into a temporary folder. */
-export async function openExample(version: string, name: string) {
+export async function openExample(release: string, name: string) {
   const folder = await scratchFolder();
-  unpack(exampleOf(version, `${name}.tar.zst`), folder.path);
+  unpack(exampleOf(release, `${name}.tar.zst`), folder.path);
   return folder;
 }
 

@@ -1,9 +1,9 @@
-/** Every format has a stored example, and records keep their meaning. */
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+/** Every format has a stored example, no example changes, and records keep their meaning. */
+import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { root } from '../../../../tools/process.ts';
-import { exampleOf, newestBaseline, versionsWith } from './examples.ts';
+import { checksumOf, examples, linesOf, releasesWith } from './examples.ts';
 import { fixedBytes } from './fixed-bytes.ts';
 import { examineRecords, type StoredRecord } from './records.ts';
 
@@ -11,14 +11,17 @@ const stored = linesOf('records.jsonl').map((line) => JSON.parse(line) as Stored
 const { decoded, missing } = examineRecords(stored);
 const advice = 'Add the examples with `npm run baseline -- records`';
 
-function linesOf(name: string): string[] {
-  return versionsWith(name).flatMap((version) => readFileSync(exampleOf(version, name), 'utf8').trim().split('\n'));
-}
+test('no example was changed, removed or added by hand', () => {
+  const found = globSync('*/*', { cwd: import.meta.dirname });
+  expect(found.sort()).toEqual(examples.map(({ release, name }) => `${release}/${name}`).sort());
+  for (const { checksum, release, name } of examples)
+    expect(checksumOf(release, name), `${release}/${name}`).toBe(checksum);
+});
 
 test('the table of README.md names an example for each page of docs/formats', () => {
   const rows = readFileSync(join(import.meta.dirname, 'README.md'), 'utf8').matchAll(/^\| `(.+?)` \|.*$/gm);
   const covered = [...rows]
-    .filter(([, file = '']) => existsSync(exampleOf(newestBaseline, file)) || existsSync(root + file))
+    .filter(([, file = '']) => releasesWith(file).length > 0 || existsSync(root + file))
     .flatMap(([row]) => row.match(/(?<=docs\/formats\/)[\w-]+\.md/g) ?? []);
   expect(readdirSync(`${root}docs/formats`).filter((page) => !covered.includes(page))).toEqual(['README.md']);
 });

@@ -5,7 +5,7 @@ import { whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { S3Client } from '../../../support/client.ts';
 import { startDev } from '../../../support/dev-process.ts';
 import { patternOf } from '../small-store.ts';
-import { baselines, confirmDate, openExample } from './examples.ts';
+import { confirmDate, openExample, releasesWith } from './examples.ts';
 import { addressOf, credentialsIn, hubFile, nodes, objects, pending, run, Sites } from './sites.ts';
 
 const missing = whyNoEtcd();
@@ -17,12 +17,12 @@ async function wrongIn(client: S3Client, expected: readonly (typeof pending)[] =
   return expected.filter((object, at) => answers[at]?.body.equals(patternOf(object)) !== true);
 }
 
-test.for(baselines)(
+test.for(releasesWith('sites.tar.zst'))(
   'the sites and the edge of %s serve and replicate',
   { timeout: 900_000 },
-  async (version, { skip }) => {
+  async (release, { skip }) => {
     skip(missing !== undefined, missing);
-    await using folder = await openExample(version, 'sites');
+    await using folder = await openExample(release, 'sites');
     await using sites = await Sites.in(folder.path);
     const { root, reader, edge, hubToken } = credentialsIn(folder.path);
 
@@ -52,17 +52,20 @@ test.for(baselines)(
   },
 );
 
-test.each(baselines)('the backup of %s is restored with its versions and keys', async (version) => {
-  await using folder = await openExample(version, 'backup');
-  const path = (name: string) => join(folder.path, name);
-  const masterKey = ['--master-key-file', path('master-key')];
-  const from = [path('repository'), '--backup-key-file', path('key')];
-  await run('backup', 'restore', ...from, ...masterKey, '--dir', path('restored'), '--volumes', '6');
-  await using dev = await startDev(path('restored'), ...masterKey);
-  const { root, reader } = credentialsIn(folder.path);
-  using reading = new S3Client({ ...dev.ready, ...reader });
-  expect(await wrongIn(reading)).toEqual([]);
-  using client = new S3Client({ ...dev.ready, ...root });
-  expect(await client.get('copies', 'deleted')).toBeUndefined();
-  expect((await client.listVersions('copies')).filter((each) => each.includes('deleted'))).toHaveLength(2);
-});
+test.each(releasesWith('backup.tar.zst'))(
+  'the backup of %s is restored with its versions and keys',
+  async (release) => {
+    await using folder = await openExample(release, 'backup');
+    const path = (name: string) => join(folder.path, name);
+    const masterKey = ['--master-key-file', path('master-key')];
+    const from = [path('repository'), '--backup-key-file', path('key')];
+    await run('backup', 'restore', ...from, ...masterKey, '--dir', path('restored'), '--volumes', '6');
+    await using dev = await startDev(path('restored'), ...masterKey);
+    const { root, reader } = credentialsIn(folder.path);
+    using reading = new S3Client({ ...dev.ready, ...reader });
+    expect(await wrongIn(reading)).toEqual([]);
+    using client = new S3Client({ ...dev.ready, ...root });
+    expect(await client.get('copies', 'deleted')).toBeUndefined();
+    expect((await client.listVersions('copies')).filter((each) => each.includes('deleted'))).toHaveLength(2);
+  },
+);
