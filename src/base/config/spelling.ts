@@ -3,7 +3,7 @@
 /** The end of every error about an unknown name. The Debian package and the image have the file in that directory. */
 export const seeChangelog =
   'If an earlier release had this name, see CHANGELOG.md for the upgrade step ' +
-  '(in /usr/share/doc/copyset, or in the npm package).';
+  '(in the checkout, the npm package or /usr/share/doc/copyset).';
 
 /** Returns the most similar known name, if it differs by at most two letters or by at most a third of its letters. */
 export function nearestName(given: string, known: readonly string[]): string | undefined {

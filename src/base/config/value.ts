@@ -3,6 +3,7 @@
 import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../access-key-syntax.ts';
 import { CopysetError } from '../errors.ts';
 import { ipRange } from '../ip-range.ts';
+import { seeChangelog } from './spelling.ts';
 
 export type ValueType<T> = {
   /** The expected syntax as shown in help and error messages, such as `HOST:PORT`. Empty for a switch. */
@@ -128,6 +129,7 @@ const databaseUrl = new RegExp(
 /** The URL of the catalog's database. The user name and password are never printed. */
 export const catalogUrl: ValueType<string> = {
   form: 'postgres://…|etcd://…|managed',
+  advice: seeChangelog,
   read: (text) => (text === managedCatalog || databaseUrl.test(text) ? text : undefined),
   print: (url) => url.replace(/:\/\/[^/]*@/, '://'),
 };

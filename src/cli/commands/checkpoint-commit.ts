@@ -1,4 +1,5 @@
 /** Commits one checkpoint, those of an existing run, or those of a copy. The bucket's home checks each request. */
+
 import { mapBounded } from '../../base/async/promises.ts';
 import type { CommitRequest } from '../../base/checkpoints/contract.ts';
 import { counted } from '../../base/counted.ts';
@@ -8,6 +9,7 @@ import { shellWord } from '../../base/shell-word.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { defineCommand, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { type Output, printBytes, printLine } from '../../clients/terminal/print.ts';
+import { firstObject } from '../../clients/transfer/first-object.ts';
 import { stepReader } from '../checkpoints/step-names.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { parseS3Location, prefixBelow, printS3Location } from '../s3-location.ts';
@@ -95,6 +97,8 @@ async function commitEach(session: Session, run: S3Path, template: string, check
   const findEarlier = async ({ path }: { readonly path: string }) =>
     (await client.checkpointProgress(bucket, path, { atHome: true })).checkpoint;
   const committed = await mapBounded(candidates, 1, findEarlier);
+  const uncommitted = candidates.filter((_, at) => committed[at] === undefined);
+  if (!checks.isAnyOrder && uncommitted.length > 1) await requireSavedInOrder(session, uncommitted, checks);
   for (const [at, { path, step }] of candidates.entries()) {
     const earlier = committed[at];
     if (earlier?.missingFiles) output.note(`skipped: ${earlier.url} lacks a file of its earlier commit`);
@@ -104,10 +108,32 @@ async function commitEach(session: Session, run: S3Path, template: string, check
   return await reportLatest(session, run);
 }
 
+type Named = { readonly path: string; readonly step: number };
+
+/** After a rollback, the highest steps are abandoned. Jobs would resume from them, and rules delete the others. */
+async function requireSavedInOrder({ client, bucket }: Session, saves: readonly Named[], { lastFile = '' }: Checks) {
+  const urlOf = ({ path }: Named) => printLine(printS3Location({ bucket, key: path }));
+  let previous: { readonly save: Named; readonly atMs: number } | undefined;
+  for (const save of saves) {
+    const key = save.path + lastFile;
+    const last = await firstObject(client, { bucket, key });
+    if (last?.key !== key) continue;
+    const atMs = last.modifiedAtMs;
+    if (previous !== undefined && atMs < previous.atMs) {
+      throw new CopysetError(
+        'precondition_failed',
+        `${urlOf(previous.save)} was saved after ${urlOf(save)}, so nothing was committed. If the run was rolled ` +
+          'back, remove the saves that it has given up. After a copy that kept no order, add --force',
+      );
+    }
+    previous = { save, atMs };
+  }
+}
+
 /** Returns the checkpoints whose names fit, by ascending step. The listing may lag, so the home has the last word. */
 async function findNamed(client: S3Client, { bucket, key: run }: S3Path, template: string) {
   const stepOf = stepReader(template);
-  const found: { readonly path: string; readonly step: number }[] = [];
+  const found: Named[] = [];
   const prefix = `${run}${template.slice(0, template.indexOf('{'))}`;
   for await (const { objects, commonPrefixes } of client.list(bucket, { prefix, delimiter: '/' }))
     for (const path of [...commonPrefixes, ...objects.map(({ key }) => key)]) {

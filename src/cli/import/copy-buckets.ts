@@ -2,6 +2,7 @@
  * Copies one bucket or all buckets from one S3 service to another, for `import` and `export`, and reports what could
  * not be copied.
  */
+
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { hex } from '../../base/bytes.ts';
@@ -13,6 +14,7 @@ import type { S3Client } from '../../clients/s3/client.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { printBytes, printCount } from '../../clients/terminal/print.ts';
 import { isDenied } from '../../clients/transfer/denied.ts';
+import { firstObject } from '../../clients/transfer/first-object.ts';
 import type { ImportSource } from '../../clients/transfer/source.ts';
 import type { Connection } from '../../clients/transfer/transfer.ts';
 import { defaultStateDirectory } from '../../clients/transfer/upload-states.ts';
@@ -136,12 +138,10 @@ export async function refuseCopyOntoItself(copy: BucketCopy): Promise<void> {
  */
 async function isSameStore({ source, target, from }: BucketCopy): Promise<boolean> {
   if (isSameEndpoint(source.endpoint, target.endpoint)) return true;
-  const firstObject = async (client: S3Client) => {
-    for await (const { objects } of client.list(from.bucket, { prefix: prefixBelow(from.key), pageKeys: 1 }))
-      if (objects.length > 0) return objects[0];
-    return undefined;
-  };
-  const [one, other] = await Promise.all([source, target].map((end) => firstObject(end).catch(unlessMissingOrDenied)));
+  const folder = { bucket: from.bucket, key: prefixBelow(from.key) };
+  const [one, other] = await Promise.all(
+    [source, target].map((end) => firstObject(end, folder).catch(unlessMissingOrDenied)),
+  );
   return one !== undefined && JSON.stringify(one) === JSON.stringify(other);
 }
 

@@ -6,12 +6,14 @@
  * 1. A marker file is created in the directory. If it appears in the bucket, the overlap is known and refused.
  * 2. A mount that delays its writes hides the marker. So `mv` also never replaces a target, which could be the source.
  */
+
 import { randomBytes } from 'node:crypto';
 import { rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join, relative, resolve } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { isDenied } from '../../clients/transfer/denied.ts';
+import { firstObject } from '../../clients/transfer/first-object.ts';
 import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
 import { overlaps, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 import { fileSystemOf } from './file-systems.ts';
@@ -103,9 +105,7 @@ async function findBelow(client: S3Client, { bucket, key }: S3Path, marker: stri
  */
 async function mayExist(client: S3Client, { bucket, key }: S3Path): Promise<boolean> {
   try {
-    for await (const { objects } of client.list(bucket, { prefix: key, pageKeys: 1 }))
-      if (objects.length > 0) return objects[0]?.key === key;
-    return false;
+    return (await firstObject(client, { bucket, key }))?.key === key;
   } catch (error) {
     if (!isDenied(error)) throw error;
     return true;

@@ -92,6 +92,19 @@ describe.each(keyKinds)('with %s', (key) => {
     expect({ ...(await box.files()), ...(await box.objects()) }).toEqual({ a: 'new', b: 'old' });
   });
 
+  test('mv to a folder without its slash needs --force, because the next one would replace the file', async () => {
+    await box.putObjects({ 'logs/old': 'old', b: 'b' });
+    await box.writeFiles({ a: 'a' });
+    for (const from of [box.path('a'), box.url('b')])
+      expect(await box.run('mv', from, box.url('logs'))).toMatchObject({
+        code: 2,
+        err: expect.stringContaining('Add the slash'),
+      });
+    expect((await box.run('mv', box.path('a'), box.url('logs/'))).code).toBe(0);
+    expect((await box.run('mv', box.url('b'), box.url('logs'), '--force')).code).toBe(0);
+    expect(await box.objects()).toEqual({ logs: 'b', 'logs/a': 'a', 'logs/old': 'old' });
+  });
+
   test('mv onto itself loses nothing', async () => {
     await box.putObjects({ 'tree/a': 'only copy' });
     for (const to of ['tree/a', 'tree/']) expect((await box.run('mv', box.url('tree/a'), box.url(to))).code).toBe(2);

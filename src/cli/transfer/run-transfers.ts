@@ -15,12 +15,14 @@ import { isLastFile } from '../../base/last-files/names.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { isDenied } from '../../clients/transfer/denied.ts';
+import { firstObject } from '../../clients/transfer/first-object.ts';
 import type { Transfer, TransferContext } from '../../clients/transfer/transfer.ts';
 import { UploadStates } from '../../clients/transfer/upload-states.ts';
+import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { currentObjects } from '../import/s3-objects.ts';
 import { toCommandError } from '../report-error.ts';
-import { parseLocation, prefixBelow } from '../s3-location.ts';
+import { parseLocation, prefixBelow, printS3Location } from '../s3-location.ts';
 import { refuseMountedOverlap } from './bucket-mounts.ts';
 import { AddedFiles } from './commits.ts';
 import {
@@ -80,6 +82,7 @@ export async function runTransfers(
   // Under a team's lowest limit, the end of a part can spend a minute in the buffers of the network.
   using client = await connectS3(call, context, { maxConnections: parallel + 2, stallTimeoutMs: 90_000 });
   await checkLocalEnd(plan, task, client);
+  if (task.move && !task.force) await refuseMissingSlash(plan, client);
   const transferContext = contextOf(options, client, progress);
   const added = new AddedFiles();
   const moved = task.move ? await MovedSources.survey(plan, client) : undefined;
@@ -135,14 +138,10 @@ async function finishMove(moved: MovedSources, parallel: number, progress: Trans
 async function canSend(client: S3Client, from: TransferPlan['from'], name: string): Promise<boolean> {
   if (from.kind === 'local') return false;
   const path = { bucket: from.bucket, key: prefixBelow(from.key) + name };
-  for await (const { objects } of client.list(path.bucket, { prefix: path.key, pageKeys: 1 })) {
-    const [first] = objects;
-    if (first === undefined) continue;
-    if (first.key !== path.key) return false;
-    await client.getBytes(path, { maxBytes: 1, ...(first.bytes > 0 && { range: { from: 0, to: 1 } }) });
-    return true;
-  }
-  return false;
+  const first = await firstObject(client, path);
+  if (first?.key !== path.key) return false;
+  await client.getBytes(path, { maxBytes: 1, ...(first.bytes > 0 && { range: { from: 0, to: 1 } }) });
+  return true;
 }
 
 type Postponing = {
@@ -198,6 +197,17 @@ async function checkLocalEnd({ from, to, recursive }: TransferPlan, task: Transf
   const [local, remote] = from.kind === 'local' ? [from, to] : [to, from];
   if (recursive && !task.dryRun && local.kind === 'local' && remote.kind === 'remote')
     await refuseMountedOverlap(client, { path: local.path, remote });
+}
+
+/** Each `mv FILE s3://bucket/folder` would replace the only copy of the file that was moved before it. */
+async function refuseMissingSlash({ to, recursive }: TransferPlan, client: S3Client): Promise<void> {
+  if (recursive || to.kind !== 'remote' || to.key === prefixBelow(to.key)) return;
+  const folder = { bucket: to.bucket, key: prefixBelow(to.key) };
+  if ((await firstObject(client, folder).catch(unlessMissingOrDenied)) === undefined) return;
+  throw new CopysetError(
+    'request.invalid',
+    `${printS3Location(folder)} is a folder. Add the slash to move into it, or --force for an object of that name`,
+  );
 }
 
 function planOf(

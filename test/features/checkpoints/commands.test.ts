@@ -108,6 +108,20 @@ test('--each takes in the finished saves, and never rolls back', async () => {
   expect((await run(eachLine)).err).toContain('resumes from step 900');
 });
 
+test.each([
+  [eachLine, filesOf(100, 300, 250), 'a/step-250/ was saved after s3://bucket/a/step-300/'],
+  [
+    'checkpoint commit s3://bucket/a/ --each step-{step}.pt',
+    ['a/step-30.pt', 'a/step-2.pt'],
+    'step-2.pt was saved after',
+  ],
+])('%s refuses a run that was rolled back before it had commits', async (line, keys, reason) => {
+  await write(keys);
+  expect(await run(line)).toMatchObject({ code: 2, err: expect.stringContaining(reason) });
+  expect(await list()).toEqual([]);
+  expect((await run(`${line} --force`)).code).toBe(0);
+});
+
 test('a rollback needs --force while --each could bring back a save that it gives up', async () => {
   await save(1, 2);
   await write([...filesOf(3), 'a/step-1/eval.json']);
