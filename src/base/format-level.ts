@@ -38,8 +38,13 @@ export function requireReleasedLevel(stated: number | undefined, what: string): 
 /** Like `requireReleasedLevel`, but also throws if the data has not been migrated yet. */
 export function requireFormatLevel(stated: number | undefined, what: string): void {
   if (requireReleasedLevel(stated, what) >= lowestFormatLevel) return;
-  throw new CopysetError(
-    'format.unknown_version',
-    `${what} has the format of an earlier release. Start its server once with this program, which migrates it`,
-  );
+  throw earlierFormatError(what);
+}
+
+/** The refusal of everything except a starting server. */
+export function earlierFormatError(what: string, details: Readonly<Record<string, string>> = {}): CopysetError {
+  const hint = 'start its server once with this program, which migrates it';
+  return new CopysetError('format.unknown_version', `${what} has the format of an earlier release`, {
+    details: { ...details, hint },
+  });
 }

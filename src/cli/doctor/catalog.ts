@@ -14,7 +14,7 @@ import type { StoreStatus } from '../../clients/admin/contract.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../../store/catalog/records/store-entry.ts';
 import { readRecord } from '../../store/catalog/stored.ts';
-import { verifiedValue } from '../../store/kv/checksum.ts';
+import { firstCheckedLevel, uncheckedError, verifiedValue } from '../../store/kv/checksum.ts';
 import { readVersions } from '../../store/kv/etcd/metrics.ts';
 import { currentInstance, namesIn } from '../../store/kv/postgres/schema.ts';
 import { serverName, serverUrls } from '../../store/kv/postgres/session.ts';
@@ -78,9 +78,11 @@ async function findStoreInEtcd(url: string): Promise<StoreEntry | undefined> {
 async function findStoreInPostgres(url: string): Promise<StoreEntry | undefined> {
   const primary = await findPrimary(url);
   if (typeof primary === 'string') throw new CopysetError('kv.unreachable', primary);
-  const { entries } = namesIn('copyset');
+  const { entries, head } = namesIn('copyset');
   if ((await queryRow(primary.url, 'SELECT 1 WHERE to_regclass($1) IS NOT NULL', [entries])) === undefined)
     return undefined;
+  if ((await queryRow(primary.url, `SELECT 1 FROM ${head} WHERE format < $1`, [firstCheckedLevel])) !== undefined)
+    throw uncheckedError('The catalog');
   const row = await queryRow(primary.url, `SELECT value FROM ${entries} WHERE key = $1`, [storeKey]);
   return row && storeCodec.decode(verifiedValue(storeKey, (row as { value: Uint8Array }).value));
 }

@@ -2,12 +2,14 @@
  * Collects the facts for `copyset catalog recover`. It asks the server first, and then looks where the catalog is
  * kept. It takes no lock, so it also works beside a server that is waiting for its catalog.
  */
+
 import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { managedCatalog } from '../../base/config/value.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { requireFormatLevel } from '../../base/format-level.ts';
 import type { VerifyScope } from '../../clients/admin/catalog-service.ts';
 import type { AdminService, Finding, StoreStatus } from '../../clients/admin/contract.ts';
 import { countDevNodes, devNodeDirectory, devSiteOf } from '../../clients/admin/dev-site.ts';
@@ -106,6 +108,8 @@ async function examineWithoutStatus({ directory, catalog }: Local, failure: Copy
   await becomeFileOwner(directory);
   const isDevSite = countDevNodes(directory) > 0;
   const store = await readStore(isDevSite ? devNodeDirectory(directory, 'node1') : directory);
+  // The databases of earlier releases would count as damaged.
+  requireFormatLevel(store.formatLevel, `The store in ${directory}`);
   // A node that has lost store.json may still have journals from its time as a single server.
   const isSingle = store.initialised && !existsSync(join(directory, 'site.json'));
   const place = store.catalog ?? (isSingle ? undefined : catalog);

@@ -185,8 +185,11 @@ async function waitForDatabase(options: Starting, process: ProcessId, call: Call
       return await openMigratedDatabase(options, process, call);
     } catch (error) {
       if (isCopysetError(error, 'conflict')) onWaiting('Another node is migrating the catalog.', 'locked');
+      // The conversion of PostgreSQL's tables locks them.
+      else if (isCopysetError(error, 'busy'))
+        onWaiting(`The catalog is busy, or another node is migrating it: ${error.message}`);
       else if (isCopysetError(error, 'not_serving')) onWaiting(error.message);
-      else if (isCopysetError(error, 'kv.unreachable', 'kv.unknown_outcome', 'timeout', 'busy'))
+      else if (isCopysetError(error, 'kv.unreachable', 'kv.unknown_outcome', 'timeout'))
         onWaiting(`The catalog does not answer: ${error.message}${advice}`);
       else throw error;
       await options.systemClock.sleep(retryMs, call);

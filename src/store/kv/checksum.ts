@@ -6,6 +6,7 @@
  */
 import { hex } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { earlierFormatError } from '../../base/format-level.ts';
 import { crc32c } from '../../base/hash.ts';
 
 export const checksumBytes = 4;
@@ -17,11 +18,7 @@ export const firstCheckedLevel = 11;
 
 /** A driver refuses a database without checksums with this error, before it writes anything. */
 export function uncheckedError(what: string): CopysetError {
-  const problem = `${what} has the format of an earlier release`;
-  const details = { layout: 'unchecked' };
-  return new CopysetError('format.unknown_version', `${problem}. Start a server with it, which migrates it`, {
-    details,
-  });
+  return earlierFormatError(what, { layout: 'unchecked' });
 }
 
 export function isUncheckedError(error: unknown): boolean {

@@ -98,9 +98,8 @@ test.each([true, false])('a crash at any commit is harmless (the commit is appli
 test('a record that cannot be migrated is named, and the store is left to its release', async () => {
   const kv = await catalogWith([...records, { key: utf8('Ulast'), value: Uint8Array.of(1, 1, 9) }]);
   const [migration, { revision }] = [await newMigration(), await kv.status()];
-  const beforeChange = () => Promise.reject(new Error('the earlier release has lost the store'));
 
-  await expect(migrateFormat(kv, migration, beforeChange)).rejects.toThrow('the key Ulast cannot be migrated');
+  await expect(migrateFormat(kv, migration)).rejects.toThrow('the key Ulast cannot be migrated');
   expect((await kv.status()).revision).toBe(revision);
   expect(await readdir(migration.directory)).toEqual([]);
 });

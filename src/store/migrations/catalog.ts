@@ -64,11 +64,8 @@ function levelOf({ formatLevel }: StoreEntry): number {
   return requireReleasedLevel(formatLevel, 'The catalog');
 }
 
-/**
- * Does nothing if the catalog has the current format. `beforeChange` runs when the earlier release is about to lose the
- * store. After any failure, the call can be repeated.
- */
-export async function migrateFormat(kv: Kv, migration: Migration, beforeChange?: () => Promise<void>): Promise<void> {
+/** Does nothing if the catalog has the current format. After any failure, the call can be repeated. */
+export async function migrateFormat(kv: Kv, migration: Migration): Promise<void> {
   const store = await findEarlierStore(kv, migration);
   if (store === undefined) return;
   let begun = store.record;
@@ -77,7 +74,6 @@ export async function migrateFormat(kv: Kv, migration: Migration, beforeChange?:
     begun = await prepareMigration(kv, store.record, migration);
     await confirmReads();
   }
-  await beforeChange?.();
   await rewrite(kv, await replaceStore(kv, store, begun, migration), migration);
   migration.log.warn('The catalog has been migrated.', { from: levelOf(begun), to: lowestFormatLevel });
 }
@@ -112,6 +108,7 @@ async function rewrite(kv: Kv, first: Stored<StoreEntry>, options: Rewriting): P
   const level = levelOf(first.record);
   const { next = emptyBytes, done: doneBefore = 0, total = 0 } = first.record.migration ?? {};
   let [store, done, untrimmedBytes] = [first, doneBefore, 0];
+  await trimLog(kv, options);
   for await (const page of pagesFrom(kv, next, options)) {
     for (const batch of batchesOf(page, level, kv.limits.maxOpsPerCommit - 2)) {
       done += batch.records;

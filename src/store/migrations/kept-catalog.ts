@@ -25,7 +25,7 @@ export async function keepCatalog(path: string, pages: AsyncIterable<readonly Pu
     await rm(temporary, { force: true });
     if (!(cause instanceof Error && 'syscall' in cause)) throw cause;
     const problem = `The catalog was not migrated, because its copy cannot be written: ${cause.message}`;
-    throw new CopysetError('disk.io', `${problem}. Check the space in ${dirname(path)}`, { cause });
+    throw new CopysetError('disk.io', problem, { cause, details: { hint: `check the space in ${dirname(path)}` } });
   }
   const disk = openOsDisk(dirname(path));
   await disk.rename(basename(temporary), basename(path));

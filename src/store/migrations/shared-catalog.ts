@@ -1,11 +1,13 @@
 /** Migrates a catalog that several nodes share. One of them does the work, and the others wait for its lock. */
-import { CopysetError } from '../../base/errors.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { ProcessId, StoreId } from '../../base/ids.ts';
 import { lockCatalog } from '../catalog/catalog-lock.ts';
 import { defaultLeaseMs } from '../catalog/lease.ts';
 import { LeasedKv } from '../catalog/leased-kv.ts';
 import { findRunningNodes } from '../catalog/nodes.ts';
 import type { StoreEntry } from '../catalog/records/store-entry.ts';
+import { roomIn, type SpaceUsage } from '../kv/etcd/space.ts';
 import type { Kv } from '../kv/kv.ts';
 import { findEarlierStore, type Migration, migrateFormat } from './catalog.ts';
 
@@ -15,8 +17,11 @@ export type SharedMigration = Migration & {
   readonly storeId: StoreId | undefined;
 };
 
+/** Only a database with a quota reports its space. */
+export type WithSpace = { space?(options: CallOptions): Promise<SpaceUsage | undefined> };
+
 /** Rejects with `precondition_failed` while nodes of the earlier release are running. */
-export async function migrateSharedFormat(kv: Kv, migration: SharedMigration): Promise<void> {
+export async function migrateSharedFormat(kv: Kv & WithSpace, migration: SharedMigration): Promise<void> {
   const store = await findEarlierStore(kv, migration);
   if (store === undefined) return;
   refuseOtherStore(store.record, migration);
@@ -27,13 +32,34 @@ export async function migrateSharedFormat(kv: Kv, migration: SharedMigration): P
   const lock = await lockCatalog({ ...holder, endpoint, onRenewal }, { signal });
   try {
     // The nodes that are running now may be those that have migrated the catalog in the meantime.
-    if ((await findEarlierStore(kv, migration)) === undefined) return;
+    const locked = await findEarlierStore(kv, migration);
+    if (locked === undefined) return;
     const running = await findRunningNodes(holder, { signal });
     if (running.length > 0) throw stillRunning(running.map(({ name, lease }) => `node ${name} at ${lease.endpoint}`));
-    await migrateFormat(new LeasedKv(kv, lock), migration);
+    if (locked.record.migration === undefined) await requireRoom(kv, migration);
+    await migrateFormat(new LeasedKv(kv, lock), migration).catch(explainFullEtcd);
   } finally {
     await lock.release();
   }
+}
+
+/** The share of etcd's quota that must be free for the checksums, and for the history of the rewritten records. */
+const neededRoom = 0.1;
+const quotaAdvice = "raise etcd's quota with --quota-backend-bytes, or with `quotaBytes` in each site.json";
+
+/** A migration that fills etcd would leave the store to neither release, and only a running store can free space. */
+export async function requireRoom(database: WithSpace, { signal }: CallOptions): Promise<void> {
+  const usage = await database.space?.({ signal });
+  if (usage === undefined || roomIn(usage) >= neededRoom * usage.quotaBytes) return;
+  throw new CopysetError('disk.full', 'etcd is too full for the migration of the catalog. Nothing was changed', {
+    details: { hint: `free space with the earlier release and defragment etcd, or ${quotaAdvice}` },
+  });
+}
+
+function explainFullEtcd(cause: unknown): never {
+  if (!isCopysetError(cause, 'disk.full') || cause.details.obstacle !== 'etcd.quota') throw cause;
+  const details = { hint: `${quotaAdvice}, and start again` };
+  throw new CopysetError('disk.full', `The migration has stopped, because ${cause.message}`, { cause, details });
 }
 
 /** A wrong URL must not take another store away from its release. */

@@ -8,7 +8,7 @@ import { placesOf } from '../../base/config/initial-volumes.ts';
 import type { Jobs } from '../../base/jobs/jobs.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { isReplacedKey, openDataKey } from '../access/data-key.ts';
-import { migrateLocalCatalog, type OnWaiting, rebuildUncheckedDatabase } from './catalog/earlier-format.ts';
+import { migrateLocalCatalog, migrateUncheckedLocal, type OnWaiting } from './catalog/earlier-format.ts';
 import { type OpenCatalogOptions, openCatalog } from './catalog/open-catalog.ts';
 import { type DirectoryOptions, openDirectory } from './directory/open-directory.ts';
 import { loadRootKey } from './directory/root-key.ts';
@@ -43,7 +43,7 @@ export async function openLocalStore(
     log,
     ...call,
   };
-  await rebuildUncheckedDatabase(parts, options);
+  await migrateUncheckedLocal(parts, options);
   const catalog = await openCatalog(parts);
   stack.defer(() => catalog.close());
   throwIfAborted(call.signal);

@@ -13,7 +13,13 @@ import { allLeaseRecords, leaseCodec, lockKeys, nodeOfKey } from '../../catalog/
 import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
 import type { Put, Revision } from '../../kv/kv.ts';
 import { findEarlierStore, prepareMigration, type Records } from '../catalog.ts';
-import { refuseOtherStore, type SharedMigration, stillRunning } from '../shared-catalog.ts';
+import {
+  refuseOtherStore,
+  requireRoom,
+  type SharedMigration,
+  stillRunning,
+  type WithSpace,
+} from '../shared-catalog.ts';
 
 export type Conversion = CallOptions & {
   /** The conversion begins only if the database is still at this revision, and rejects with `conflict` otherwise. */
@@ -26,6 +32,7 @@ export type Conversion = CallOptions & {
 
 /** `range` returns the revision of the last commit, and rejects with `conflict` once a conversion has begun. */
 export type UncheckedDatabase = Records &
+  WithSpace &
   AsyncDisposable & {
     /** Whether a conversion was interrupted or is running. `addChecksums` then continues it, whatever the revision. */
     readonly hasBegun: boolean;
@@ -43,6 +50,7 @@ export async function convertCatalog(database: UncheckedDatabase, migration: Sha
   const store = database.hasBegun ? undefined : await findEarlierStore(database, migration);
   if (store !== undefined) refuseOtherStore(store.record, migration);
   const revision = database.hasBegun ? 0 : await refuseRunningProcesses(database, migration);
+  if (!database.hasBegun) await requireRoom(database, migration);
   const begun = store && (await prepareMigration(database, store.record, migration));
   const mark = begun && { key: storeKey, value: storeCodec.encode(begun) };
   const total = begun?.migration && { total: begun.migration.total };

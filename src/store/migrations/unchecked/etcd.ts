@@ -17,6 +17,7 @@ import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
 import { KV } from '../../kv/etcd/generated/rpc_pb.js';
 import { isUnchecked, layoutReads } from '../../kv/etcd/layout.ts';
 import { transactionCall } from '../../kv/etcd/member.ts';
+import { readSpace } from '../../kv/etcd/space.ts';
 import {
   boundaryEffects,
   cutLog,
@@ -28,6 +29,7 @@ import {
   unchangedSince,
 } from '../../kv/etcd/transaction.ts';
 import type { Entry, RangeQuery, RangeResult, Revision } from '../../kv/kv.ts';
+import { etcdTimeoutMs } from '../../kv/members.ts';
 import { bytesOfEntry } from '../../kv/pages.ts';
 import { bytesPerTrim } from '../catalog.ts';
 import { type Conversion, changedMeanwhile, type UncheckedDatabase } from './database.ts';
@@ -54,14 +56,16 @@ export async function openUncheckedEtcd({
   user,
 }: EtcdKvOptions): Promise<UncheckedDatabase> {
   const space = new KeySpace(prefix);
+  const calling = { tls, user, clock: systemClock, callTimeoutMs };
+  const measure = (call: CallOptions) => readSpace({ ...calling, endpoints, callTimeoutMs: etcdTimeoutMs }, call);
   let failure: unknown;
   for (const address of endpoints) {
-    const endpoint = new Endpoint(address, { tls, user, clock: systemClock, callTimeoutMs });
+    const endpoint = new Endpoint(address, calling);
     try {
       const success = layoutReads(space).map(readOf);
       const { cluster, pages } = await endpoint.call(transactionCall, { success }, { needsLeader: true });
       if (cluster === (managed?.cluster ?? cluster))
-        return new UncheckedEtcd(endpoint, space, stateOf(pages).cursor !== undefined);
+        return new UncheckedEtcd(endpoint, space, { hasBegun: stateOf(pages).cursor !== undefined, space: measure });
       throw new CopysetError('kv.unreachable', `etcd at ${address} belongs to another cluster than this node`);
     } catch (error) {
       endpoint.close();
@@ -78,15 +82,19 @@ function stateOf(pages: readonly Page[]): State {
   return { head: present(head, 'the head key').revision, secret, cursor };
 }
 
+type Opened = Required<Pick<UncheckedDatabase, 'hasBegun' | 'space'>>;
+
 class UncheckedEtcd implements UncheckedDatabase {
   readonly hasBegun: boolean;
+  readonly space: Opened['space'];
   readonly #endpoint: Endpoint;
   readonly #space: KeySpace;
 
-  constructor(endpoint: Endpoint, space: KeySpace, hasBegun: boolean) {
+  constructor(endpoint: Endpoint, space: KeySpace, opened: Opened) {
     this.#endpoint = endpoint;
     this.#space = space;
-    this.hasBegun = hasBegun;
+    this.hasBegun = opened.hasBegun;
+    this.space = opened.space;
   }
 
   async range(query: RangeQuery, call: CallOptions = {}): Promise<RangeResult> {

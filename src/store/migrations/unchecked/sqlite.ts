@@ -1,7 +1,8 @@
-/** Converts the catalog of a development site, which has no journals from which it could be rebuilt. */
+/** Reads the SQLite files without checksums. Only that of a development site is converted, because it has no journals. */
 import { existsSync } from 'node:fs';
 import { basename, dirname } from 'node:path';
 import { emptyBytes, equalBytes } from '../../../base/bytes.ts';
+import { isCopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { copyCatalog } from '../../catalog/copy-catalog.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
@@ -9,6 +10,19 @@ import type { Entry, RangeQuery, RangeResult } from '../../kv/kv.ts';
 import { openConnection, scalar, translated } from '../../kv/sqlite/catalog-file.ts';
 import { openSqliteKv } from '../../kv/sqlite/sqlite-kv.ts';
 import type { Conversion, UncheckedDatabase } from './database.ts';
+
+/** Returns the revision of the last commit, or 0 if the file is missing, damaged or has today's layout. */
+export function uncheckedRevisionOf(path: string): number {
+  if (!existsSync(path)) return 0;
+  const newest = "SELECT max(value, coalesce((SELECT max(revision) FROM log), 0)) FROM meta WHERE name = 'trimmed_to'";
+  try {
+    using database = openConnection(path, { readOnly: true });
+    return Number(translated(path, () => scalar(database, newest)) ?? 0);
+  } catch (error) {
+    if (isCopysetError(error, 'catalog.damaged')) return 0;
+    throw error;
+  }
+}
 
 /** Returns undefined if the file is missing or has today's layout. The caller must have locked its directory. */
 export function findUncheckedSqlite(path: string): UncheckedDatabase | undefined {

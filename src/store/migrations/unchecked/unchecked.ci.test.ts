@@ -15,6 +15,7 @@ import { systemClock } from '../../../base/clock.ts';
 import { newId, type ProcessId } from '../../../base/ids.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
+import { MiB } from '../../../base/units.ts';
 import { heartbeatCodec, leaseCodec, nodeKeys } from '../../catalog/records/lease.ts';
 import { isUncheckedError } from '../../kv/checksum.ts';
 import { Endpoint } from '../../kv/etcd/endpoint.ts';
@@ -45,8 +46,8 @@ async function newMigration() {
   return { directory, clock: systemClock, log: silentLog, process: newId<ProcessId>(systemRandom), storeId: undefined };
 }
 
-async function startEtcdEngine(stack: AsyncDisposableStack) {
-  const { endpoint } = stack.adopt(await startEtcd(), (etcd) => etcd.stop());
+async function startEtcdEngine(stack: AsyncDisposableStack, ...flags: string[]) {
+  const { endpoint } = stack.adopt(await startEtcd(...flags), (etcd) => etcd.stop());
   const raw = stack.adopt(new Endpoint(endpoint, { clock: systemClock, callTimeoutMs: 30_000 }), (each) =>
     each.close(),
   );
@@ -181,6 +182,25 @@ describe.for([
     onTestFinished(() => kv.close());
     expect(await linesIn(kv)).toEqual(linesOf(put));
   });
+});
+
+test('an etcd that is nearly full is left to its release', async ({ skip }) => {
+  const missing = whyNoEtcd();
+  skip(missing !== undefined, missing);
+  await using stack = new AsyncDisposableStack();
+  const create = await startEtcdEngine(stack, `--quota-backend-bytes=${8 * MiB}`);
+  const [database, migration] = [await create(), await newMigration()];
+  await fill(database, earlierRecords(10));
+  await using unchecked = await database.openUnchecked();
+  const filled = async () => {
+    await database.commit([{ key: utf8('G'), value: new Uint8Array(100_000) }]);
+    return (await unchecked.space?.({}))?.usedBytes;
+  };
+  await expect.poll(filled, { interval: 50, timeout: 60_000 }).toBeGreaterThan(0.82 * 8 * MiB);
+
+  const before = await linesIn(unchecked);
+  await expect(convertCatalog(unchecked, migration)).rejects.toThrow('etcd is too full');
+  expect(await linesIn(unchecked)).toEqual(before);
 });
 
 test('the SQLite file of a development site is replaced', async () => {

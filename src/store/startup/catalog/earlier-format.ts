@@ -9,16 +9,18 @@ import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { firstCheckedLevel, isUncheckedError } from '../../kv/checksum.ts';
+import { verifyPlaces } from '../../kv/journal/inspect.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { type Migration, migrateFormat } from '../../migrations/catalog.ts';
 import { showingProgress } from '../../migrations/progress.ts';
 import { migrateSharedFormat, type SharedMigration } from '../../migrations/shared-catalog.ts';
 import { convertCatalog } from '../../migrations/unchecked/database.ts';
-import { findUncheckedSqlite } from '../../migrations/unchecked/sqlite.ts';
+import { findUncheckedSqlite, uncheckedRevisionOf } from '../../migrations/unchecked/sqlite.ts';
 import { type DirectoryOptions, readOwnFile } from '../directory/open-directory.ts';
 import type { StoreDirectory } from '../directory/store-directory.ts';
 import { openUncheckedAt } from './catalog-url.ts';
 import { databasePath, removeDatabase } from './database.ts';
+import { journalPlace } from './journal-places.ts';
 import { type OpenCatalogOptions, openCatalog } from './open-catalog.ts';
 import type { Database } from './shared-catalog.ts';
 
@@ -36,28 +38,48 @@ function migrationOf({ own: { path, clock, log }, onWaiting }: Starting, { signa
 }
 
 /**
- * Replaces a database without checksums by one that is built from the journals. It is built in another folder, because
- * the earlier release needs its own database to repair journals that are missing or damaged.
+ * Migrates the catalog of one server, if its directory has the level of the releases without checksums. Today's database
+ * is built from the journals in another folder, so that a refusal leaves the earlier release its own.
  */
-export async function rebuildUncheckedDatabase(options: OpenCatalogOptions, starting: Starting): Promise<void> {
-  const { directory, folder } = options;
+export async function migrateUncheckedLocal(options: OpenCatalogOptions, starting: Starting): Promise<void> {
+  const { directory, folder, check } = options;
   if (directory.formatLevel >= firstCheckedLevel || !directory.initialised) return;
   const beside = `${folder}/new`;
-  const { onProgress } = migrationOf(starting, options);
+  const migration = migrationOf(starting, options);
   const onRebuild: OpenCatalogOptions['onRebuild'] = ({ doneBytes, totalBytes }) =>
-    onProgress?.({ step: `reading its journals (${Math.floor((100 * doneBytes) / Math.max(1, totalBytes))}%)` });
+    migration.onProgress?.({
+      step: `reading its journals (${Math.floor((100 * doneBytes) / Math.max(1, totalBytes))}%)`,
+    });
+  await requireCurrentJournals(options);
   await rm(beside, { recursive: true, force: true });
   try {
-    await (await openCatalog({ ...options, folder: beside, waitsForJournals: false, onRebuild })).close();
+    const catalog = await openCatalog({ ...options, folder: beside, waitsForJournals: false, onRebuild });
+    try {
+      await check?.(catalog.kv);
+      await migrateFormat(catalog.kv, migration);
+    } finally {
+      await catalog.close();
+    }
     await removeDatabase(folder);
     await rename(databasePath(beside), databasePath(folder));
-  } catch (cause) {
-    if (!isCopysetError(cause, 'journal.missing', 'journal.damaged')) throw cause;
-    const advice = 'The catalog was not migrated. Mount all disks, or repair the store with the release that wrote it';
-    throw new CopysetError(cause.code, `${cause.message}. ${advice}`, { cause });
+  } catch (error) {
+    throw isCopysetError(error, 'journal.missing', 'journal.damaged') ? unusableJournals(error.message) : error;
   } finally {
     await rm(beside, { recursive: true, force: true });
   }
+}
+
+/** The earlier database is about to be deleted, and may be the only place that has the last commits. */
+async function requireCurrentJournals({ directory, folder, signal }: OpenCatalogOptions): Promise<void> {
+  const journals = await verifyPlaces(directory.local.map(journalPlace), directory.storeId, { signal });
+  const newest = Math.max(0, ...journals.map(({ revision = 0 }) => revision));
+  if (newest === 0 || newest < uncheckedRevisionOf(databasePath(folder)))
+    throw unusableJournals('No journal has the last commits of the catalog');
+}
+
+function unusableJournals(problem: string): CopysetError {
+  const hint = 'mount all disks, or repair the store with the release that wrote it';
+  return new CopysetError('journal.missing', `${problem}. The catalog was not migrated`, { details: { hint } });
 }
 
 /** The lock of the data directory keeps a server of the earlier release away. */
@@ -67,9 +89,8 @@ export async function migrateLocalCatalog(
   starting: Starting,
   call: CallOptions,
 ): Promise<void> {
-  const raiseLevel = () => directory.raiseFormatLevel();
-  await migrateFormat(kv, migrationOf(starting, call), raiseLevel);
-  await raiseLevel();
+  await migrateFormat(kv, migrationOf(starting, call));
+  await directory.raiseFormatLevel();
   starting.onWaiting?.(undefined);
 }
 

@@ -68,7 +68,10 @@ async function intoDatabase(restore: CatalogRestore, url: string): Promise<Resto
   const open = async (flags: { readonly copyOf: string } | { readonly movingTo: string }) => {
     using limit = deadline(clock, 4 * defaultLeaseMs, 'waiting until no server uses the database', restore);
     const endpoint = '`copyset catalog restore`';
-    return await openExclusively({ url, directory: restore.directory, endpoint, ...flags }, limit);
+    return await openExclusively(
+      { url, directory: restore.directory, endpoint, migratesFormat: true, ...flags },
+      limit,
+    );
   };
   const target = await open({ copyOf: unfinishedRestore });
   const volumes = await loadAndClose(target, restore);

@@ -58,7 +58,7 @@ export type ExclusiveCatalog = {
   close(movedTo?: string): Promise<void>;
 };
 
-export type ExclusiveOptions = Pick<LockOptions, 'endpoint' | 'copyOf' | 'movingTo'> & {
+export type ExclusiveOptions = Pick<LockOptions, 'endpoint' | 'copyOf' | 'movingTo' | 'migratesFormat'> & {
   readonly url: string;
   readonly directory: string;
   /** Runs once the catalog is locked, so that the nodes which it stops cannot join again. */
