@@ -31,7 +31,7 @@ const deliberate: readonly Deliberate[] = [
     lines: [/: header\.x-content-type-options was absent, is nosniff$/],
   },
   {
-    since: '28558e9f',
+    since: '33f4c31c',
     reason: 'ListBuckets names the region, as S3 does.',
     lines: [/^GET \/ as root: \S+\.BucketRegion was absent, is us-east-1$/],
   },
@@ -77,7 +77,7 @@ const deliberate: readonly Deliberate[] = [
     reason: 'After a migration, a target has no watermark until it has been compared once.',
     lines: [
       /^copyset target ls: line\.0\.(watermarkMs|handledMs) was \d+, is absent$/,
-      /^copyset target ls: line\.0\.state was in-sync, is (scanning|starting)$/,
+      /^copyset target ls: line\.0\.state was in-sync, is (scanning|catching-up)$/,
     ],
   },
   {

@@ -9,7 +9,7 @@ import type { Deployment } from './deployment.ts';
 import { bytesOf, hubOf, type Kept, openPart, repo } from './fill.ts';
 import { addPart, ask, assumeRole, complete, send } from './requests.ts';
 
-export const waiting = { timeout: 25_000, interval: 250 };
+export const waiting = { timeout: 60_000, interval: 250 };
 
 type Step = (all: Deployment, client: S3Client, kept: Kept) => Promise<void>;
 

@@ -19,11 +19,12 @@ async function refusalOf(all: Deployment, program: string, member: Member): Prom
 /** The release can still start afterwards, so the store was not marked. */
 async function expectRefusalWhileRunning(all: Deployment): Promise<void> {
   const member = all.nodes.at(-1) ?? 'a';
-  if (member === 'a') expect(await refusalOf(all, today, member)).toMatch(/in use|is running|still using/);
+  if (member === 'a')
+    expect.soft(await refusalOf(all, today, member)).toMatch(/stop it first|earlier release is still using/);
   else {
     await all.stop(member);
     const before = await filesOf(all, member);
-    expect(await refusalOf(all, today, member)).toMatch(/earlier release is still using it.*Stop node/);
+    expect.soft(await refusalOf(all, today, member)).toMatch(/earlier release is still using it.*Stop node/);
     expect(await filesOf(all, member)).toEqual(before);
   }
   expect(readdirSync(all.path(member)).filter((name) => name.startsWith('catalog-level'))).toEqual([]);
@@ -42,7 +43,7 @@ async function filesOf(all: Deployment, member: Member): Promise<unknown> {
 async function expectRefusalOfMigrated(all: Deployment): Promise<void> {
   for (const member of all.setup === 'two-sites' ? (['a', 'west'] as const) : (['a'] as const)) {
     const before = await filesOf(all, member);
-    expect(await refusalOf(all, all.release, member)).toMatch(/format|version/);
+    expect.soft(await refusalOf(all, all.release, member)).toMatch(/format|version/);
     expect(await filesOf(all, member)).toEqual(before);
   }
 }

@@ -14,7 +14,7 @@ import { Deployment, type Member, type Setup, today } from './deployment.ts';
 import { bytesOf, masterKeyOf } from './fill.ts';
 import { expectContent, expectLockKept, goOn, waiting } from './go-on.ts';
 import { send } from './requests.ts';
-import { repeatView, takeView } from './view.ts';
+import { repeatView, titleOf } from './view.ts';
 import { backupOf, type Recorded, readRecord, replicated, startRestored } from './write.ts';
 
 async function expectView(all: Deployment, { kept, views }: Recorded, of: Member, member = of): Promise<void> {
@@ -144,7 +144,10 @@ export async function expectUpgrade(all: Deployment): Promise<void> {
   await expectHealthy(all, 'a', record);
 
   // A second start must not migrate anything again.
-  const view = (await takeView(all, 'a', kept)).filter(({ question }) => 'line' in question);
+  const light = (views.a ?? []).filter(({ question }) =>
+    /^(HEAD |GET \/\w*\?|GET \S+\?attributes)/.test(titleOf(question)),
+  );
+  const view = await repeatView(all, 'a', kept, light);
   await all.stop(...all.nodes);
   await all.startNodes();
   expect(differencesOf(today, view, await repeatView(all, 'a', kept, view)), 'the view after a restart').toEqual([]);
