@@ -14,6 +14,7 @@ import type { Log } from '../../base/observe/log.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import type { SiteNode } from '../catalog/records/site.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
+import { isUncheckedError } from '../kv/checksum.ts';
 import type { EtcdKv } from '../kv/etcd/etcd-kv.ts';
 import type { Kv } from '../kv/kv.ts';
 import { openRpcPort, type RpcPort } from '../rpc/listen.ts';
@@ -254,7 +255,7 @@ export class ManagedNode implements EtcdHost {
     const { cluster } = this.#file;
     if (this.#catalog?.cluster !== cluster) {
       void this.#closeCatalog();
-      const opening = this.openCatalog();
+      const opening = this.openCatalog().catch(awaitingMigration);
       this.#catalog = { cluster, opening };
       opening.catch(() => {
         if (this.#catalog?.opening === opening) this.#catalog = undefined;
@@ -294,6 +295,12 @@ export class ManagedNode implements EtcdHost {
     // A connection that could not be opened needs no closing.
     await (await opening?.catch(() => undefined))?.close();
   }
+}
+
+/** The node's jobs must wait for a catalog without checksums as they do for one that is away. */
+function awaitingMigration(cause: unknown): never {
+  if (!isUncheckedError(cause)) throw cause;
+  throw new CopysetError('kv.unreachable', 'the catalog has not been migrated yet', { cause });
 }
 
 function withoutIfPossible(voters: readonly string[], avoided: readonly string[]): readonly string[] {

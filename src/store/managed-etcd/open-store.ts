@@ -5,10 +5,12 @@ import { systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { BackgroundJob } from '../../base/jobs/runner.ts';
 import type { AccessKey } from '../access/credentials.ts';
+import { undefinedIfAway } from '../catalog/lease.ts';
 import { leaseCodec, lockKeys } from '../catalog/records/lease.ts';
 import { readRecord } from '../catalog/stored.ts';
 import { type NodeEnvironment, type NodeOptions, openNode } from '../cluster/open-node.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
+import { isUncheckedError } from '../kv/checksum.ts';
 import { connectRpc } from '../rpc/connect.ts';
 import { loadRootKey, readRootKey, setRootKeyCopies } from '../startup/directory/root-key.ts';
 import type { StoreDirectory } from '../startup/directory/store-directory.ts';
@@ -33,7 +35,7 @@ export async function openManagedStore(
     openDatabase: async () => {
       storeSignal = node.storeSignal;
       pauseAfterDamage(node);
-      if (node.file.halted === undefined) await refreshSiteFile(node, call).catch(explainOtherKey);
+      if (node.file.halted === undefined) await refreshSiteFile(node, call).catch(explainUnreachable);
       if (node.file.halted !== undefined) throw new CopysetError('not_serving', node.file.halted);
       await refuseIfMoved(node, call);
       const kv = await node.openCatalog();
@@ -43,7 +45,8 @@ export async function openManagedStore(
   const rootKey = options.rootKey ?? (await storedRootKey(options));
   const identity = { nodeName: name, nodeAddress: parseAddress(address), siteKey: node.siteKey, rootKey };
   const opened = await openNode(stack, { ...options, ...identity }, call, environment).catch(async (error: unknown) => {
-    if (isCopysetError(error, 'precondition_failed')) await refuseIfMoved(node, call);
+    // If the catalog cannot be read now, the first error says more.
+    if (isCopysetError(error, 'precondition_failed')) await refuseIfMoved(node, call).catch(undefinedIfAway);
     throw error;
   });
   storeSignal.throwIfAborted();
@@ -71,7 +74,9 @@ function pauseAfterDamage({ damagedStart }: ManagedNode): void {
     throw new CopysetError('not_serving', `The catalog is damaged: ${damagedStart.reason}`);
 }
 
-function explainOtherKey(error: unknown): never {
+function explainUnreachable(error: unknown): never {
+  // The start of the store is what migrates the catalog, so it must not wait for that.
+  if (isCopysetError(error) && isUncheckedError(error.cause)) throw error.cause;
   if (!isCopysetError(error, 'kv.unreachable') || !/certificate/.test(error.message)) throw error;
   const advice = 'After `copyset node rekey`, every node needs the new key and a restart';
   throw new CopysetError('kv.unreachable', `a member of etcd has another site key. ${advice}`, { cause: error });

@@ -104,14 +104,17 @@ export async function openMigratedDatabase(node: NodeStart, process: ProcessId, 
   const { url, own } = node;
   const storeId = (await readOwnFile(own.home, own.log))?.storeId;
   const migration = { ...migrationOf(node, call), process, storeId };
-  const database = await node.openDatabase(url, own.path).catch(async (error: unknown) => {
-    if (!isUncheckedError(error)) throw error;
-    await using unchecked = await (url === managedCatalog
-      ? (await import('../site/site-catalog.ts')).openUncheckedOfNode(own.path)
-      : openUncheckedAt(url));
-    await convertCatalog(unchecked, migration);
-    return await node.openDatabase(url, own.path);
-  });
+  // An attempt to open the catalog can be shared, and may have begun before the conversion ended.
+  const open = (): Promise<Database> =>
+    node.openDatabase(url, own.path).catch(async (error: unknown) => {
+      if (!isUncheckedError(error)) throw error;
+      await using unchecked = await (url === managedCatalog
+        ? (await import('../site/site-catalog.ts')).openUncheckedOfNode(own.path)
+        : openUncheckedAt(url));
+      await convertCatalog(unchecked, migration);
+      return await open();
+    });
+  const database = await open();
   try {
     await migrateSharedFormat(database.kv, migration);
     return database;
