@@ -97,8 +97,9 @@ async function commitEach(session: Session, run: S3Path, template: string, check
   const findEarlier = async ({ path }: { readonly path: string }) =>
     (await client.checkpointProgress(bucket, path, { atHome: true })).checkpoint;
   const committed = await mapBounded(candidates, 1, findEarlier);
-  const uncommitted = candidates.filter((_, at) => committed[at] === undefined);
-  if (!checks.isAnyOrder && uncommitted.length > 1) await requireSavedInOrder(session, uncommitted, checks);
+  // The store knows that the higher steps with a commit were given up, so their order does not matter.
+  const compared = candidates.filter(({ step }, at) => step === reachedStep || committed[at] === undefined);
+  if (!checks.isAnyOrder && compared.length > 1) await requireSavedInOrder(session, compared, checks);
   for (const [at, { path, step }] of candidates.entries()) {
     const earlier = committed[at];
     if (earlier?.missingFiles) output.note(`skipped: ${earlier.url} lacks a file of its earlier commit`);
@@ -119,7 +120,7 @@ async function requireSavedInOrder({ client, bucket }: Session, saves: readonly 
     const last = await firstObject(client, { bucket, key });
     if (last?.key !== key) continue;
     const atMs = last.modifiedAtMs;
-    if (previous !== undefined && atMs < previous.atMs) {
+    if (previous !== undefined && previous.save.step < save.step && atMs < previous.atMs) {
       throw new CopysetError(
         'precondition_failed',
         `${urlOf(previous.save)} was saved after ${urlOf(save)}, so nothing was committed. If the run was rolled ` +

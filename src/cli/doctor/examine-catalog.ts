@@ -9,10 +9,10 @@ import { deadline, systemClock } from '../../base/clock.ts';
 import { managedCatalog } from '../../base/config/value.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { requireFormatLevel } from '../../base/format-level.ts';
 import type { VerifyScope } from '../../clients/admin/catalog-service.ts';
 import type { AdminService, Finding, StoreStatus } from '../../clients/admin/contract.ts';
 import { countDevNodes, devNodeDirectory, devSiteOf } from '../../clients/admin/dev-site.ts';
+import { firstCheckedLevel, uncheckedError } from '../../store/kv/checksum.ts';
 import { verifyCatalogFile } from '../../store/kv/sqlite/snapshots.ts';
 import { surveySite } from '../../store/managed-etcd/recovery/recover-site.ts';
 import { findJournalLoss, hasAcceptance, readStore } from '../../store/startup/catalog/accepted-loss.ts';
@@ -108,8 +108,6 @@ async function examineWithoutStatus({ directory, catalog }: Local, failure: Copy
   await becomeFileOwner(directory);
   const isDevSite = countDevNodes(directory) > 0;
   const store = await readStore(isDevSite ? devNodeDirectory(directory, 'node1') : directory);
-  // The databases of earlier releases would count as damaged.
-  requireFormatLevel(store.formatLevel, `The store in ${directory}`);
   // A node that has lost store.json may still have journals from its time as a single server.
   const isSingle = store.initialised && !existsSync(join(directory, 'site.json'));
   const place = store.catalog ?? (isSingle ? undefined : catalog);
@@ -117,6 +115,8 @@ async function examineWithoutStatus({ directory, catalog }: Local, failure: Copy
   if (place === unfinishedRestore)
     return { state: 'restore_unfinished', message: 'A restore has not finished.', engine };
   if (place === managedCatalog) return examineManaged(directory, failure);
+  // A file of SQLite without checksums would count as damaged.
+  if (store.formatLevel < firstCheckedLevel && !isUrl(place ?? '')) throw uncheckedError(`The store in ${directory}`);
   if (place === undefined && store.initialised) {
     const damage = (await examineJournals(directory, engine)) ?? (await examineSqlite(directory));
     if (damage?.state === 'database_damaged' && !(await canRebuild(store)))

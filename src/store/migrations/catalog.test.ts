@@ -8,6 +8,7 @@ import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId, type ProcessId, type StoreId } from '../../base/ids.ts';
 import { silentLog } from '../../base/observe/log.ts';
+import { becauseOf } from '../../base/obstacles.ts';
 import { seededRandom, systemRandom } from '../../base/random.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { lockCatalog } from '../catalog/catalog-lock.ts';
@@ -139,6 +140,19 @@ test('a running node, or the directory of another store, prevents the migration'
   await lease?.release();
   await migrateSharedFormat(kv, migration);
   expect(await readFormatLevel(kv)).toBe(14);
+});
+
+test('a database with a quota needs room before the first change, and a full one gets advice that works', async () => {
+  const [kv, migration] = [await catalogWith(records), await newMigration()];
+  const usage = { usedBytes: 81, fileBytes: 81, quotaBytes: 100 };
+  const tight = { ...withCommit(kv, kv.commit.bind(kv)), space: async () => usage };
+  await expect(migrateSharedFormat(tight, migration)).rejects.toThrow('etcd is too full');
+  expect(await linesIn(kv)).toEqual(linesOf(records));
+
+  const full = new CopysetError('disk.full', 'the quota is reached', { details: becauseOf('etcd.quota') });
+  const filling = withCommit(kv, (commit) => (commit.isEssential ? kv.commit(commit) : Promise.reject(full)));
+  const hint = expect.stringContaining('--quota-backend-bytes');
+  await expect(migrateSharedFormat(filling, migration)).rejects.toMatchObject({ details: { hint } });
 });
 
 test('progress is shown every two seconds', () => {

@@ -45,7 +45,9 @@ export async function migrateSharedFormat(kv: Kv & WithSpace, migration: SharedM
 
 /** The share of etcd's quota that must be free for the checksums, and for the history of the rewritten records. */
 const neededRoom = 0.1;
-const quotaAdvice = "raise etcd's quota with --quota-backend-bytes, or with `quotaBytes` in each site.json";
+const quotaAdvice =
+  "raise etcd's quota with --quota-backend-bytes. In a site that runs its own etcd, set `quotaBytes` in each " +
+  'site.json, and delete its line `crc32c`';
 
 /** A migration that fills etcd would leave the store to neither release, and only a running store can free space. */
 export async function requireRoom(database: WithSpace, { signal }: CallOptions): Promise<void> {
@@ -56,9 +58,10 @@ export async function requireRoom(database: WithSpace, { signal }: CallOptions):
   });
 }
 
-function explainFullEtcd(cause: unknown): never {
+/** For `catch`. The usual advice for a full etcd needs a store that serves. */
+export function explainFullEtcd(cause: unknown): never {
   if (!isCopysetError(cause, 'disk.full') || cause.details.obstacle !== 'etcd.quota') throw cause;
-  const details = { hint: `${quotaAdvice}, and start again` };
+  const details = { hint: quotaAdvice };
   throw new CopysetError('disk.full', `The migration has stopped, because ${cause.message}`, { cause, details });
 }
 

@@ -122,6 +122,13 @@ test.each([
   expect((await run(`${line} --force`)).code).toBe(0);
 });
 
+test('--each does not commit a higher step that was saved before the latest commit', async () => {
+  await write(filesOf(300));
+  await save(250);
+  expect((await run(eachLine)).err).toContain('a/step-250/ was saved after s3://bucket/a/step-300/');
+  expect((await latest('a')).out).toBe('s3://bucket/a/step-250/\n');
+});
+
 test('a rollback needs --force while --each could bring back a save that it gives up', async () => {
   await save(1, 2);
   await write([...filesOf(3), 'a/step-1/eval.json']);

@@ -1,4 +1,5 @@
 /** What can go wrong before a migration must leave the store to the release that wrote it. */
+import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
@@ -37,7 +38,9 @@ test('the database stays if the journals are older than it', async () => {
     using database = new DatabaseSync(join(directory, 'catalog/catalog.sqlite'));
     database.exec("INSERT INTO log SELECT 1000000, 0, x'4f', NULL");
   }
+  const before = filesOf(directory);
   expect(await refusalOf(launchDev(directory, []))).toContain('No journal has the last commits');
+  expect(filesOf(directory)).toEqual(before);
 });
 
 test('the database without checksums stays if its copy cannot be kept', async () => {
@@ -57,6 +60,26 @@ test.each(['recover', 'verify', 'rebuild'])('`catalog %s` does not take an earli
   const { code, out, err } = await copyset('catalog', verb, '--dir', directory);
   expect([code, out + err]).toEqual([2, expect.stringContaining('start its server once')]);
   expect(filesOf(directory)).toEqual(before);
+});
+
+test('`catalog recover` names the disks for which the start of a store with checksums waits', async () => {
+  await using example = await openExample('dfbf5e47', 'server');
+  const directory = join(example.path, 'a');
+  const [, ...lost] = globSync(`${directory}/volumes/*/journal/snapshot-*`).map((file) => join(file, '../..'));
+  for (const volume of lost) rmSync(volume, { recursive: true, force: true });
+  const { out, err } = await copyset('catalog', 'recover', '--dir', directory);
+  expect(out + err).toMatch(/mount these disks/);
+});
+
+test('one journal that hangs does not hold up the migration', async () => {
+  await using example = await openExample('f6a5159', 'server');
+  const directory = join(example.path, 'a');
+  for (const file of globSync(`${directory}/volumes/v1/journal/*snap*`)) {
+    rmSync(file);
+    execFileSync('mkfifo', [file]);
+  }
+  await using server = await whenReady(launchDev(directory, []));
+  await expect.poll(() => server.err).toContain('has been migrated');
 });
 
 test('an interrupted restore of an earlier catalog can be repeated', async ({ skip }) => {

@@ -9,11 +9,11 @@ import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { firstCheckedLevel, isUncheckedError } from '../../kv/checksum.ts';
-import { verifyPlaces } from '../../kv/journal/inspect.ts';
+import { examineJournals } from '../../kv/journal/inspect.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { type Migration, migrateFormat } from '../../migrations/catalog.ts';
 import { showingProgress } from '../../migrations/progress.ts';
-import { migrateSharedFormat, type SharedMigration } from '../../migrations/shared-catalog.ts';
+import { explainFullEtcd, migrateSharedFormat, type SharedMigration } from '../../migrations/shared-catalog.ts';
 import { convertCatalog } from '../../migrations/unchecked/database.ts';
 import { findUncheckedSqlite, uncheckedRevisionOf } from '../../migrations/unchecked/sqlite.ts';
 import { type DirectoryOptions, readOwnFile } from '../directory/open-directory.ts';
@@ -70,9 +70,9 @@ export async function migrateUncheckedLocal(options: OpenCatalogOptions, startin
 }
 
 /** The earlier database is about to be deleted, and may be the only place that has the last commits. */
-async function requireCurrentJournals({ directory, folder, signal }: OpenCatalogOptions): Promise<void> {
-  const journals = await verifyPlaces(directory.local.map(journalPlace), directory.storeId, { signal });
-  const newest = Math.max(0, ...journals.map(({ revision = 0 }) => revision));
+async function requireCurrentJournals({ directory, folder, clock }: OpenCatalogOptions): Promise<void> {
+  const [places, inner] = [directory.local.map(journalPlace), { revision: 0, incarnation: '' }];
+  const newest = (await examineJournals({ places, storeId: directory.storeId, inner, clock })).remaining?.revision ?? 0;
   if (newest === 0 || newest < uncheckedRevisionOf(databasePath(folder)))
     throw unusableJournals('No journal has the last commits of the catalog');
 }
@@ -111,7 +111,7 @@ export async function openMigratedDatabase(node: NodeStart, process: ProcessId, 
       await using unchecked = await (url === managedCatalog
         ? (await import('../site/site-catalog.ts')).openUncheckedOfNode(own.path)
         : openUncheckedAt(url));
-      await convertCatalog(unchecked, migration);
+      await convertCatalog(unchecked, migration).catch(explainFullEtcd);
       return await open();
     });
   const database = await open();

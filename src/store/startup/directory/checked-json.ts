@@ -1,9 +1,12 @@
 /** JSON files with a checksum in their first member. An operator who writes or edits such a file leaves it out. */
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { crc32c } from '../../../base/hash.ts';
+import { firstCheckedLevel } from '../../kv/checksum.ts';
 
-export function printCheckedJson(content: object): Uint8Array {
-  return utf8(`${JSON.stringify({ crc32c: checksumOf(content), ...content }, null, 2)}\n`);
+/** A file of a level without checksums gets none, because its release would keep that when it changes the file. */
+export function printCheckedJson(content: Readonly<Record<string, unknown>>): Uint8Array {
+  const isChecked = Number(content.format ?? firstCheckedLevel) >= firstCheckedLevel;
+  return utf8(`${JSON.stringify({ ...(isChecked && { crc32c: checksumOf(content) }), ...content }, null, 2)}\n`);
 }
 
 /** Returns no members if the file is damaged. */

@@ -28,3 +28,11 @@ test.each([
     else expect({ found }).toMatchObject({ found: content });
   }
 });
+
+test('the file of an earlier release keeps its level, and gets no checksum', async () => {
+  const directory = await mkdtemp(join(tmpdir(), 'copyset-site-file-'));
+  onTestFinished(() => rm(directory, { recursive: true }));
+  await writeSiteFile(directory, { ...file, format: 1 });
+  expect(JSON.parse(await readFile(join(directory, 'site.json'), 'utf8'))).toEqual({ ...file, format: 1 });
+  expect(await readSiteFile(directory)).toEqual({ ...file, format: 1 });
+});
