@@ -94,7 +94,8 @@ export class Deployment {
   }
 
   has(ability: Ability): boolean {
-    return has(this.release, ability);
+    // All volumes in S3 are in one failure domain, which is too few for fragments.
+    return has(this.release, ability) && !(ability === 'erasure' && this.setup === 's3-volumes');
   }
 
   path(...names: readonly string[]): string {

@@ -41,9 +41,12 @@ async function filesOf(all: Deployment, member: Member): Promise<unknown> {
 }
 
 async function expectRefusalOfMigrated(all: Deployment): Promise<void> {
+  // These releases stumble over the new layout of etcd before they read the level; see docs/operating/upgrade.md.
+  const stumbles = all.setup === 'etcd' && isBefore(all.release, 'dfbf5e47');
+  const reason = stumbles ? 'The number NaN cannot be converted to a BigInt' : /format|version/;
   for (const member of all.setup === 'two-sites' ? (['a', 'west'] as const) : (['a'] as const)) {
     const before = await filesOf(all, member);
-    expect.soft(await refusalOf(all, all.release, member)).toMatch(/format|version/);
+    expect.soft(await refusalOf(all, all.release, member)).toMatch(reason);
     expect(await filesOf(all, member)).toEqual(before);
   }
 }

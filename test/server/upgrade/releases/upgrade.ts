@@ -53,7 +53,9 @@ async function expectHealthy(all: Deployment, member: Member, { isStored }: Reco
     );
     return { safety, problems };
   };
-  await expect.poll(health, waiting).toEqual({ safety: 'safe', problems: [] });
+  // That setup has one disk and one service, so that most copies are in S3.
+  const codes = all.setup === 's3-volumes' ? ['volume.too_few', 'catalog.one_journal'] : [];
+  await expect.poll(health, waiting).toMatchObject({ safety: 'safe', problems: codes.map((code) => ({ code })) });
 }
 
 async function expectEvents(all: Deployment, keys: ReadonlySet<string>, { isStored }: Recorded): Promise<void> {
