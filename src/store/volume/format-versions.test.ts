@@ -32,13 +32,15 @@ const payloadBytes = payload.byteLength;
 const chunkBounds = [0, chunkBytes, 2 * chunkBytes, payloadBytes];
 
 const versions = [
+  { version: 1, address: { name: sha256Name(payload), classId: 3, fragment: 0 } },
+  { version: 2, address: { name: nameBlock([payload]), classId: 3, fragment: 0 } },
   { version: 3, address: { name: sha256Name(payload), classId: 3, fragment: 0 } },
   { version: 4, address: { name: nameBlock([payload]), classId: 3, fragment: 0 } },
 ] as const;
 
 type Version = { readonly version: number; readonly address: BlockAddress };
 
-/** Builds the stored form with a table of this checksum, which is wrong unless it is CRC-32. */
+/** Builds the stored form with a table of this checksum, which may be the wrong one for the version. */
 function formOf({ version, address }: Version, crc: Crc): Uint8Array {
   const header = Buffer.alloc(128);
   header.write('CSB1', 'latin1');
@@ -64,10 +66,11 @@ async function volumeWith(address: BlockAddress, stored: Uint8Array): Promise<Me
 describe.each(versions)('a block of version $version', (version) => {
   const { address } = version;
   const expected = { address, volumeId };
-  const stored = formOf(version, crc32);
+  const isCastagnoli = version.version < 3 || undefined;
+  const stored = formOf(version, isCastagnoli ? crc32c : crc32);
 
   test('is intact', () => {
-    expect(decodeHeader(stored)).toEqual({ address, volumeId, payloadBytes });
+    expect(decodeHeader(stored)).toEqual({ address, volumeId, payloadBytes, isCastagnoli });
     expect(findChunkDamage(stored, expected)).toBeUndefined();
     expect(findDamage(stored, expected)).toBeUndefined();
   });
@@ -107,7 +110,7 @@ describe.each(versions)('a block of version $version', (version) => {
   });
 
   test('is damaged if its table uses another checksum, even with a correct digest', async () => {
-    const mixed = formOf(version, crc32c);
+    const mixed = formOf(version, isCastagnoli ? crc32 : crc32c);
     expect(findDamage(mixed, expected)).toContain('its chunks and their checksums');
     const volume = await volumeWith(address, mixed);
     const readers = [readWholeBlock, readBlockChunks];
@@ -119,11 +122,11 @@ describe.each(versions)('a block of version $version', (version) => {
 
 test('new blocks are of version 4, byte for byte', () => {
   const written = concatBytes(...toStoredForm(sealBlock([payload], 3), volumeId));
-  expect(equalBytes(written, formOf(versions[1], crc32))).toBe(true);
+  expect(equalBytes(written, formOf(versions[3], crc32))).toBe(true);
 });
 
 test.each([
-  versions[0],
+  versions[2],
   { version: 5, address: { ...versions[0].address, fragment: 1 } },
   { version: 6, address: { ...versions[1].address, fragment: 1 } },
 ])('repair writes version $version as earlier releases did', (version) => {

@@ -10,6 +10,7 @@ import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { digestBytes } from '../../base/hash.ts';
 import {
   type BlockChecksums,
+  castagnoliMatches,
   chunkBytes,
   chunkSpan,
   chunksMatch,
@@ -180,8 +181,8 @@ type ExpectedRange = {
 /** Returns the range within `data`. Throws `block.damaged` unless everything matches, or `format.unknown_version`. */
 function verifiedRange({ head, data, table }: RangeParts, expected: ExpectedRange): Uint8Array {
   const { volume, address, range, span } = expected;
-  verifyHeader(head, expected);
-  if (data.byteLength !== span.data.to - span.data.from || !chunksMatch(data, table)) {
+  const matches = verifyHeader(head, expected).isCastagnoli ? castagnoliMatches : chunksMatch;
+  if (data.byteLength !== span.data.to - span.data.from || !matches(data, table)) {
     throw damaged(volume, address, `chunks from ${span.firstChunk} do not match their checksums`);
   }
   const start = range.from - span.firstChunk * chunkBytes;
@@ -191,13 +192,14 @@ function verifiedRange({ head, data, table }: RangeParts, expected: ExpectedRang
 function verifyHeader(
   head: Uint8Array,
   { volume, address, payloadBytes }: Pick<ExpectedRange, 'volume' | 'address' | 'payloadBytes'>,
-): void {
+): StoredHeader {
   const header = decodeHeader(head);
   if (header === undefined) throw damaged(volume, address, 'its header is damaged');
   const misplaced = findMisplacement(header, { address, volumeId: volume.id });
   if (misplaced !== undefined) throw damaged(volume, address, misplaced);
   if (header.payloadBytes !== payloadBytes)
     throw damaged(volume, address, `it holds ${header.payloadBytes} bytes, not ${payloadBytes}`);
+  return header;
 }
 
 /** Bytes [from, to) of a block of `of` bytes. */
@@ -230,11 +232,11 @@ const headerNow = Buffer.allocUnsafeSlow(storedHeaderBytes);
 
 /**
  * Checks the header of a copy, and returns the checksums of the chunks that cover the range. Returns undefined if these
- * are not in the page cache. Throws `block.damaged` or `format.unknown_version`.
+ * are not in the page cache, or are not CRC-32. Throws `block.damaged` or `format.unknown_version`.
  */
 export function readTableNow(volume: BlockSource, address: BlockAddress, range: Range): Uint8Array | undefined {
   if (!volume.pageCache?.readNow(address, 0, headerNow)) return undefined;
-  verifyHeader(headerNow, { volume, address, payloadBytes: range.of });
+  if (verifyHeader(headerNow, { volume, address, payloadBytes: range.of }).isCastagnoli) return undefined;
   const { from, to } = chunkSpan(range.of, range.from, range.to).table;
   const table = new Uint8Array(new ArrayBuffer(to - from));
   return volume.pageCache.readNow(address, from, table) ? table : undefined;

@@ -25,7 +25,11 @@ import { takeArrival } from '../rpc/blocks/arrival-checksums.ts';
 export const storedHeaderBytes = 128;
 export const chunkBytes = 64 * 1024;
 const magic = 0x43534231; // "CSB1"
-const versions = { sha256: { copy: 3, fragment: 5 }, blake3: { copy: 4, fragment: 6 } } as const;
+/** The first stores wrote copies with `castagnoli`, and those keep that version wherever they are copied. */
+const versions = {
+  sha256: { castagnoli: 1, copy: 3, fragment: 5 },
+  blake3: { castagnoli: 2, copy: 4, fragment: 6 },
+} as const;
 const addressAt = 8;
 const volumeIdAt = 44;
 const payloadBytesAt = 52;
@@ -61,6 +65,8 @@ export type StoredHeader = {
   readonly payloadBytes: number;
   /** The size of the whole block. Only a fragment has this. */
   readonly blockBytes?: number;
+  /** Whether the table has CRC32C instead of CRC-32. */
+  readonly isCastagnoli?: true;
 };
 
 /** Size of the stored form of a payload. */
@@ -206,7 +212,9 @@ export function decodeHeader(bytes: Uint8Array): StoredHeader | undefined {
     return undefined;
   const [format, encoding, keyIdBytes, chunk] = [view.readUInt16LE(4), view[6], view[7], view.readUInt32LE(68)];
   const address = decodeAddress(bytes.subarray(addressAt, volumeIdAt));
-  if (format !== versionFor(address) || encoding !== encodings.plain || keyIdBytes !== 0 || chunk !== chunkBytes) {
+  const isCastagnoli = !isFragment(address) && format === versions[nameHashOf(address.name)].castagnoli;
+  const isKnown = isCastagnoli || format === versionFor(address);
+  if (!isKnown || encoding !== encodings.plain || keyIdBytes !== 0 || chunk !== chunkBytes) {
     throw new CopysetError('format.unknown_version', `stored block of format ${format}, encoding ${encoding}`);
   }
   const header = {
@@ -214,6 +222,7 @@ export function decodeHeader(bytes: Uint8Array): StoredHeader | undefined {
     volumeId: hex(bytes.subarray(volumeIdAt, payloadBytesAt)) as VolumeId,
     payloadBytes: Number(view.readBigUInt64LE(payloadBytesAt)),
   };
+  if (isCastagnoli) return { ...header, isCastagnoli };
   return isFragment(address) ? { ...header, blockBytes: Number(view.readBigUInt64LE(blockBytesAt)) } : header;
 }
 
@@ -248,7 +257,8 @@ export function findChunkDamage(stored: Uint8Array, expected: Expected): string 
   const payload = stored.subarray(storedHeaderBytes, storedHeaderBytes + header.payloadBytes);
   const table = tableOf(stored, header.payloadBytes);
   const computed = takeArrival(stored, storedHeaderBytes).checksums;
-  return chunksMatch(payload, table, computed) ? undefined : 'its chunks and their checksums do not match';
+  const isIntact = header.isCastagnoli ? castagnoliMatches(payload, table) : chunksMatch(payload, table, computed);
+  return isIntact ? undefined : 'its chunks and their checksums do not match';
 }
 
 /** The data that is needed to verify parts of a payload. */
@@ -327,6 +337,14 @@ type Span = { readonly from: number; readonly to: number };
 export function chunksMatch(data: Uint8Array, table: Uint8Array, computed = takeArrival(data, 0).checksums): boolean {
   const wholeChunks = Math.floor(data.byteLength / chunkBytes);
   return equalBytes(checksumTable([data], computed.slice(0, wholeChunks)), table);
+}
+
+/** Works like `chunksMatch` for a copy whose header has `isCastagnoli`. */
+export function castagnoliMatches(data: Uint8Array, table: Uint8Array): boolean {
+  if (table.byteLength !== tableBytesOf(data.byteLength)) return false;
+  for (let at = 0; at < data.byteLength; at += chunkBytes)
+    if (crc32c(data.subarray(at, at + chunkBytes)) !== asBuffer(table).readUInt32LE(tableBytesOf(at))) return false;
+  return true;
 }
 
 /** Bytes [from, to) of the stored form. */
