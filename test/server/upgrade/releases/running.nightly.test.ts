@@ -1,5 +1,5 @@
 /** The program of each release builds each of its setups and is then replaced, as an operator does it. */
-import { readdirSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { releasesWith } from '../baseline/examples.ts';
 import { hashFiles } from '../hash-files.ts';
@@ -33,11 +33,18 @@ async function expectRefusalWhileRunning(all: Deployment): Promise<void> {
   await all.start(member);
 }
 
-/** A node must start its own etcd to learn anything about the catalog, which changes the files of that. */
+/**
+ * A node must start its own etcd to learn anything about the catalog. That changes the files of etcd, and the ages of
+ * the members in `site.json`, which tell those files from an old copy.
+ */
 async function filesOf(all: Deployment, member: Member): Promise<unknown> {
-  return Object.entries(await hashFiles(all.path(member))).filter(
-    ([path]) => !path.startsWith(all.path(member, 'etcd')),
-  );
+  const files = await hashFiles(all.path(member));
+  const siteFile = all.path(member, 'site.json');
+  if (siteFile in files) {
+    const site: unknown = JSON.parse(readFileSync(siteFile, 'utf8'));
+    files[siteFile] = JSON.stringify(site, (name, value) => (name === 'ages' || name === 'crc32c' ? undefined : value));
+  }
+  return Object.entries(files).filter(([path]) => !path.startsWith(all.path(member, 'etcd')));
 }
 
 async function expectRefusalOfMigrated(all: Deployment): Promise<void> {
