@@ -17,7 +17,14 @@ import { Calendar, confirmDates, fewStops, hasTrueDate, maxRunDays, noon, stops 
 import { bulkBytesIn, Cohort } from './cohort.ts';
 import { type Credential, checkCredential, issueCredentials } from './credentials.ts';
 import { Deletes } from './deletes.ts';
-import { liveBytesOf, untilBackedUp, untilCompacted, untilCompared, untilScrubbed } from './scheduled-jobs.ts';
+import {
+  liveBytesOf,
+  statusOf,
+  untilBackedUp,
+  untilCompacted,
+  untilCompared,
+  untilScrubbed,
+} from './scheduled-jobs.ts';
 
 const lastDay = Math.max(...stops);
 
@@ -69,6 +76,16 @@ export class Weeks {
     for (const site of world.deployment.sites) await cohort.untilUpToDate(site);
     this.#deletes = new Deletes(cohort.plain.bucket, this.replica, this.#random);
     await this.#deletes.make();
+    await this.#untilScansHaveEnded(this.replica);
+  }
+
+  /** During a scan the home answers the replica's reads, so they do not show that the replica can serve alone. */
+  async #untilScansHaveEnded(replica: Site): Promise<void> {
+    await eventually(this.#world, 'first copy of the specimens', async () => {
+      const { replication = [] } = await statusOf(replica);
+      const late = replication.find(({ links }) => links.some(({ watermarkMs }) => watermarkMs === undefined));
+      return late && `${replica.name} is still scanning ${late.bucket}.`;
+    });
   }
 
   /** `troubled` are the machines that are away, or whose clocks are wrong. Returns the number of days. */
