@@ -195,6 +195,7 @@ describe('every kind of record', () => {
   /** These fields are new, or have another value. */
   const set: readonly (readonly [RegExp, unknown])[] = [
     [/\.restore\.url$/, 'URL'],
+    [/\.sites\.keepsLostStandby$/, true],
     [/\.checkpointRules\.\d\.pattern$/, 'runs/*/'],
     [/^progress of a target\.incarnation$/, ''],
   ];
@@ -307,6 +308,14 @@ describe('a bucket', () => {
     ]);
     expect(rules.map((rule) => patternOf(rule).folders)).toEqual([['*'], ['*'], []]);
   });
+
+  test.each(['6abb0f50', 'dfbf5e47'] as const)(
+    'of %s that fails over by itself still waits for its standby',
+    (release) => {
+      const { sites } = bucketCodec.decode(migrate(fullExample(release, 'bucket')).value);
+      expect(sites).toMatchObject({ failsOverAutomatically: true, keepsLostStandby: true });
+    },
+  );
 
   test('accepts writes if it was in use while a restore wrote into it', () => {
     expect(read(bucketCodec, 'restore into a bucket in use').restore).toBeUndefined();

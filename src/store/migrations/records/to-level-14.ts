@@ -1,7 +1,18 @@
 /** Maps a record of level 11 to level 14. */
 import { equalBytes, utf8 } from '../../../base/bytes.ts';
 import type { Put } from '../../kv/kv.ts';
-import { type Change, eachItem, editing, editingIfAny, Fields, itemsOf, listOf, startsWith, textOf } from './tags.ts';
+import {
+  type Change,
+  eachItem,
+  editing,
+  editingIfAny,
+  Fields,
+  itemsOf,
+  listOf,
+  startsWith,
+  textOf,
+  uint,
+} from './tags.ts';
 
 /** Tags 72 and 73 described a write that was set aside, and tag 75 served to guess checkpoints. */
 const versionTags = [72, 73, 75];
@@ -38,8 +49,12 @@ function changeRestore(bucket: Fields): void {
   );
 }
 
-/** Tag 27 said that an incomplete copy was only behind. */
-const sites = editing((fields) => fields.delete(27));
+const sites = editing((fields) => {
+  // Tag 27 said that an incomplete copy was only behind.
+  fields.delete(27);
+  // With automatic failover (13), a home never went on without its standby. That is now a choice (18).
+  if (fields.uint(13) === 1) fields.set(18, uint(1));
+});
 
 const bucket = editing((fields) => {
   // A quota (15) did not count metadata. It becomes pending (82), and nobody is counting it now (16).

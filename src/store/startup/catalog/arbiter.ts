@@ -32,10 +32,14 @@ const defaultCheckMs = 5_000;
 const defaultKeepHistoryMs = 30 * 60_000;
 const maxClosingMs = 1_000;
 
+/** `onConverting` is called before the layout of an earlier release is converted, which takes ten seconds. */
+type Opening = CallOptions & { readonly onConverting?: () => void };
+
 /** Opens the arbiter's keys. They are apart from those of a catalog, even if that has the same URL. */
-export function openArbiterAt(url: string, call: CallOptions = {}): Promise<Kv> {
+export function openArbiterAt(url: string, { onConverting, ...call }: Opening = {}): Promise<Kv> {
   return openCatalogAt(url, 'arbiter').catch(async (error: unknown) => {
     if (!isUncheckedError(error)) throw error;
+    onConverting?.();
     await using unchecked = await openUncheckedAt(url, 'arbiter');
     await convertArbiter(unchecked, systemClock, call);
     return await openCatalogAt(url, 'arbiter');
@@ -87,11 +91,16 @@ export class Arbiter implements Pick<Kv, 'get' | 'commit'> {
   /** All callers wait for the same attempt. Once one has succeeded, the driver reconnects by itself. */
   #connected({ signal }: CallOptions): Promise<Kv> {
     if (this.#closed.signal.aborted) return Promise.reject(this.#closed.signal.reason);
-    this.#opening ??= openArbiterAt(this.#options.url, { signal: this.#closed.signal }).catch((cause: unknown) => {
-      this.#opening = undefined;
-      // A certificate file that cannot be read is no bug either.
-      throw new CopysetError('kv.unreachable', toCopysetError(cause).message, { cause });
-    });
+    const onConverting = () => {
+      this.#failure ??= 'it has the format of an earlier release, and is being migrated';
+    };
+    this.#opening ??= openArbiterAt(this.#options.url, { signal: this.#closed.signal, onConverting }).catch(
+      (cause: unknown) => {
+        this.#opening = undefined;
+        // A certificate file that cannot be read is no bug either.
+        throw new CopysetError('kv.unreachable', toCopysetError(cause).message, { cause });
+      },
+    );
     return raceAbort(this.#opening, signal);
   }
 

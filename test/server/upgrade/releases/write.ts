@@ -17,7 +17,7 @@ export type Recorded = {
   readonly views: Partial<Record<Member, View>>;
 };
 
-const webhookSecret = `whsec_${Buffer.alloc(32, 1).toString('base64')}`;
+export const webhookSecret = `whsec_${Buffer.alloc(32, 1).toString('base64')}`;
 
 /** The buckets that are in both sites, with the flags of `bucket replicate`. */
 export const replicated = { plain: [], versions: [], secret: [], locked: [], both: ['--multi-primary'] } as const;
