@@ -1,4 +1,4 @@
-/** Reads the SQLite files without checksums. Only that of a development site is converted, because it has no journals. */
+/** Reads the SQLite files without checksums. Only a development site needs a conversion, because it has no journals. */
 import { existsSync } from 'node:fs';
 import { basename, dirname } from 'node:path';
 import { emptyBytes, equalBytes } from '../../../base/bytes.ts';

@@ -38,8 +38,8 @@ function migrationOf({ own: { path, clock, log }, onWaiting }: Starting, { signa
 }
 
 /**
- * Migrates the catalog of one server, if its directory has the level of the releases without checksums. Today's database
- * is built from the journals in another folder, so that a refusal leaves the earlier release its own.
+ * Migrates the catalog of one server, if its directory has the level of the releases without checksums. Today's
+ * database is built from the journals in another folder, so that a refusal leaves the earlier release its own.
  */
 export async function migrateUncheckedLocal(options: OpenCatalogOptions, starting: Starting): Promise<void> {
   const { directory, folder, check } = options;
