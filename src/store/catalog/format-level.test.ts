@@ -52,18 +52,28 @@ test('the level does not rise while a node is joining', async () => {
   expect(await readFormatLevel(kv)).toBe(lowestFormatLevel);
 });
 
-test.each([
-  { formatLevel: undefined },
-  { formatLevel: lowestFormatLevel - 1 },
-  { formatLevel: next },
-  { hashAlgorithm: 0x12 },
-])('a catalog with %o is not even locked', async (format) => {
+test.each([{ formatLevel: lowestFormatLevel - 1 }, { formatLevel: next }])(
+  'a catalog with %o is not even locked',
+  async (format) => {
+    const kv = await newStore();
+    const { record } = await readStore(kv, {});
+    await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode({ ...record, ...format }) }] });
+    const before = await kv.status();
+    const locking = lockCatalog({ ...lease, kv, clock: systemClock, durationMs: 1_000 });
+    await expect(locking).rejects.toMatchObject({ code: 'format.unknown_version' });
+    await expect(checkStore(kv, { copies: undefined })).rejects.toMatchObject({ code: 'format.unknown_version' });
+    expect(await kv.status()).toEqual(before);
+  },
+);
+
+test.each([undefined, 6, 11])('a catalog of level %s is locked only for its migration', async (formatLevel) => {
   const kv = await newStore();
   const { record } = await readStore(kv, {});
-  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode({ ...record, ...format }) }] });
+  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode({ ...record, formatLevel }) }] });
   const before = await kv.status();
-  const locking = lockCatalog({ ...lease, kv, clock: systemClock, durationMs: 1_000 });
-  await expect(locking).rejects.toMatchObject({ code: 'format.unknown_version' });
-  await expect(checkStore(kv, { copies: undefined })).rejects.toMatchObject({ code: 'format.unknown_version' });
+  const holder = { ...lease, kv, clock: systemClock, durationMs: 1_000 };
+  await expect(lockCatalog(holder)).rejects.toThrow('has the format of an earlier release');
+  await checkStore(kv, { copies: undefined });
   expect(await kv.status()).toEqual(before);
+  await (await lockCatalog({ ...holder, migratesFormat: true })).release();
 });

@@ -47,7 +47,9 @@ test.each(versions)('a store of version %s can be opened, verified, repaired and
   expect(await differences(client)).toEqual([]);
   await confirmDate(folder);
   expect(await scrub()).toEqual(['done', []]);
-  expect(await dev.status()).toMatchObject({ state: 'serving', problems: [], underReplicatedBlocks: 0 });
+  // The reads above have queued repairs of their own, which the scrub does not wait for.
+  const healthy = { state: 'serving', problems: [], underReplicatedBlocks: 0 };
+  await expect.poll(() => dev.status(), { timeout: 30_000 }).toMatchObject(healthy);
   for (const key of keptObjects().keys()) expect(await badCopies(key)).toEqual([]);
   await completeUpload(client);
   const whole = Buffer.concat(unfinished.parts.map(patternOf));

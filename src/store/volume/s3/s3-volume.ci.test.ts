@@ -195,7 +195,7 @@ describe('an open', () => {
     ['damaged', '{"format":"copyset-volume-s3","version":1}\n', 'format.damaged'],
     ['no text', '\u0000\u0001', 'format.damaged'],
     ['too long', 'x'.repeat(5000), 'format.damaged'],
-    ['of another format', '{"format":"copyset-volume-s3","version":3,"crc32c":"4386082e"}\n', 'format.unknown_version'],
+    ['of no release', '{"format":"copyset-volume-s3","version":13,"crc32c":"54e8fafd"}\n', 'format.unknown_version'],
   ])('refuses an identity that is %s', async (_, text, code) => {
     volumes += 1;
     const place = placeOf(client(), `volumes/${volumes}`);
