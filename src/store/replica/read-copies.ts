@@ -103,6 +103,10 @@ export async function readCopies(
   try {
     dispatch({ kind: 'begin' });
     return await raceAbort(promise, signal);
+  } catch (error) {
+    // The abort may have come after the bytes, but before this function was woken.
+    promise.then(give, () => undefined);
+    throw error;
   } finally {
     for (const cancel of timers) cancel();
     const isOnlyLoser = winner !== undefined && race.asked.size === 2;

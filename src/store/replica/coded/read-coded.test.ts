@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
 import {
   exchangeSlots,
@@ -86,6 +87,30 @@ test.each([1, 128 * KiB - 1, 128 * KiB, 512 * KiB + 1, 600_001])(
 );
 
 describe('a read', () => {
+  test.each([
+    ['one fragment', 0, 100 * KiB],
+    ['the end of one fragment and the start of the next', 150 * KiB, 330 * KiB],
+    ['all fragments', 0, MiB],
+  ])('of %s gives its memory back, whenever it is aborted', async (_, from, to) => {
+    const { storage, block, blocks } = await storedBlock(MiB);
+    let isDone = false;
+    for (let turns = 0; !isDone; turns++) {
+      const abort = new AbortController();
+      const reading = blocks.read(block, { range: { from, to, of: MiB }, signal: abort.signal }).then(
+        (bytes) => {
+          isDone = !abort.signal.aborted;
+          give(bytes);
+        },
+        (error) => expect(error).toMatchObject({ code: 'request.aborted' }),
+      );
+      for (let turn = 0; turn < turns; turn++) await undefined;
+      abort.abort();
+      await reading;
+      await setImmediate();
+      expect(storage.context.blockMemory.usedBytes, `after ${turns} turns`).toBe(0);
+    }
+  });
+
   test('decodes nothing while the fragments are in their slots, or are being moved', async () => {
     const { storage, block, expectRange, coding, traffic, queued } = await storedBlock(MiB);
     await expectRange(0, MiB);

@@ -3,6 +3,7 @@
  * and at last searches all volumes for fragments that hash to the block's name.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { allDone } from '../../../base/async/promises.ts';
 import { give, giveAtEnd } from '../../../base/block-memory.ts';
 import { hasName } from '../../../base/block-name.ts';
 import type { ByteRange } from '../../../base/byte-range.ts';
@@ -118,17 +119,22 @@ async function readFromSlots(
   const request = { code, slots: wanted(layout, block.name), signal };
   if (range === undefined) return ifNameMatches(block, await readWithoutSize(context, block, request));
   if (!hasDistantParts(code, range)) return readRange(context, { ...request, range });
-  const results = await Promise.all(
-    cutAtFragments(code, range).map((part) => readRange(context, { ...request, range: part })),
+  using held = new DisposableStack();
+  const results = await allDone(
+    cutAtFragments(code, range).map(async (part) => {
+      const result = await readRange(context, { ...request, range: part });
+      return typeof result === 'string' ? result : held.adopt(result, give);
+    }),
   );
   const parts = results.filter((result) => typeof result !== 'string');
-  using _ = giveAtEnd(parts);
   return results.find((result) => typeof result === 'string') ?? Buffer.concat(parts);
 }
 
 /** Garbage collection trusts a manifest, and caches keep a whole block, so a repair would come too late for those. */
 function ifNameMatches({ name }: BlockLocation, result: RangeResult): RangeResult {
-  return typeof result === 'string' || hasName([result], name) ? result : 'mismatch';
+  if (typeof result === 'string' || hasName([result], name)) return result;
+  give(result);
+  return 'mismatch';
 }
 
 type SlotsRequest = Pick<RangeRequest, 'code' | 'slots' | 'signal'>;
@@ -142,11 +148,11 @@ async function readWithoutSize(
   const known = await readFirstFragment(context, block, request);
   if (known === undefined) return 'too-few';
   const { index, blockBytes, payload } = known;
-  if (payload.byteLength !== fragmentBytes(request.code, blockBytes, index)) return 'mismatch';
-  if (payload.byteLength === blockBytes) return payload;
-  const result = await readRange(context, { ...request, known, range: { from: 0, to: blockBytes, of: blockBytes } });
-  give(payload);
-  return result;
+  const hasRightSize = payload.byteLength === fragmentBytes(request.code, blockBytes, index);
+  if (hasRightSize && payload.byteLength === blockBytes) return payload;
+  using _ = giveAtEnd([payload]);
+  if (!hasRightSize) return 'mismatch';
+  return await readRange(context, { ...request, known, range: { from: 0, to: blockBytes, of: blockBytes } });
 }
 
 /** Reads fragment 0 or, failing that, parity. A block that lacks all of these m+1 fragments cannot be decoded. */
