@@ -1,4 +1,6 @@
+import { sh } from './shell.ts';
+
 /** Quotes a text, if necessary, so that a POSIX shell reads it as one word. */
 export function shellWord(word: string): string {
-  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
+  return sh`${[word]}`;
 }
