@@ -30,7 +30,7 @@ import {
   presentSnapshots,
   type SeriesSummary,
   type StoreView,
-  viewOfStore,
+  viewOfMachines,
 } from './series.ts';
 import { printTime, type Snapshot, shortId } from './snapshot.ts';
 import { overtaken, Sweep } from './sweep.ts';
@@ -47,8 +47,8 @@ export type PruneOptions = WorkOptions & {
    */
   readonly force?: boolean | undefined;
   /**
-   * Does nothing while another series is active, or the retention is new. The other store's backups would fail, and a
-   * clone with a shorter retention would expire the history of its original before that has begun a new series.
+   * Does nothing while another series is active, or the retention is new. The other store's backups would fail, and an
+   * exact clone with a shorter retention would expire the history of its original before that has begun a new series.
    */
   readonly isScheduled?: boolean | undefined;
   /** The file with the repository's key, for the advice in errors. */
@@ -118,8 +118,8 @@ export async function prune(repository: Repository, source: Source, options: Pru
   return { ...result, freedBytes: sweep.freedBytes };
 }
 
-async function inspect(repository: Repository, { kv }: Source, call: CallOptions): Promise<StoreView> {
-  const view = await viewOfStore(repository, kv, call);
+async function inspect(repository: Repository, source: Source, call: CallOptions): Promise<StoreView> {
+  const view = await viewOfMachines(repository, source, call);
   if (view.record.id !== undefined) await requireRepository(repository, view.record.id, call);
   return view;
 }

@@ -2,7 +2,8 @@
  * Each snapshot belongs to a *series*, and a store expires only its own. No program can tell a successor from a clone
  * or a trial, so nobody owns a repository. Instead, the catalog *notes* each snapshot that the store sees, and its own
  * before they are written. A snapshot of the store's series that is not noted must then come from a copy of the store,
- * and the store begins a new series.
+ * and the store begins a new series. It also does so on a machine on which the series was never continued, because
+ * the first to make a backup may be the copy.
  *
  * Earlier releases kept no notes. An upgraded store *inherits* their series if it has made the last snapshot of it.
  */
@@ -30,7 +31,7 @@ export type StoreView = Listing & {
   readonly record: Partial<RepositoryRecord>;
   /** The ids of the noted snapshots. Those that the store has written and not expired map to true. */
   readonly noted: ReadonlyMap<string, boolean>;
-  /** Whether a copy of the store has added to its series. No snapshot is its own then. */
+  /** Whether a copy of the store has added to its series, or may do so. No snapshot is its own then. */
   readonly isContested: boolean;
   /** The snapshots of the store's series, oldest first. */
   readonly own: readonly Snapshot[];
@@ -61,6 +62,17 @@ export async function viewOfStore(repository: Repository, kv: Kv, options: CallO
   if (hasStranger()) noted = new Map([...noted, ...(await readNotes(repository, kv, options))]);
   const isContested = hasStranger();
   return { ...listing, record, noted, isContested, own: isContested ? [] : inSeries };
+}
+
+/** Works like `viewOfStore` for a job that changes the repository. The series of other machines is not its own. */
+export async function viewOfMachines(
+  repository: Repository,
+  { kv, machines }: { readonly kv: Kv; readonly machines?: readonly string[] | undefined },
+  options: CallOptions,
+): Promise<StoreView> {
+  const view = await viewOfStore(repository, kv, options);
+  const isElsewhere = view.record.machines?.every((machine) => !machines?.includes(machine)) === true;
+  return isElsewhere ? { ...view, isContested: true, own: [] } : view;
 }
 
 /**

@@ -10,6 +10,7 @@ import type { AccessKey } from '../../store/access/credentials.ts';
 import { isAnyVolumeNearlyFull } from '../../store/replica/nearly-full.ts';
 import { Keys } from './repository/seal.ts';
 import { Backups } from './service/backups.ts';
+import { shareMachine } from './service/machines.ts';
 import type { BackupParts, BackupSettings } from './service/parts.ts';
 import { Repositories } from './service/repositories.ts';
 import { followAccountId } from './service/restore-store.ts';
@@ -45,6 +46,7 @@ export async function startBackups(host: Host<Settings>, call: CallOptions): Pro
       [...((await cluster?.reports(each)) ?? [])].flatMap(([node, report]) =>
         report.jobs.map((job) => ({ ...job, node })),
       ),
+    machines: await shareMachine(host),
     isCatalogOld: () => host.storage.history?.isOld === true,
     isSpaceShort: (each) => isAnyVolumeNearlyFull(host.storage.repair, each),
     isCoordinator: () => host.duties.isCoordinator(),

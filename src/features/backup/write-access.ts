@@ -7,6 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
+import { maxNodes } from '../../store/catalog/nodes.ts';
 import {
   noteOf,
   type RepositoryRecord,
@@ -25,7 +26,7 @@ import {
   noteSnapshots,
   readRepositoryRecord,
   type StoreView,
-  viewOfStore,
+  viewOfMachines,
 } from './series.ts';
 import type { Account } from './snapshot.ts';
 
@@ -33,6 +34,8 @@ import type { Account } from './snapshot.ts';
 export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes' | 'stamps'> & {
   readonly storeId: string;
   readonly account?: Account | undefined;
+  /** The ids of the machines on which the store runs now. The copy of a catalog has no series, and needs none. */
+  readonly machines?: readonly string[] | undefined;
   /** Whether a volume is nearly full, so that garbage collection must not wait for a backup. Never rejects. */
   readonly isSpaceShort?: ((options: CallOptions) => Promise<boolean>) | undefined;
 };
@@ -89,15 +92,19 @@ export async function takeWriteAccess(
     record = next;
   };
   // The previous job could change the repository until now.
-  const view = await viewOfStore(repository, kv, call);
+  const view = await viewOfMachines(repository, source, call);
   if (id !== undefined) {
     const { token, series } = record;
     const inherited = series === undefined ? view.own : [];
     // The notes come first, because the series would be contested without them.
     await noteKept(repository, kv, inherited, call);
-    if (view.isContested) await replace({ token, id, series: repository.newId() });
-    else if (series !== undefined) await replace(record);
-    else await replace({ token, id, snapshot: view.record.snapshot, series: view.record.series ?? repository.newId() });
+    // A node that is down keeps its place, because it may be the only one that runs at the next job.
+    const known = view.isContested ? [] : (record.machines ?? []);
+    const machines = source.machines && [...new Set([...source.machines, ...known])].slice(0, maxNodes);
+    const { snapshot, series: continued } = view.record;
+    if (view.isContested) await replace({ token, id, machines, series: repository.newId() });
+    else if (series !== undefined) await replace({ ...record, machines });
+    else await replace({ token, id, machines, snapshot, series: continued ?? repository.newId() });
     // The token has just been checked, so none of these notes is that of a later job.
     if (series === undefined) await forgetMissing(repository, kv, view, call);
     const seen = new Set(view.snapshots).difference(new Set(inherited));

@@ -28,7 +28,8 @@ async function sourceOf(parts: BackupParts, job: BackupJob): Promise<Source> {
   const tokenBase = (await readHighestToken(context.kv, job)) || undefined;
   const { key, accountId } = parts.account.current;
   const keys = { rootKeyId: key.accessKeyId, rootSecret: key.secretAccessKey, dataKey };
-  return { ...context, storeId, isSpaceShort, account: { accountId, ...keys, hashAlgorithm, tokenBase } };
+  const machines = await parts.machines(job);
+  return { ...context, storeId, machines, isSpaceShort, account: { accountId, ...keys, hashAlgorithm, tokenBase } };
 }
 
 /** The backups may have the only copies of what an old catalog has forgotten. */

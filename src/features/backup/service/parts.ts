@@ -44,6 +44,8 @@ export type BackupParts = {
   readonly jobs: Jobs;
   /** The jobs that the other nodes of the site are running. */
   readonly jobsElsewhere: (options: CallOptions) => Promise<readonly JobProgress[]>;
+  /** The ids of the machines on which the store runs now. */
+  readonly machines: (options: CallOptions) => Promise<readonly string[]>;
   /** Whether the catalog was restored from an old copy, and the operator has not accepted that. */
   readonly isCatalogOld: () => boolean;
   /** Whether a volume of the site is nearly full. */

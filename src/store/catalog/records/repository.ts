@@ -1,6 +1,6 @@
 /** What a store remembers about one repository of backups. See backup/write-access.ts and backup/series.ts. */
 import type { Put } from '../../kv/kv.ts';
-import { flagField, idField, textField, uintField } from '../codec/fields.ts';
+import { flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
@@ -16,6 +16,8 @@ const fields = {
   /** The ids of the repository and of the store's series in it. The copy of a catalog has neither. */
   id: optional(6, textField),
   series: optional(7, textField),
+  /** The machines that may continue the series. Without this field, any machine may. */
+  machines: optional(8, listField(textField)),
 };
 
 export type RepositoryRecord = RecordOf<typeof fields>;
