@@ -1,4 +1,5 @@
 /** A site of Copyset with default settings: one volume in each node, three copies, and a replicated catalog. */
+
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -7,6 +8,7 @@ import type { DatabaseKind } from '../../test/store/cluster/machines/databases.t
 import type { Machine } from '../../test/store/cluster/machines/machine.ts';
 import type { Network } from '../../test/store/cluster/machines/network.ts';
 import { until } from '../../test/support/until.ts';
+import { isWhole } from '../../test/support/whole.ts';
 import { serviceKey } from '../../tools/engines/s3-services.ts';
 import { certificateFor } from './certificate.ts';
 import { addNodes, type Cluster, s3Port, untilWritable } from './cluster.ts';
@@ -67,7 +69,7 @@ export async function untilSafe({ nodes }: Cluster, volumesEach = 1): Promise<vo
         .status({})
         .catch(() => undefined); // The node may still be starting.
       const active = status?.volumes.filter(({ state }) => state === 'active').length;
-      return active === nodes.length * volumesEach && status?.safety === 'safe' && status.isRebalancing !== true;
+      return active === nodes.length * volumesEach && isWhole(status?.safety) && status.isRebalancing !== true;
     };
     await until(`${node.name} to report that the data is safe`, isSafe).catch((cause: unknown) => {
       throw new Error(`the site is not safe\n${node.log.slice(-3_000)}`, { cause });

@@ -1,4 +1,5 @@
 /** Counts the work of a site of real processes on one PostgreSQL, with the disks and racks of the simulated site. */
+
 import { type ChildProcess, fork } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -10,6 +11,7 @@ import { disksPerNode, racksFor } from '../../test/simulation/nodes/large/large-
 import { blockBytes } from '../../test/simulation/nodes/site/node.ts';
 import { S3Client } from '../../test/support/client.ts';
 import { until } from '../../test/support/until.ts';
+import { isWhole } from '../../test/support/whole.ts';
 import { postgres } from '../../tools/engines/postgres.ts';
 import { serviceKey } from '../../tools/engines/s3-services.ts';
 import type { Reading } from './real-node.ts';
@@ -67,7 +69,7 @@ async function startSite(stack: AsyncDisposableStack, count: number, dir: string
     const isSafe = async () => {
       const status = await statusOf(node);
       const active = status?.volumes.filter(({ state }) => state === 'active').length;
-      if (active !== count * disksPerNode || status?.safety !== 'safe' || status.isRebalancing === true) return false;
+      if (active !== count * disksPerNode || !isWhole(status?.safety) || status.isRebalancing === true) return false;
       clients.push(stack.use(new S3Client({ ...serviceKey, endpoint: status.endpoint })));
       return true;
     };

@@ -11,6 +11,7 @@ import type { StoreStatus } from '../../src/clients/admin/contract.ts';
 import { readSection } from '../../tools/docs/markdown.ts';
 import { pythonTool, type Ran, run } from '../api/s3/stock-clients/python-tool.ts';
 import type { Ready } from '../support/dev-process.ts';
+import { whole } from '../support/whole.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const installTimeoutMs = 600_000;
@@ -87,7 +88,7 @@ test("the README's first commands store an object and lead to a repair", { timeo
   };
   await expect
     .poll(repair, { timeout: 120_000, interval: 1000 })
-    .toEqual({ safety: 'safe', underReplicatedBlocks: 0, lost: ['v2'], copies: 3 });
+    .toEqual({ safety: whole, underReplicatedBlocks: 0, lost: ['v2'], copies: 3 });
 });
 
 const tools = [await pythonTool('awscli'), await pythonTool('boto3')] as const;

@@ -36,11 +36,7 @@ export function OverviewPage() {
       <Loaded query={query}>
         {(status) => (
           <>
-            <Headline
-              safety={status.safety}
-              summary={status.summary}
-              hasReservations={status.problems.length > 0 || status.hasSingleCopy}
-            >
+            <Headline safety={status.safety} summary={status.summary} hasReservations={status.problems.length > 0}>
               {status.survives?.summary}
             </Headline>
             <Problems status={status} />
@@ -58,13 +54,14 @@ export function OverviewPage() {
 
 const looks = {
   safe: { tone: 'good', Icon: ShieldCheck },
+  exposed: { tone: 'warn', Icon: ShieldAlert },
   degraded: { tone: 'warn', Icon: ShieldAlert },
   unknown: { tone: 'warn', Icon: ShieldQuestionMark },
   lost: { tone: 'bad', Icon: ShieldX },
 };
 
 type HeadlineProps = Pick<StoreStatus, 'safety' | 'summary'> & {
-  /** The server also reports `safe` for a store that has problems, or is configured to have only one copy. */
+  /** The server also reports `safe` for a store that has problems. */
   readonly hasReservations?: boolean;
   readonly children: ReactNode;
 };

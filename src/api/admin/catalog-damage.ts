@@ -1,10 +1,12 @@
 /** Reports damaged records of the catalog, and members that differ without a majority. */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { withIssues } from '../../clients/admin/causes.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { issue } from '../../clients/admin/issues.ts';
 import { describeDamage } from '../../store/startup/catalog/verify-catalog.ts';
+import { atBestDegraded } from './safety.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 const command = 'copyset catalog verify';
@@ -27,6 +29,6 @@ export async function withCatalogDamage(
   const summary = 'The catalog is damaged: some objects may be unreadable, and no blocks are deleted.';
   return {
     ...withIssues(status, [problem, ...status.issues]),
-    ...(status.safety !== 'lost' && { safety: status.safety === 'safe' ? 'degraded' : status.safety, summary }),
+    ...(status.safety !== 'lost' && { safety: atBestDegraded(status.safety), summary }),
   };
 }

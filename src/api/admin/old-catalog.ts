@@ -10,6 +10,7 @@ import type { OldCatalogService } from '../../clients/admin/old-catalog.ts';
 import { readNewestMark } from '../../store/catalog/history.ts';
 import { raiseTokens } from '../../store/catalog/lock-tokens.ts';
 import { enqueueLost } from '../../store/maintenance/missing-copies.ts';
+import { atBestDegraded } from './safety.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { refuseWithheld, takeVolumes } from './withheld-volumes.ts';
 
@@ -65,7 +66,7 @@ export async function withOldCatalog(
   return {
     ...withIssues(status, [problem, ...status.issues]),
     oldCatalog: { reachesMs, missingMs },
-    safety: status.safety === 'safe' ? 'degraded' : status.safety,
+    safety: atBestDegraded(status.safety),
     summary: 'The catalog is older than the volumes: recent changes are missing, and no blocks are deleted.',
   };
 }

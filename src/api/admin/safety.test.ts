@@ -42,18 +42,21 @@ const replicated = (change: Partial<LinkStatus> = {}): Partial<SafetyFacts> => {
   const roles = { home: 'east', sites: ['east', 'west'], epoch: 1, readsLatest: false, failsOverAutomatically: false };
   return { copies: [1], replication: [{ bucket: 'models', ...roles, issues: [], links: [{ ...link, ...change }] }] };
 };
+const database = (engine: 'etcd' | 'PostgreSQL', needed: number, redundancy: 'none' | 'unknown') => ({
+  database: { engine, needed, redundancy, members: [], urls: [] },
+});
 
 test.each<[Partial<SafetyFacts>, string, string]>([
   [{}, 'safe', 'Your data is safe: every block has 3 copies.'],
-  [{ copies: [3, 2], sharesOneDisk: true }, 'safe', 'at least 2 copies, but note that all volumes share one disk.'],
+  [{ copies: [3, 2], sharesOneDisk: true }, 'exposed', 'at least 2 copies, but all volumes share one disk.'],
   [{ state: 'read-only' }, 'safe', 'but writes are rejected.'],
-  [{ copies: [3, 1] }, 'safe', 'not safe from a disk failure: some buckets have only one copy.'],
-  [{ catalog: status.catalog }, 'safe', 'not safe from a disk failure: the metadata has only one copy.'],
-  [replicated(), 'safe', 'and west has a copy of every bucket. In this site, the data has one copy.'],
-  [{ ...replicated(), bucketCount: 3 }, 'safe', 'west has a copy of 1 of 3 buckets.'],
-  [replicated({ state: 'catching-up' }), 'safe', 'west is still copying every bucket.'],
-  [replicated({ state: 'unreachable' }), 'safe', 'not safe from a disk failure: it has only one copy.'],
-  [replicated({ state: 'catching-up', watermarkMs: undefined }), 'safe', 'it has only one copy.'],
+  [{ copies: [3, 1] }, 'exposed', 'not safe from a disk failure: some buckets have only one copy.'],
+  [{ catalog: status.catalog }, 'exposed', 'not safe from a disk failure: the metadata has only one copy.'],
+  [replicated(), 'exposed', 'and west has a copy of every bucket. In this site, the data has one copy.'],
+  [{ ...replicated(), bucketCount: 3 }, 'exposed', 'west has a copy of 1 of 3 buckets.'],
+  [replicated({ state: 'catching-up' }), 'exposed', 'west is still copying every bucket.'],
+  [replicated({ state: 'unreachable' }), 'exposed', 'not safe from a disk failure: it has only one copy.'],
+  [replicated({ state: 'catching-up', watermarkMs: undefined }), 'exposed', 'it has only one copy.'],
   [{ underReplicatedBlocks: 1200 }, 'degraded', 'not fully protected: 1,200 blocks wait for repair.'],
   [{ volumes: oneOffline }, 'degraded', 'volume b is offline.'],
   [{ catalog: { ...status.catalog, journals: [{ ...journal, state: 'failed' }] } }, 'degraded', 'the metadata'],
@@ -62,6 +65,10 @@ test.each<[Partial<SafetyFacts>, string, string]>([
   [{ classes: [coded(-1)], lost, volumes: oneOffline }, 'lost', 'Data is unreadable, and lost unless volume b comes'],
   [{ classes: [coded(0)], catalog: twoJournals }, 'degraded', 'with the code 4+2, no disk may fail.'],
   [{ catalog: twoJournals }, 'safe', 'a disk failure stops the store'],
+  [database('etcd', 1, 'none'), 'exposed', 'the latest metadata has only one copy'],
+  [database('etcd', 2, 'none'), 'safe', 'but the site stops if a member of etcd fails'],
+  [database('PostgreSQL', 2, 'none'), 'exposed', 'the latest metadata has only one copy'],
+  [database('PostgreSQL', 2, 'unknown'), 'safe', 'every block has 3 copies.'],
   [{ lost: undefined }, 'unknown', 'may be lost'],
   [{ lost }, 'lost', 'Data is lost: 1 block has no intact copy, which affects 2 objects.'],
   [{ lost, volumes: oneOffline }, 'lost', 'Data is lost unless volume b comes back: 2 objects have no other copy.'],

@@ -2,6 +2,7 @@
 
 import { counted } from '../../base/counted.ts';
 import { codeOfClass } from '../../base/erasure-code.ts';
+import type { CatalogDatabase } from '../../clients/admin/catalog-database.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { Safety, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import { linksOf } from '../../clients/admin/replication-status.ts';
@@ -40,6 +41,10 @@ export function judgeSafety(facts: SafetyFacts): Judgment {
   return { safety, summary: [summary, ...describeAges(facts)].join(' ') };
 }
 
+export function atBestDegraded(safety: Safety): Safety {
+  return safety === 'safe' || safety === 'exposed' ? 'degraded' : safety;
+}
+
 function* describeAges({ lost, repairSummary }: SafetyFacts): Generator<string> {
   if (lost?.ageMs !== undefined)
     yield `The last search for lost data began ${counted(Math.round(lost.ageMs / 60_000), 'minute')} ago.`;
@@ -66,6 +71,8 @@ function judge(facts: SafetyFacts): Judgment {
   const degradation = describeDegradation(facts, offline) ?? facts.featureDegradation;
   if (degradation !== undefined)
     return { safety: 'degraded', summary: `Your data is intact but not fully protected: ${degradation}.` };
+  const exposure = describeExposure(facts);
+  if (exposure !== undefined) return { safety: 'exposed', summary: exposure };
   return { safety: 'safe', summary: describeSafe(facts) };
 }
 
@@ -137,8 +144,9 @@ function describeSingleCopy(facts: SafetyFacts, subject: string): string {
   return `Your data is intact, and ${elsewhere}. In this site, ${here} one copy.`;
 }
 
-function describeSafe(facts: SafetyFacts): string {
-  const { copies, volumes, catalog, sharesOneDisk, state, nodes, database } = facts;
+/** Returns undefined unless the loss of one disk could lose acknowledged writes. */
+function describeExposure(facts: SafetyFacts): string | undefined {
+  const { copies, catalog, sharesOneDisk, database } = facts;
   const fewest = Math.min(...copies);
   if (fewest === 0) return 'The store has no volumes for data yet.';
   if (fewest === 1) {
@@ -147,15 +155,26 @@ function describeSafe(facts: SafetyFacts): string {
     return describeSingleCopy(facts, which);
   }
   if (catalog.journals.length === 1) return describeSingleCopy(facts, 'the metadata has');
-  if (database?.managed?.voters === 1) return describeSingleCopy(facts, 'the latest metadata has');
+  if (database !== undefined && hasOneServer(database)) return describeSingleCopy(facts, 'the latest metadata has');
+  if (!sharesOneDisk) return undefined;
+  return `Your data is intact: every block has ${describeRedundancy(facts)}, but all volumes share one disk.`;
+}
+
+/** Whether the database acknowledges a commit that only one of its servers has. Two members of etcd both have it. */
+function hasOneServer({ engine, redundancy, needed }: CatalogDatabase): boolean {
+  return engine === 'etcd' ? needed < 2 : redundancy === 'none';
+}
+
+function describeSafe(facts: SafetyFacts): string {
+  const { volumes, catalog, state, nodes, database } = facts;
   if (facts.dependsOnOneNode === true)
     return 'Your data is intact, but not safe from a node failure: one node has too many fragments.';
   const start = `Your data is safe: every block has ${describeRedundancy(facts)}`;
   if (state === 'read-only') return `${start}, but writes are rejected.`;
   if (nodes?.some(({ disks }) => disks === 'lost')) return `${start}, but a lost node should be replaced.`;
   if (volumes.some(({ isLost }) => isLost)) return `${start}, but a lost volume should be replaced.`;
-  if (catalog.journals.length === 2 && !sharesOneDisk)
+  if (catalog.journals.length === 2)
     return 'Your data is intact, but a disk failure stops the store: the catalog needs a third disk.';
-  if (database?.redundancy === 'none') return `${start}, but the catalog has no redundancy.`;
-  return sharesOneDisk ? `${start}, but note that all volumes share one disk.` : `${start}.`;
+  if (database?.redundancy === 'none') return `${start}, but the site stops if a member of etcd fails.`;
+  return `${start}.`;
 }

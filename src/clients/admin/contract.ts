@@ -102,10 +102,11 @@ export type OpenUploads = {
 };
 
 /**
- * `safe`: all configured copies exist, even if that is only one. `degraded`: everything can be read, but copies are
- * missing here or in another site. `unknown`: the search for lost data is running.
+ * `safe`: all configured copies exist, and the loss of any one disk loses nothing. `exposed`: they all exist, but one
+ * disk has the only copy of some data or metadata. `degraded`: everything can be read, but copies are missing here or
+ * in another site. `unknown`: the search for lost data is running.
  */
-export type Safety = 'safe' | 'degraded' | 'unknown' | 'lost';
+export type Safety = 'safe' | 'exposed' | 'degraded' | 'unknown' | 'lost';
 
 /** The fields of `SiteStatus` are present if the store is a site of nodes. */
 export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {

@@ -25,7 +25,7 @@ describe.skipIf(noBrowser)(`the Overview${needsBrowser}`, () => {
     await using site = await TestSite.start('a', { volumes: 3, replicas: 3 });
     await using visit = await browser.open(site.admin, site.server.credentials);
     const { page } = visit;
-    await says(visit, 'Your data is safe: every block has 3 copies');
+    await says(visit, 'Your data is intact: every block has 3 copies');
     await visit.section('Store your first object').getByText(site.server.endpoint).first().waitFor();
     const loaded = await page.evaluate<number>(
       'performance.getEntries().reduce((sum, { transferSize = 0 }) => sum + transferSize, 0)',
@@ -98,7 +98,7 @@ describe.skipIf(noBrowser)(`the Overview${needsBrowser}`, () => {
     await first.s3.createBucket('models');
     await first.s3.put('models', 'weights', seededRandom(2).bytes(300_000));
     await using visit = await browser.open(first.admin, site.ready);
-    await says(visit, 'Your data is safe');
+    await says(visit, 'Your data is intact: every block');
 
     const killedAtMs = Date.now();
     await Promise.all([last.kill(), says(visit, `node ${last.name} is offline`, promisedMs)]);

@@ -1,6 +1,8 @@
 /** Compares what `status` says about machines, clocks and copies with what the test knows. */
+
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import { isWhole } from '../../support/whole.ts';
 import type { Node } from '../deployment/node.ts';
 import { isRunning } from '../faults/fault.ts';
 import { now, timeOf } from '../timeline.ts';
@@ -34,7 +36,7 @@ export function checkClaims(world: World, asked: Node, status: StoreStatus): voi
 }
 
 function* contradictions({ safety, underReplicatedBlocks, lost, problems }: StoreStatus): Iterable<string> {
-  if (safety === 'safe' && underReplicatedBlocks > 0) yield 'the data is safe, and that blocks lack copies';
+  if (isWhole(safety) && underReplicatedBlocks > 0) yield 'the data is safe, and that blocks lack copies';
   if (safety !== 'lost' && (lost?.objects ?? 0) > 0) yield `the data is ${safety}, and that objects are lost`;
   if (safety === 'lost' && problems.length === 0) yield 'data is lost, and that it has no problem';
 }
@@ -52,7 +54,7 @@ function* aboutOutages({ deployment, history }: World, status: StoreStatus): Ite
     now() - (history.stoppedMs.get(name) ?? Infinity) > noticeMs;
   for (const { name, state, disks } of status.nodes?.filter(isStopped) ?? []) {
     if (state === 'up') yield `${name} is up, which does not run`;
-    if (disks === 'active' && status.safety === 'safe') yield `the data is safe, although ${name} does not run`;
+    if (disks === 'active' && isWhole(status.safety)) yield `the data is safe, although ${name} does not run`;
   }
   for (const { name } of deployment.sites.filter(({ nodes }) => nodes.every(isStopped))) {
     if (status.group?.sites.some((site) => site.name === name && site.state === 'connected'))

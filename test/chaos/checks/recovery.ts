@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { Issue, Remedy } from '../../../src/clients/admin/issues.ts';
 import { linksOf } from '../../../src/clients/admin/replication-status.ts';
+import { isWhole } from '../../support/whole.ts';
 import type { CommandResult } from '../backends/backend.ts';
 import { type Node, unfinishedChange } from '../deployment/node.ts';
 import { untilNoticed } from '../faults/fault.ts';
@@ -169,7 +170,7 @@ function obstaclesAt(
     ({ code, severity }) => severity === 'problem' || temporaryWarnings.test(code),
   );
   if (issues.length > 0) return issues.map(obstacleOf);
-  if (status.safety !== 'safe') return [obstacle('safety', status.summary)];
+  if (!isWhole(status.safety)) return [obstacle('safety', status.summary)];
   const change = unfinishedChange(status);
   if (change !== undefined) return [obstacle('members', change)];
   // After a clock was corrected, the schedule must replace such a backup by itself.

@@ -2,11 +2,13 @@
  * When `status` calls a site safe, all copies and fragments must be on its disks, and must be spread as widely as it
  * says. Reads cannot show that, because one copy is enough for them.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseCode } from '../../../src/base/erasure-code.ts';
 import { isCopysetError } from '../../../src/base/errors.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { BlockCopies } from '../../../src/clients/admin/object-data.ts';
+import { isWhole } from '../../support/whole.ts';
 import { askSite, domainOf, type Site } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
 import { hubBucket } from '../deployment/plan.ts';
@@ -42,8 +44,8 @@ export async function checkRedundancy(world: World, sampleSize = Infinity): Prom
 async function findShortfalls(world: World, site: Site, objects: readonly StoredObject[]) {
   const shortfalls = new Map<StoredObject, string>();
   const view = await askSite(site);
-  world.timeline.count('check: redundancy of a safe site', view?.status.safety === 'safe');
-  if (view?.status.safety !== 'safe') return shortfalls;
+  world.timeline.count('check: redundancy of a safe site', isWhole(view?.status.safety));
+  if (!isWhole(view?.status.safety)) return shortfalls;
   const { node, status } = view;
   const volumes = volumesOnDisks(site, status);
   const located = new Map<StoredObject, BlockCopies[]>();

@@ -1,10 +1,12 @@
 /** What a careful operator does on the first day: the group, buckets, keys, balancers, an edge and a target. */
+
 import { hash } from 'node:crypto';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { S3Refusal } from '../../support/client.ts';
 import { runHere } from '../../support/run-command.ts';
 import { until } from '../../support/until.ts';
+import { isWhole } from '../../support/whole.ts';
 import { systemDisk } from '../backends/backend.ts';
 import { connect, endpointOf, type Tenant } from '../clients/endpoints.ts';
 import { bucketPolicyOf, createIntruders, type Intruders, policyOf, statementsFor } from './accounts.ts';
@@ -74,7 +76,7 @@ async function untilHealthy({ nodes }: Deployment): Promise<void> {
   for (const node of nodes) {
     const isHealthy = async () => {
       const status = await node.status();
-      return status?.safety === 'safe' && unfinishedChange(status) === undefined;
+      return isWhole(status?.safety) && unfinishedChange(status) === undefined;
     };
     await until(`${node.name} to be healthy`, isHealthy, { withinMs: 120_000, pollMs: 500 });
   }

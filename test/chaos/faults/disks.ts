@@ -1,5 +1,7 @@
 /** Faults of disks. Data is destroyed only if `status` says that the site survives that. */
+
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
+import { isWhole } from '../../support/whole.ts';
 import { type Host, systemDisk } from '../backends/backend.ts';
 import { askSite } from '../deployment/deployment.ts';
 import type { Node } from '../deployment/node.ts';
@@ -26,7 +28,7 @@ export function chooseNodeWithDisks({ deployment }: World, random: Random): Node
 export async function chooseExpendableDisks(world: World, node: Node, random: Random): Promise<string[]> {
   await untilNoticed(world);
   const status = (await askSite(world.deployment.site(node.site)))?.status;
-  const count = status?.survives?.volumes ?? Number(status?.safety === 'safe' && status.hasSingleCopy === false);
+  const count = status?.survives?.volumes ?? Number(isWhole(status?.safety) && status.hasSingleCopy === false);
   // A write that is under way has only two copies. They are on two nodes only if several nodes have disks.
   const isSpread = (status?.nodes ?? []).filter(({ disks }) => disks === 'active').length > 2;
   return shuffled(random, dataDisksOf(node.host)).slice(0, Math.max(0, isSpread ? count : Math.min(count, 1)));

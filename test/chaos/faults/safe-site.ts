@@ -1,6 +1,8 @@
 /** Helpers for the faults that strike a site while it is safe, and expect it to go on serving. */
+
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import { isWhole } from '../../support/whole.ts';
 import { type DiskVolume, volumesOnDisks } from '../checks/census.ts';
 import { insist, objectsOf, sessionAt } from '../checks/reader.ts';
 import { probe } from '../checks/survival.ts';
@@ -53,7 +55,7 @@ async function writeFirstObjects(world: World, { name, nodes }: Site, random: Ra
 async function statusIfSafe({ nodes }: Site): Promise<StoreStatus | undefined> {
   const statuses = await Promise.all(nodes.map((node) => node.status()));
   const isSafe = (status: StoreStatus | undefined) =>
-    status?.safety === 'safe' &&
+    isWhole(status?.safety) &&
     status.problems.length === 0 &&
     status.classes.every(({ survives }) => survives.volumes > 0);
   return statuses.every(isSafe) && nodes.every(({ host }) => host.clockAheadMs === 0) ? statuses[0] : undefined;

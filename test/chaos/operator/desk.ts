@@ -9,6 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Random } from '../../../src/base/random.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { Ask, S3Answer } from '../../support/client.ts';
+import { isWhole } from '../../support/whole.ts';
 import type { CommandResult } from '../backends/backend.ts';
 import { describeAnswer, isSuccess, type Key, send } from '../clients/endpoints.ts';
 import { documentOf } from '../clients/session.ts';
@@ -245,7 +246,7 @@ export class Desk {
     return this.untilStatus(
       'all copies',
       ({ safety, isRebalancing, jobs }) =>
-        safety === 'safe' && !isRebalancing && !jobs.some(({ kind }) => kind === 'repair' || kind === 'rebalance'),
+        isWhole(safety) && !isRebalancing && !jobs.some(({ kind }) => kind === 'repair' || kind === 'rebalance'),
     );
   }
 

@@ -55,7 +55,7 @@ test('the printed lines are enough for the commands of objects and for those of 
 });
 
 test('a healthy store fits on a few lines, and its volumes have short names', async () => {
-  await expect.poll(async () => (await run('status')).shown).toMatch(/^Your data is safe: every block has 3 copies/);
+  await expect.poll(async () => (await run('status')).shown).toMatch(/^Your data is intact: every block has 3 copies/);
   const { shown } = await run('status');
   const lines = shown.trimEnd().split('\n');
   expect(lines.length).toBeLessThanOrEqual(5);

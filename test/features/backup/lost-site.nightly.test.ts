@@ -1,4 +1,5 @@
 /** A site of three nodes loses all its machines, and is rebuilt as docs/operating/back-up.md says. */
+
 import { randomBytes } from 'node:crypto';
 import { symlink, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -12,6 +13,7 @@ import { awsEnvironment } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient } from '../../api/s3/stock-clients/support/presence.ts';
 import { type Machine, ManagedSite } from '../../store/managed-etcd/managed-site.ts';
 import { skipWithoutEtcd } from '../../store/managed-etcd/needs-etcd.ts';
+import { whole } from '../../support/whole.ts';
 import { hubClient, hubEnvironment } from '../hub/clients.ts';
 import { exampleWith, shellIn } from './guide.ts';
 import { backupFolder, digestOf, filesIn } from './support.ts';
@@ -22,7 +24,7 @@ skipWithoutEtcd();
 async function build(site: ManagedSite): Promise<readonly [Machine, Machine, Machine]> {
   const nodes = [await site.init('a'), await site.join('b'), await site.join('c')] as const;
   await site.untilVoters(3);
-  const complete = { safety: 'safe', nodes: Array(3).fill({ state: 'up' }), volumes: Array(6).fill({}) };
+  const complete = { safety: whole, nodes: Array(3).fill({ state: 'up' }), volumes: Array(6).fill({}) };
   await expect.poll(() => nodes[0].status(), { timeout: 90_000, interval: 250 }).toMatchObject(complete);
   await expect.poll(async () => (await nodes[0].status()).backups?.backup.lastGoodMs).toBeDefined();
   return nodes;

@@ -1,7 +1,9 @@
 /** How soon `status` at both ends of a link says that the other end is gone. */
+
 import { expect, test } from 'vitest';
 import { joinGroup } from '../../support/linked-sites.ts';
 import { type SiteNode, startSite } from '../../support/machine-sites.ts';
+import { isWhole } from '../../support/whole.ts';
 import { VirtualNetwork } from '../../virtual/stories/network.ts';
 
 const bucket = 'runs';
@@ -9,7 +11,7 @@ const patiently = { timeout: 30_000, interval: 250 };
 
 async function verdictOf(node: SiteNode): Promise<string> {
   const { safety, replication = [] } = await node.admin.status({});
-  return `${safety}, ${replication[0]?.links[0]?.state}`;
+  return `${isWhole(safety) ? 'whole' : safety}, ${replication[0]?.links[0]?.state}`;
 }
 
 test('a site that has stopped is reported at once, and a black hole within ten seconds', async () => {
@@ -17,7 +19,7 @@ test('a site that has stopped is reported at once, and a black hole within ten s
   const sites = await Promise.all([startSite(network, { name: 'a' }), startSite(network, { name: 'b' })]);
   const [a, b] = [sites[0].nodes[0], sites[1].nodes[0]];
   const verdicts = () => Promise.all([a, b].map(verdictOf));
-  const [healthy, cut] = ['safe, in-sync', 'degraded, unreachable'];
+  const [healthy, cut] = ['whole, in-sync', 'degraded, unreachable'];
   await joinGroup(...sites);
   await a.client.createBucket(bucket);
   await a.admin.replicateBucket({ bucket, sites: ['b'], standby: 'b' });

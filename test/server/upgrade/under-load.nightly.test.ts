@@ -3,11 +3,13 @@
  * write, and one node goes back in between. Each version continues and restores the backups of the other. After
  * `format enable`, the previous release refuses to start.
  */
+
 import { describe, expect, test } from 'vitest';
 import { hex } from '../../../src/base/bytes.ts';
 import { scanRecords } from '../../../src/store/catalog/stored.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { withEtcd } from '../../store/cluster/operated-site.ts';
+import { whole } from '../../support/whole.ts';
 import { hashFiles } from './hash-files.ts';
 import { Installation, type Member, members, nodes, runWith } from './installation.ts';
 import { expectObjects, Load, type Objects } from './load.ts';
@@ -19,9 +21,9 @@ const waiting = { timeout: 180_000, interval: 500 };
 type Backup = { readonly id: string; readonly objects: Objects };
 
 async function untilHealthy(all: Installation, node: Member = 'node0'): Promise<void> {
-  const healthy = { safety: 'safe', isRebalancing: false, problems: [], survives: { nodesForWrites: 1 } };
+  const healthy = { safety: whole, isRebalancing: false, problems: [], survives: { nodesForWrites: 1 } };
   await expect.poll(() => all.admin(node).status(), waiting).toMatchObject(healthy);
-  await expect.poll(() => all.admin('west').status(), waiting).toMatchObject({ safety: 'safe', problems: [] });
+  await expect.poll(() => all.admin('west').status(), waiting).toMatchObject({ safety: whole, problems: [] });
 }
 
 async function restart(all: Installation, order: readonly Member[], program: string): Promise<void> {

@@ -11,6 +11,7 @@ import { backupFlags } from '../../features/backup/support.ts';
 import { expectDiagnosis, followAdvice } from '../../support/advice.ts';
 import { issueCodesIn } from '../../support/exported-issues.ts';
 import { runCommand, runHere, runWithText } from '../../support/run-command.ts';
+import { whole } from '../../support/whole.ts';
 import { ServedSite } from '../cluster/served-site.ts';
 import { countCopies, dumpPostgres, eagerCollection, expectObjects, put, run } from './old-catalog.ts';
 
@@ -87,7 +88,7 @@ test.skipIf(missing !== undefined)(
 
     node = await start(current);
     await expectObjects(node, ['kept', 'later']);
-    await expect.poll(() => node.status()).toMatchObject({ problems: [], safety: 'safe' });
+    await expect.poll(() => node.status()).toMatchObject({ problems: [], safety: whole });
     await expect.poll(() => countCopies(node)).toBe(6);
     await node.stop();
 

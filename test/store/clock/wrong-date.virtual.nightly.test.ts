@@ -12,6 +12,7 @@ import { S3Client } from '../../support/client.ts';
 import { type DevProcess, startDev } from '../../support/dev-process.ts';
 import { issueCodesIn } from '../../support/exported-issues.ts';
 import { runHere } from '../../support/run-command.ts';
+import { whole } from '../../support/whole.ts';
 import { bucket, configure, countDated, createDatedBucket, runPass, waiting, writeDated } from './dated-objects.ts';
 import { WallClock } from './wall-clock.ts';
 
@@ -63,7 +64,7 @@ test('a year ahead ends nothing until it is confirmed, and a year back makes not
   expect((await client.ask({ method: 'DELETE', target: retained })).status).toBe(403);
   await client.put(bucket, 'ahead', Buffer.from('requests continue'));
   expect((await fetch(`${metrics}/readyz`)).status).toBe(200);
-  expect(await status()).toMatchObject({ safety: 'safe', webhooks: [{ dropped: 0 }] });
+  expect(await status()).toMatchObject({ safety: whole, webhooks: [{ dropped: 0 }] });
   expect(issueCodesIn(await (await fetch(`${metrics}/metrics`)).text())).toContain('clock.ahead');
   expect(await runHere('clock', 'confirm', today, '--dir', directory)).toMatchObject({
     err: expect.stringContaining('The date was not confirmed'),

@@ -1,4 +1,5 @@
 /** A second store starts on a copy of the catalog, while both can reach the volumes. */
+
 import { cp, mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,6 +12,7 @@ import { S3Client } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { volumesIn } from '../../support/remote-volumes.ts';
 import { runCommand } from '../../support/run-command.ts';
+import { whole } from '../../support/whole.ts';
 import { dumpPostgres, eagerCollection, expectObjects, put, run } from '../catalog/old-catalog.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
@@ -226,7 +228,7 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     expect(JSON.stringify(await node.status())).not.toContain('node replace');
     await followAdvice('volume.unlisted', node.directory);
     await connectAdmin(node.directory).acceptOldCatalog({});
-    await expect.poll(() => node.status(), waiting).toMatchObject({ problems: [], safety: 'safe' });
+    await expect.poll(() => node.status(), waiting).toMatchObject({ problems: [], safety: whole });
     await expectObjects(node, ['early']);
   });
 });

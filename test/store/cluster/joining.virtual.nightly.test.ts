@@ -8,6 +8,7 @@ import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts
 import { S3Client } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { runHere } from '../../support/run-command.ts';
+import { whole } from '../../support/whole.ts';
 import { withEtcd } from './operated-site.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
@@ -20,7 +21,7 @@ describe('a site', () => {
   const untilSafe = (node: ServedNode) =>
     expect
       .poll(() => node.status(), waiting)
-      .toMatchObject({ safety: 'safe', problems: [], jobs: [], survives: { nodesForReads: 2, nodesForWrites: 1 } });
+      .toMatchObject({ safety: whole, problems: [], jobs: [], survives: { nodesForReads: 2, nodesForWrites: 1 } });
 
   test('grows out of a store on one machine, which can then fail', async () => {
     await using site = await ServedSite.create(catalog('growth'));

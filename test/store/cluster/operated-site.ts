@@ -1,4 +1,5 @@
 /** A site on etcd with some objects, for tests of what operators do. */
+
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, expect, vi } from 'vitest';
 import { readLayout } from '../../../src/store/catalog/placement.ts';
@@ -6,6 +7,7 @@ import type { ClassLayout } from '../../../src/store/layout/layout.ts';
 import { openCatalogAt } from '../../../src/store/startup/catalog/catalog-url.ts';
 import { type RunningEtcd, startEtcd } from '../../../tools/engines/etcd.ts';
 import { runWithText } from '../../support/run-command.ts';
+import { whole } from '../../support/whole.ts';
 import type { ServedNode } from './served-site.ts';
 
 export const waiting = { timeout: 90_000, interval: 250 };
@@ -27,7 +29,7 @@ export async function commandOn({ directory }: ServedNode, ...args: readonly str
 }
 
 export async function untilSettled(node: Pick<ServedNode, 'status'>, more: object = { problems: [] }): Promise<void> {
-  await expect.poll(() => node.status(), waiting).toMatchObject({ safety: 'safe', isRebalancing: false, ...more });
+  await expect.poll(() => node.status(), waiting).toMatchObject({ safety: whole, isRebalancing: false, ...more });
 }
 
 /** The layout of buckets with three copies. */

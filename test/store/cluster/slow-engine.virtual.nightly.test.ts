@@ -1,4 +1,5 @@
 /** The S3 service below a site answers every request after three seconds. */
+
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { setTimeout as wait } from 'node:timers/promises';
@@ -7,6 +8,7 @@ import { startEtcd } from '../../../tools/engines/etcd.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { volumesIn } from '../../support/remote-volumes.ts';
 import { UnrulyProxy } from '../../support/unruly-proxy.ts';
+import { whole } from '../../support/whole.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
 const waiting = { timeout: 240_000, interval: 500 };
@@ -52,7 +54,7 @@ describe('a site on a slow engine', () => {
     let isDone = false;
     const watch = async (node: ServedNode) => {
       while (!isDone) {
-        expect(await node.status()).toMatchObject({ safety: 'safe', problems: [] });
+        expect(await node.status()).toMatchObject({ safety: whole, problems: [] });
         await wait(500);
       }
     };
@@ -80,7 +82,7 @@ describe('a site on a slow engine', () => {
       const { safety } = await b.status();
       return safeties.add(safety) && safety;
     };
-    await expect.poll(watch, waiting).toBe('safe');
+    await expect.poll(watch, waiting).toEqual(whole);
     expect([...safeties]).not.toContain('lost');
     expect(await b.client.get('models', 'first-0')).toBeDefined();
     await writeAndRead(b, b, 'second');

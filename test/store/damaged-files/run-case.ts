@@ -1,4 +1,5 @@
 /** Starts a store with one damaged file, reads everything, collects garbage, scrubs, and reads again. */
+
 import { glob, readFile, stat, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { expect } from 'vitest';
@@ -6,6 +7,7 @@ import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { withNewestCopy } from '../../../src/features/backup/catalog-copy/read-copy.ts';
 import { trace } from '../../support/seeds.ts';
 import { until } from '../../support/until.ts';
+import { isWhole } from '../../support/whole.ts';
 import { buckets, makeGarbage } from './content.ts';
 import type { SweptStore } from './swept-store.ts';
 
@@ -105,7 +107,7 @@ async function collectGarbage({ machines, victim }: SweptStore): Promise<void> {
 
 async function findProblems({ victim }: SweptStore): Promise<readonly string[]> {
   const { safety, summary, problems } = await victim.status();
-  if (safety !== 'safe' || problems.length > 0) return [summary, ...problems];
+  if (!isWhole(safety) || problems.length > 0) return [summary, ...problems];
   const { code, out, err } = await victim.run('catalog', 'verify');
   return code === 0 ? [] : [out + err];
 }

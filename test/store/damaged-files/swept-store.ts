@@ -1,4 +1,5 @@
 /** A store whose files were saved at two moments, so that every case of the sweep can begin with the same ones. */
+
 import { execFile } from 'node:child_process';
 import { link, mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
@@ -7,6 +8,7 @@ import { rotated } from '../../../src/base/encryption/master-keys.ts';
 import { systemRandom } from '../../../src/base/random.ts';
 import { changeMasterKeys } from '../../../src/store/startup/master-key-file.ts';
 import { until } from '../../support/until.ts';
+import { isWhole } from '../../support/whole.ts';
 import { type Machine, ManagedSite, runHere } from '../managed-etcd/managed-site.ts';
 import { Content } from './content.ts';
 import { type FaultName, faults } from './faults.ts';
@@ -171,7 +173,7 @@ export class SweptStore {
   async #untilSafe(): Promise<void> {
     await until('a safe store', async () => {
       const status = await this.victim.status().catch(() => undefined);
-      return status?.safety === 'safe' && status.problems.length === 0;
+      return isWhole(status?.safety) && status.problems.length === 0;
     });
   }
 

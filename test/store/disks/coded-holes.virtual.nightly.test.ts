@@ -41,6 +41,6 @@ test('disks that were retired while unplugged can be added with their fragments'
       await rename(`${path}.away`, path);
       await admin.addVolume({ path });
     }
-    await expect.poll(summary, { timeout: 60_000, interval: 500 }).toContain('Your data is safe');
+    await expect.poll(summary, { timeout: 60_000, interval: 500 }).toContain('every block has');
     await client.get('coded', 'object');
   }));

@@ -5,6 +5,7 @@
  * The volume `single` has the only copy of its blocks, so that no repair can hide a loss. The volumes `left` and
  * `right` mirror each other, so that the repair both reads from HDFS and writes to it.
  */
+
 import { createHash } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -23,6 +24,7 @@ import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import type { S3Client } from '../../support/client.ts';
 import { bytesOf } from '../../support/load/content.ts';
 import { Load } from '../../support/load/load.ts';
+import { whole } from '../../support/whole.ts';
 import { type ServedNode, ServedSite } from '../cluster/served-site.ts';
 
 const missing = whyNoPostgres() ?? (await whyNoHdfs());
@@ -154,7 +156,7 @@ async function failDuringCollection({ hdfs, files, admin, nodes }: Story): Promi
 
 async function expectHealthy({ admin }: Story): Promise<void> {
   const volumes = Object.keys(volumeKinds).map(() => ({ state: 'active' }));
-  const healthy = { safety: 'safe', problems: [], underReplicatedBlocks: 0, isRebalancing: false, volumes };
+  const healthy = { safety: whole, problems: [], underReplicatedBlocks: 0, isRebalancing: false, volumes };
   await expect.poll(() => admin.status(), waiting).toMatchObject(healthy);
 }
 

@@ -7,6 +7,7 @@ import { S3Client } from '../../support/client.ts';
 import { startDev } from '../../support/dev-process.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { copiesOn, flipByte } from '../../support/segment-frames.ts';
+import { whole } from '../../support/whole.ts';
 import { withFolder } from '../disks/with-folder.ts';
 
 test('4+2 survives a replaced disk and two more fragments that are damaged in different chunks', () =>
@@ -29,7 +30,7 @@ test('4+2 survives a replaced disk and two more fragments that are damaged in di
     const run = (...args: string[]) => runWithText([...args, '--dir', folder]);
     expect((await reader.get('coded', 'read'))?.body.equals(bodies.read)).toBe(true);
     expect(await run('volume', 'replace', replaced)).toMatchObject({ code: 0 });
-    await expect.poll(() => second.status(), waiting).toMatchObject({ safety: 'safe', lost: { objects: 0 } });
+    await expect.poll(() => second.status(), waiting).toMatchObject({ safety: whole, lost: { objects: 0 } });
     await second.end();
 
     // Now every one of the three restored fragments is needed.

@@ -7,6 +7,7 @@ import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { findText } from '../../support/client.ts';
 import { sized } from '../../support/size.ts';
+import { whole } from '../../support/whole.ts';
 import { commandOn, untilSettled, withEtcd } from '../cluster/operated-site.ts';
 import { ServedSite } from '../cluster/served-site.ts';
 import { checkFiles, syncFiles, whySkipped } from './stock-tools.ts';
@@ -40,7 +41,7 @@ describe.skipIf(missing)(`three nodes with 5+4${missing ? `, skipped: ${missing}
     await checkFiles({ ...site.key, ...c }, files, 'coded');
 
     const returned = await start('b');
-    await expect.poll(() => a.status(), patiently).toMatchObject({ safety: 'safe' });
+    await expect.poll(() => a.status(), patiently).toMatchObject({ safety: whole });
     const { objects } = await connectAdmin(a.directory).locateObjects({ bucket: 'coded', prefix: '' });
     await c.stop('SIGKILL');
     await rm(c.directory, { recursive: true });

@@ -1,9 +1,11 @@
 /** The rarer recoveries of a site with managed etcd. recovery.ci.test.ts has the usual one. */
+
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { recoverSite, surveySite } from '../../../src/store/managed-etcd/recovery/recover-site.ts';
 import { followAdvice, followDiagnosis } from '../../support/advice.ts';
+import { whole } from '../../support/whole.ts';
 import { ManagedSite } from './managed-site.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
 import {
@@ -53,7 +55,7 @@ test('an old majority stops when it hears of the recovery, and new machines make
   await site.untilVoters(3, [c, d, e]);
   await followAdvice('node.left_out', c.directory, { choose: 'node replace a', fill: { NEW: 'd' } });
   await c.json('node', 'replace', 'b', 'e');
-  await expect.poll(() => c.status(), patience).toMatchObject({ safety: 'safe', problems: [] });
+  await expect.poll(() => c.status(), patience).toMatchObject({ safety: whole, problems: [] });
   const namesInFile = async () => (await c.file()).record.nodes.map(({ name }) => name).sort();
   await expect.poll(namesInFile, patience).toEqual(['c', 'd', 'e']);
   await untilCopied(c, 3);
@@ -141,7 +143,7 @@ test('a site returns from its disks and its root key alone', async () => {
   await Promise.all([site.join('a'), site.join('c')]);
   await site.untilVoters(3);
   await followDiagnosis('old', b.directory);
-  await expect.poll(() => a.status(), patience).toMatchObject({ safety: 'safe', problems: [] });
+  await expect.poll(() => a.status(), patience).toMatchObject({ safety: whole, problems: [] });
   expect((await a.status()).volumes.map(({ id }) => id).sort()).toEqual(volumes.map(({ id }) => id).sort());
   await expectObject(c, 'before');
   await put(a, 'after');

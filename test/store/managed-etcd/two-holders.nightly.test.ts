@@ -1,4 +1,5 @@
 /** Follows docs/operating/second-site.md. Instead of a broken network, one side is off while the other one starts. */
+
 import { cp, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PutObjectCommand } from '@aws-sdk/client-s3';
@@ -7,6 +8,7 @@ import { recoverSite, surveySite } from '../../../src/store/managed-etcd/recover
 import { readSiteKey } from '../../../src/store/startup/site/site-key.ts';
 import { followAdvice, remedyByHand, untilReported } from '../../support/advice.ts';
 import { contentOf, expectSaved, putObjectsToSave } from '../../support/save-objects.ts';
+import { whole } from '../../support/whole.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
 import { untilVoters } from './members-support.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
@@ -83,7 +85,7 @@ test('two halves report each other, and become one site with the writes of both'
   await a.json('node', 'join', site.invitation, '--force', '--no-start');
   await a.start();
   await followAdvice('catalog.old', b.directory);
-  await expect.poll(() => b.status(), patience).toMatchObject({ safety: 'safe', problems: [] });
+  await expect.poll(() => b.status(), patience).toMatchObject({ safety: whole, problems: [] });
   await b.json('scrub');
   for (const key of ['before', 'right']) await expectObject(a, key);
   expect((await c.run('ls')).out).toContain('left');

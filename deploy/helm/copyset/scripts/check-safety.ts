@@ -35,8 +35,8 @@ function checkMachines(pods: readonly Pod[]): void {
 
 /** Returns what the store survives, in words. */
 async function checkStatus(pod: Pod): Promise<string> {
-  const { safety, summary, problems, warnings, hasSingleCopy, survives } = await pod.status();
-  if (safety !== 'safe' || problems.length > 0 || hasSingleCopy)
+  const { safety, summary, problems, warnings, survives } = await pod.status();
+  if (safety !== 'safe' || problems.length > 0)
     throw new Error([`${pod.name} says: ${summary}`, ...problems, ...warnings].join('\n'));
   if (survives !== undefined && Math.min(survives.nodesForReads, survives.nodesForWrites, survives.volumes) < 1)
     throw new Error(`The site cannot spare a machine. ${survives.summary}`);

@@ -35,7 +35,7 @@ test.skipIf(whyNoEtcd() !== undefined)('a single member is a warning, and a firs
   const site = stack.use(await ServedSite.create(`etcd://${etcd.endpoint}/copyset`));
   const node = await site.start('a', { args: ['--volumes', '2'] });
   const { summary, survives } = await node.status();
-  expect(summary).toBe('Your data is safe: every block has 2 copies, but the catalog has no redundancy.');
+  expect(summary).toContain('not safe from a disk failure: the latest metadata has only one copy');
   expect(survives?.summary).toContain('The site stops if a member of etcd fails.');
   const found = await remedyByHand('catalog.no_redundancy', retrying(node), async () => {
     for (const name of ['two', 'three']) stack.defer(await addEtcdMember(etcd, name));

@@ -5,6 +5,7 @@ import { basename, dirname } from 'node:path';
 import { pick } from '../../../../src/base/random.ts';
 import type { NewBucket, StoreStatus, VolumeStatus } from '../../../../src/clients/admin/contract.ts';
 import type { BlockCopies } from '../../../../src/clients/admin/object-data.ts';
+import { isWhole } from '../../../support/whole.ts';
 import { addDisk, rootKey } from '../../deployment/deployment.ts';
 import { dangerous, onlyInDrills, type Topic } from '../case.ts';
 import { check, checkEqual, type Desk, required, rowsOf } from '../desk.ts';
@@ -352,7 +353,7 @@ export const placement: Topic = {
       'before and after the loss of a disk': onlyInDrills(async (desk) => {
         const { guest } = await smallStore(desk);
         const { safety, volumes } = await guest.value<StoreStatus>('status --details');
-        checkEqual([safety, volumes.length], ['safe', 3], 'the safety and the volumes');
+        checkEqual([isWhole(safety), volumes.length], [true, 3], 'the safety and the volumes');
         const { id, path } = pick(desk.random, volumes);
         await destroyDisk(guest, path);
         await untilOffline(guest, id);

@@ -135,7 +135,8 @@ describeOnKubernetes('The modes of the chart', (namespace) => {
     });
     const key = await namespace.kubectl('exec', 'copyset-0', '-c', 'copyset', '--', 'cat', '/data/root-key.json');
     single = { endpoint, ...(JSON.parse(key) as Omit<Store, 'endpoint'>) };
-    expect(await namespace.run('helm', 'test', 'copyset', '--logs')).toContain('A single server does not survive');
+    // The claims of this cluster are folders of one disk.
+    expect(await namespace.run('helm', 'test', 'copyset', '--logs').catch(String)).toContain('share one disk');
     await expectDurable(single, async () => {
       await namespace.kubectl('delete', 'pod', 'copyset-0');
       await namespace.kubectl('rollout', 'status', 'statefulset/copyset', '--timeout=3m');

@@ -1,9 +1,11 @@
 /** This program continues the sites of each release, and restores its backup. */
+
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { whyNoEtcd } from '../../../../tools/engines/etcd.ts';
 import { S3Client } from '../../../support/client.ts';
 import { startDev } from '../../../support/dev-process.ts';
+import { whole } from '../../../support/whole.ts';
 import { patternOf } from '../small-store.ts';
 import { confirmDate, openExample, releasesWith } from './examples.ts';
 import { addressOf, credentialsIn, hubFile, nodes, objects, pending, run, Sites } from './sites.ts';
@@ -38,7 +40,7 @@ test.for(releasesWith('sites.tar.zst'))(
     await Promise.all(nodes.map((node) => sites.start(node)));
     for (const member of ['a', 'west'] as const) await confirmDate(sites.path(member));
     for (const member of ['a', 'west'] as const)
-      await expect.poll(() => sites.status(member), waiting).toMatchObject({ safety: 'safe', problems: [] });
+      await expect.poll(() => sites.status(member), waiting).toMatchObject({ safety: whole, problems: [] });
     using reading = sites.client('b', reader);
     expect(await wrongIn(reading)).toEqual([]);
     await expect.poll(() => wrongIn(west), waiting).toEqual([]);

@@ -7,6 +7,7 @@ import { text } from 'node:stream/consumers';
 import { expect, onTestFailed } from 'vitest';
 import { present } from '../../../../src/base/assert.ts';
 import { connectAdmin } from '../../../../src/clients/admin/client.ts';
+import { whole } from '../../../support/whole.ts';
 import { confirmDate, exampleOf, unpack } from '../baseline/examples.ts';
 import { hashFiles } from '../hash-files.ts';
 import { differencesOf } from './compare.ts';
@@ -55,7 +56,7 @@ async function expectHealthy(all: Deployment, member: Member, { isStored }: Reco
   };
   // That setup has one disk and one service, so that most copies are in S3.
   const codes = all.setup === 's3-volumes' ? ['volume.too_few', 'catalog.one_journal'] : [];
-  await expect.poll(health, waiting).toMatchObject({ safety: 'safe', problems: codes.map((code) => ({ code })) });
+  await expect.poll(health, waiting).toMatchObject({ safety: whole, problems: codes.map((code) => ({ code })) });
 }
 
 async function expectEvents(all: Deployment, keys: ReadonlySet<string>, { isStored }: Recorded): Promise<void> {

@@ -2,6 +2,7 @@
  * A site whose nodes run `copyset serve` on real or simulated machines of their own. Their configuration names neither
  * a node nor a port between nodes.
  */
+
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect } from 'vitest';
@@ -12,6 +13,7 @@ import { S3Client } from '../../../support/client.ts';
 import { CopysetProgram, whenReady } from '../../../support/dev-process.ts';
 import { volumesIn } from '../../../support/remote-volumes.ts';
 import { testCertificate } from '../../../support/test-certificate.ts';
+import { whole } from '../../../support/whole.ts';
 import type { Database } from './databases.ts';
 import type { AnyMachine } from './machine.ts';
 import type { SiteNetwork } from './network.ts';
@@ -155,7 +157,7 @@ export class Site {
   /** Waits until every node says that all data has three copies. */
   async safe(): Promise<void> {
     await this.whole();
-    const safe = { safety: 'safe', copies: 3, underReplicatedBlocks: 0, survives: { volumes: 2 } };
+    const safe = { safety: whole, copies: 3, underReplicatedBlocks: 0, survives: { volumes: 2 } };
     for (const node of this.nodes) await expect.poll(() => node.status(), patiently).toMatchObject(safe);
   }
 
