@@ -22,7 +22,7 @@ import { tokenPrefix } from '../../clients/hub/format/tokens.ts';
 import { HubClient } from '../../clients/hub/hub-client.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { Verifier } from '../../clients/transfer/checksums.ts';
-import type { Transfer, TransferContext } from '../../clients/transfer/transfer.ts';
+import type { Connection, Transfer, TransferContext } from '../../clients/transfer/transfer.ts';
 import { defaultStateDirectory } from '../../clients/transfer/upload-states.ts';
 import { connectS3 } from '../connect-s3.ts';
 import { toCommandError, withHint } from '../report-error.ts';
@@ -70,19 +70,20 @@ export async function copyFromHub(call: CopyCall, context: CommandContext): Prom
     .filter(({ name }) => filter.includes(name));
   const progress = new TransferProgress(context, systemClock);
   let transfers: readonly Transfer[];
+  let client: Connection | undefined;
   if (to.kind === 'local') {
     const isBelow = recursive || (await isDirectory(to.path));
     transfers = downloads(sources, { path: to.path, isBelow }, (bytes) => progress.advance(bytes));
   } else {
-    const client = cleanup.use(await connectS3(call, context, options.parallel + 2));
+    client = cleanup.use(await connectS3(call, context, options.parallel + 2));
     transfers = await uploads(sources, to, { ...options, ...contextOf(options, client, progress) });
   }
   const chosen = force ? transfers.map((transfer) => ({ ...transfer, isUnchanged: undefined })) : transfers;
   if (!recursive) return await runAll(chosen, progress, { ...options, isOnly: true });
-  const canDownload = (name: string) => sources.some((source) => source.name === name);
+  const canSend = (name: string) => sources.some((source) => source.name === name);
   const run = (transfer: Transfer) => runOne(transfer, progress, { ...options, isOnly: to.kind !== 'local' });
   for (const transfer of chosen) progress.expect(transfer);
-  await runInOrder(chosen, { ...options, to, canDownload, run }).finally(() => progress.clear());
+  await runInOrder(chosen, { ...options, to, client, canSend, run }).finally(() => progress.clear());
   progress.end(options.dryRun);
   return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
 }

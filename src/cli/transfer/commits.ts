@@ -3,7 +3,7 @@ import { BoundedMap } from '../../base/bounded-map.ts';
 import type { CheckpointPage } from '../../base/checkpoints/contract.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import { parentFolder } from '../../base/last-files/names.ts';
+import { isLastFile, parentFolder } from '../../base/last-files/names.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 
@@ -28,7 +28,11 @@ export class AddedFiles {
 
   add(key: string, modifiedAtMs: number): void {
     const folder = parentFolder(key);
-    if (!isInCommitFolder(key) && modifiedAtMs < (this.#oldest.get(folder)?.modifiedAtMs ?? Infinity))
+    if (
+      !isInCommitFolder(key) &&
+      !isLastFile(key) &&
+      modifiedAtMs < (this.#oldest.get(folder)?.modifiedAtMs ?? Infinity)
+    )
       this.#oldest.set(folder, { key, modifiedAtMs });
   }
 

@@ -53,6 +53,37 @@ describe.each(keyKinds)('with %s', (key) => {
     expect(await box.objects()).toEqual({ ...objects, 'tree/real/c': 'c' });
   });
 
+  test('sync --delete spares what a pattern with the full path excludes', async () => {
+    await box.writeFiles({ 'from/a': 'a', 'to/keep/b': 'b' });
+    await box.putObjects({ 'tree/keep/c': 'c' });
+    const up = await box.run(
+      'sync',
+      box.path('from'),
+      box.url('tree'),
+      '--delete',
+      '--exclude',
+      box.path('from/keep/*'),
+    );
+    const down = await box.run('sync', box.url('tree'), box.path('to'), '--delete', '--exclude', box.path('to/keep/*'));
+    expect([up.code, down.code, await box.objects()]).toEqual([0, 0, { 'tree/a': 'a', 'tree/keep/c': 'c' }]);
+    expect(await box.files()).toEqual({ 'from/a': 'a', 'to/a': 'a', 'to/keep/b': 'b' });
+  });
+
+  test('sync --delete refuses a source without files', async () => {
+    await mkdir(box.path('mount/lost+found'), { recursive: true });
+    await box.writeFiles({ 'to/a': 'a' });
+    await box.putObjects({ 'tree/a': 'a', 'marked/': '' });
+    for (const from of [box.path('mount'), box.url('marked')]) {
+      const { code, err } = await box.run('sync', '--delete', from, box.url('tree'));
+      expect([code, err]).toEqual([2, expect.stringContaining('has no files')]);
+    }
+    expect((await box.run('sync', '--delete', box.url('marked'), box.path('to'))).code).toBe(2);
+    expect({ ...(await box.files()), ...(await box.objects()) }).toMatchObject({ 'tree/a': 'a', 'to/a': 'a' });
+    expect((await box.run('sync', '--delete', box.path('mount'), box.url('new'))).code).toBe(0);
+    expect((await box.run('sync', '--delete', '--force', box.path('mount'), box.url('tree'))).code).toBe(0);
+    expect(await box.objects()).not.toHaveProperty(['tree/a']);
+  });
+
   test('a name that is not UTF-8 is reported, and the other files are copied', async () => {
     await box.writeFiles({ 'from/a': 'a', 'from/\uFFFD': 'a valid name', 'from/z': 'z' });
     const latin1 = (name: string) => Buffer.from(box.path(name), 'latin1');
@@ -78,7 +109,7 @@ describe.each(keyKinds)('with %s', (key) => {
     await symlink('../blobs/1', box.path('cache/snapshot/model'));
     await symlink('model', box.path('cache/snapshot/same'));
     const move = () => box.run('mv', '-r', box.path('cache'), box.url('tree'), '--parallel', '1');
-    box.proxy.next(1, 'deny', ({ target }) => target.endsWith('same'));
+    box.proxy.next(1, 'deny', ({ method, target }) => method === 'PUT' && target.endsWith('same'));
     expect((await move()).code).toBe(3);
     expect((await move()).code).toBe(0);
     expect(await box.objects()).toMatchObject({ 'tree/snapshot/model': 'weights', 'tree/snapshot/same': 'weights' });

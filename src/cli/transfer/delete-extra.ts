@@ -24,14 +24,21 @@ export class SourceNames {
   readonly #directories = new Set(['']);
   readonly #skipped = new Set<string>();
 
+  #hasContent = false;
+
+  /** Whether the source has anything to copy, apart from the markers of directories. */
+  get hasContent(): boolean {
+    return this.#hasContent;
+  }
+
   add(name: string): void {
-    this.#files.add(name);
-    for (const parent of parentsOf(name)) this.#directories.add(`${parent}/`);
+    this.#hasContent ||= name !== '' && !name.endsWith('/');
+    this.#note(name);
   }
 
   /** Records a name that exists in the source but was not copied, such as a link to a directory. */
   addSkipped(name: string): void {
-    this.add(name);
+    this.#note(name);
     this.#skipped.add(name);
   }
 
@@ -43,6 +50,11 @@ export class SourceNames {
   /** Whether a parent of the name is a file or object in the source, as with the name `run/1` and the object `run`. */
   isBelowFile(name: string): boolean {
     return parentsOf(name).some((parent) => this.#files.has(parent));
+  }
+
+  #note(name: string): void {
+    this.#files.add(name);
+    for (const parent of parentsOf(name)) this.#directories.add(`${parent}/`);
   }
 }
 
@@ -89,6 +101,15 @@ export async function deleteExtra(plan: TransferPlan, deletion: Deletion): Promi
   await (to.kind === 'local' ? deleteFiles(to.path, plan, deletion) : deleteObjects(to, plan, deletion));
 }
 
+/** A disk that is not mounted looks like a source from which everything was deleted. */
+function refuseEmptySource({ from, mustWrite }: TransferPlan, { names }: Deletion): void {
+  if (names.hasContent || mustWrite) return;
+  const [source, advice] =
+    from.kind === 'local' ? [from.path, 'Check that its disk is mounted'] : [printS3Location(from), 'Check its name'];
+  const problem = `${source} has no files to copy, so --delete would delete all of the target's; nothing was deleted`;
+  throw new CopysetError('request.invalid', `${problem}. ${advice}, or add --force if you mean that`);
+}
+
 /**
  * Deletes the extra files. The whole directory is read first, so that nothing is deleted if part of it is unreadable or
  * belongs to a store.
@@ -115,6 +136,7 @@ async function deleteFiles(root: string, plan: TransferPlan, deletion: Deletion)
       );
   }
   if (progress.failed > 0) return progress.note(nothingDeleted);
+  if (extra.size > 0) refuseEmptySource(plan, deletion);
   const order = new DeleteOrder();
   const files = [...extra].map((path) => ({ path, key: relative(root, path) }));
   for (const { path, key } of (await Array.fromAsync(order.batches([files]))).flat()) {
@@ -151,6 +173,7 @@ async function deleteObjects({ bucket, key }: S3Location, plan: TransferPlan, de
         const name = object.key.slice(prefix.length);
         if (isInCommitFolder(object.key) || !plan.filter.includes(name) || (await isInSource(name, plan, deletion)))
           continue;
+        refuseEmptySource(plan, deletion);
         if (deletion.isConfirmed?.(objectAtStake(name, object)) ?? true) extra.push(object);
         else fail(object, notConfirmed());
       }

@@ -1,13 +1,11 @@
 import { expect, test } from 'vitest';
-import { nameFilter } from './name-filter.ts';
+import { type FilterUse, nameFilter } from './name-filter.ts';
 
 /** Filters as on a command line: `-` excludes, `+` includes. */
-function filterOf(flags: readonly string[]) {
+function filterOf(flags: readonly string[], use?: FilterUse) {
   const all = flags.map((flag, at) => ({ position: at + 1, pattern: flag.slice(1), kind: flag[0] }));
-  return nameFilter({
-    exclude: all.filter(({ kind }) => kind === '-'),
-    include: all.filter(({ kind }) => kind === '+'),
-  });
+  const of = (wanted: string) => all.filter(({ kind }) => kind === wanted);
+  return nameFilter({ exclude: of('-'), include: of('+') }, use);
 }
 
 const names = ['a.txt', 'b.jpg', 'dir/a.txt', 'dir/c.tmp'];
@@ -38,8 +36,33 @@ test.each([
   [['-dir/*'], true],
   [['+*.txt', '-d*'], true],
   [['-dir/*', '+*.txt'], false],
-  [['-dir/'], false],
+  [['-dir'], true],
   [['-*.tmp'], false],
 ])('%j excludes everything in dir: %s', (flags, expected) => {
   expect(filterOf(flags).excludesDirectory('dir')).toBe(expected);
+});
+
+const ends: FilterUse['ends'] = [
+  { kind: 'local', path: './data/' },
+  { kind: 'remote', bucket: 'bucket', key: 'tree' },
+];
+
+test.each([`${process.cwd()}/data/dir/*`, `${process.cwd()}/data//dir`, 's3://bucket/tree/dir/*', 'dir'])(
+  '%s leaves out the folder',
+  (pattern) => {
+    const filter = filterOf([`-${pattern}`], { ends, deletes: true });
+    expect(names.filter((name) => filter.includes(name))).toEqual(['a.txt', 'b.jpg']);
+  },
+);
+
+test.each(['', './dir/*', '../dir/*', '~/dir/*', '/dir/*', 's3://bucket/dir/*', 'dir/', 's3://bucket/tree/'])(
+  'the pattern "%s" is refused',
+  (pattern) => {
+    for (const kind of '+-') expect(() => filterOf([kind + pattern], { ends, deletes: false })).toThrow(/matches no/);
+  },
+);
+
+test.each(['data/dir/*', 'tree/dir/*', 'bucket/tree/dir/*'])('a command that deletes refuses %s', (pattern) => {
+  expect(() => filterOf([`-${pattern}`], { ends, deletes: true })).toThrow('write dir/*');
+  expect(filterOf([`-${pattern}`], { ends, deletes: false }).includes(pattern)).toBe(false);
 });

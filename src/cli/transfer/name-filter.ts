@@ -2,8 +2,14 @@
  * The flags --exclude and --include, with the rules of the AWS CLI: everything is copied unless a filter excludes it,
  * and the last filter that matches decides. `*` matches any text, including slashes. `?` matches one character. `[ab]`
  * matches one character in a set, and `[!ab]` matches one character outside it.
+ *
+ * A pattern that misses lets `sync --delete` delete what it was meant to spare. So the patterns that people bring from
+ * other tools either work or are refused.
  */
+import { posix, resolve } from 'node:path';
 import type { OrderedPattern } from '../../base/config/value.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { type Location, prefixBelow, printS3Location } from '../s3-location.ts';
 
 export type NameFilter = {
   includes(name: string): boolean;
@@ -11,13 +17,22 @@ export type NameFilter = {
   excludesDirectory(name: string): boolean;
 };
 
-export function nameFilter(filters: {
-  readonly exclude: readonly OrderedPattern[];
-  readonly include: readonly OrderedPattern[];
-}): NameFilter {
+type Filters = { readonly exclude: readonly OrderedPattern[]; readonly include: readonly OrderedPattern[] };
+
+/** `ends` are the source and the target. With their full path or URL, a pattern applies to the names of both. */
+export type FilterUse = { readonly ends: readonly Location[]; readonly deletes: boolean };
+
+/** Throws `request.invalid` for a pattern that would miss the files that it seems to name. */
+export function nameFilter(filters: Filters, use: FilterUse = { ends: [], deletes: false }): NameFilter {
+  const relative = (each: OrderedPattern) => ({ ...each, pattern: relativePattern(each.pattern, use) });
+  const withFolder = (each: OrderedPattern) =>
+    /[*?]/.test(each.pattern) ? each : [each, { ...each, pattern: `${each.pattern}/*` }];
   const rules = [
-    ...filters.exclude.map((each) => ({ ...each, isIncluded: false })),
-    ...filters.include.map((each) => ({ ...each, isIncluded: true })),
+    ...filters.exclude
+      .map(relative)
+      .flatMap(withFolder)
+      .map((each) => ({ ...each, isIncluded: false })),
+    ...filters.include.map(relative).map((each) => ({ ...each, isIncluded: true })),
   ]
     .toSorted((left, right) => right.position - left.position)
     .map(({ pattern, isIncluded }) => ({
@@ -31,6 +46,34 @@ export function nameFilter(filters: {
       rules.find(({ expression, isIncluded, isOpen }) => isIncluded || (isOpen && expression.test(`${name}/`)))
         ?.isIncluded === false,
   };
+}
+
+function relativePattern(typed: string, { ends, deletes }: FilterUse): string {
+  const refuse = (problem: string) => new CopysetError('request.invalid', `the pattern "${typed}" ${problem}`);
+  const full = typed.startsWith('/') ? posix.normalize(typed) : typed;
+  const root = ends.map(fullRoot).find((each) => full.startsWith(each));
+  const pattern = root === undefined ? typed : full.slice(root.length);
+  const below = ends.length === 0 ? 'the source' : ends.map(fullRoot).join(' or ');
+  if (pattern === '' || /^(?:\.{0,2}|~|\w+:\/)\//.test(pattern))
+    throw refuse(`matches no name below ${below}; write the path from there on, as in keep/*`);
+  // `*/` selects the objects that mark folders.
+  if (pattern.endsWith('/') && pattern !== '*/')
+    throw refuse(`matches no file; write ${pattern}* for that folder, and */${pattern}* for such folders further down`);
+  for (const end of deletes && root === undefined ? ends : []) {
+    const repeated = shortRoots(end).find((each) => each !== '' && pattern.startsWith(each));
+    if (repeated === undefined) continue;
+    const choices = `${pattern.slice(repeated.length)}, or ${fullRoot(end)}${pattern} if you mean that`;
+    throw refuse(`repeats ${repeated}, although it applies to the names below it; write ${choices}`);
+  }
+  return pattern;
+}
+
+function fullRoot(end: Location): string {
+  return prefixBelow(end.kind === 'local' ? resolve(end.path) : printS3Location(end));
+}
+
+function shortRoots(end: Location): readonly string[] {
+  return (end.kind === 'local' ? [posix.normalize(end.path)] : [end.key, `${end.bucket}/${end.key}`]).map(prefixBelow);
 }
 
 function expressionOf(pattern: string): RegExp {

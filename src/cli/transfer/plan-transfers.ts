@@ -3,9 +3,10 @@
 import { lstat, stat, utimes } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
+import { once } from '../../base/memoize.ts';
 import type { S3ListedObject, S3ObjectInfo, S3Path, S3VersionOptions } from '../../clients/s3/client.ts';
 import { hasSameContent, isSameChecksum } from '../../clients/transfer/checksums.ts';
-import type { Connection, Transfer, TransferContext } from '../../clients/transfer/transfer.ts';
+import type { Connection, Protection, Transfer, TransferContext } from '../../clients/transfer/transfer.ts';
 import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
 import { headObject } from '../head-object.ts';
 import {
@@ -66,15 +67,20 @@ async function* uploads(
   const { recursive, mustWrite, filter } = plan;
   const upload = (path: string, key: string, bytes: number): Transfer => {
     const target = { bucket: to.bucket, key };
-    const run = async () => {
+    const existing = once(() => infoOf(target, context));
+    const run = async (protection?: Protection) => {
       await checkMove(plan, { file: path, object: target, isUpload: true }, context);
       await using source = await openSource(path);
-      const outcome = await uploadFile(source, target, { ...context, mustWrite });
+      const outcome = await uploadFile(source, target, { ...context, mustWrite, protection });
       await plan.moved?.deleteFile(path, source.version);
       return outcome;
     };
-    const isUnchanged = recursive && !mustWrite ? () => isUploaded(path, target, context, plan.added) : undefined;
-    return { from: path, to: printS3Location(target), bytes, isUnchanged, run };
+    const isUnchanged =
+      recursive && !mustWrite
+        ? async () => isUploaded(path, { path: target, info: await existing() }, context, plan.added)
+        : undefined;
+    const replaces = async () => (await existing()) !== undefined;
+    return { from: path, to: printS3Location(target), bytes, isUnchanged, replaces, run };
   };
   if (!recursive) {
     await using source = await openSource(from.path);
@@ -164,8 +170,10 @@ async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: Tran
       await plan.moved?.deleteObject(source, info.etag);
       return outcome;
     };
-    const isUnchanged = recursive && !mustWrite ? () => isCopied(source, target, context) : undefined;
-    return { from: printS3Location(source), to: printS3Location(target), bytes, isUnchanged, run };
+    const existing = once(() => infoOf(target, context));
+    const isUnchanged = recursive && !mustWrite ? async () => isCopied(source, await existing(), context) : undefined;
+    const replaces = async () => (await existing()) !== undefined;
+    return { from: printS3Location(source), to: printS3Location(target), bytes, isUnchanged, replaces, run };
   };
   if (!recursive) {
     const { bytes } = await headObject(context.client, withKey(from), { advice: 'use -r', ...version });
@@ -229,8 +237,12 @@ export async function isDirectory(path: string): Promise<boolean> {
  * Whether the object already has the file's content. An object without a usable checksum counts as different, so it is
  * uploaded again and gets a checksum.
  */
-async function isUploaded(file: string, path: S3Path, context: TransferContext, added?: AddedFiles): Promise<boolean> {
-  const info = await infoOf(path, context);
+async function isUploaded(
+  file: string,
+  { path, info }: { readonly path: S3Path; readonly info: S3ObjectInfo | undefined },
+  context: TransferContext,
+  added?: AddedFiles,
+): Promise<boolean> {
   // If `stat` fails, the upload reports what is wrong with the file.
   const found = await stat(file).catch(() => undefined);
   if (info === undefined && found !== undefined) added?.add(path.key, found.mtimeMs);
@@ -253,8 +265,7 @@ async function isDownloaded(file: string, object: S3Path & S3ListedObject, conte
   return isSame ?? Math.round(found.mtimeMs) === object.modifiedAtMs;
 }
 
-async function isCopied(from: S3Path, to: S3Path, context: TransferContext): Promise<boolean> {
-  const target = await infoOf(to, context);
+async function isCopied(from: S3Path, target: S3ObjectInfo | undefined, context: TransferContext): Promise<boolean> {
   const source = target && (await infoOf(from, context));
   if (target === undefined || source?.bytes !== target.bytes) return false;
   const isStrong = source.checksum?.kind.startsWith('crc') === false;

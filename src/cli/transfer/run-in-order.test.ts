@@ -63,12 +63,47 @@ test('mv keeps the files of a last file that it cannot delete', async () => {
   expect(await box.objects()).toEqual({ ...filesOf('from'), ...filesOf('to') });
 });
 
-test('an upload leaves an unchanged last file alone, so that it keeps its tags', async () => {
+test('an unchanged last file returns with its tags and its encryption', async () => {
+  await box.usePolicy([{ Effect: 'Allow', Action: 's3:*', Resource: 'arn:aws:s3:::*' }]);
   await box.putObjects(filesOf('to'));
   await box.writeFiles({ ...filesOf('from'), 'from/a': 'new' });
-  await box.client.putTags(box.object('to/meta.pt'), { kept: 'yes' });
-  expect((await run('sync ./from s3:to')).last).toMatchObject({ failed: 0, objects: 1 });
-  expect(await box.client.getTags(box.object('to/meta.pt'))).toEqual({ kept: 'yes' });
+  const last = box.object('to/meta.pt');
+  await box.client.put(last, Buffer.from('data'), { tags: { kept: 'yes' }, encryption: 'AES256' });
+  expect((await run('sync ./from s3:to')).last).toMatchObject({ failed: 0, objects: 2 });
+  expect(await box.client.getTags(last)).toEqual({ kept: 'yes' });
+  expect(await box.client.head(last)).toMatchObject({ encryption: 'AES256' });
+});
+
+test.each(['sync ./from s3:to', 'sync s3:from s3:to', 'mv -r ./from s3:to'])(
+  '%s removes the old last file before it replaces a file',
+  async (line) => {
+    const files = { ...filesOf('from', 'new'), 'from/meta.pt': 'data' };
+    await (line.includes('./from') ? box.writeFiles(files) : box.putObjects(files));
+    await box.putObjects(filesOf('to'));
+    deny('to/part/z');
+    expect((await run(line)).code).toBe(3);
+    expect(Object.keys(await box.objects()).filter((name) => name.startsWith('to/'))).toEqual(['to/a', 'to/part/z']);
+    deny('nothing');
+    expect((await run(line)).code).toBe(0);
+    expect(await box.objects()).toMatchObject({ ...filesOf('to', 'new'), 'to/meta.pt': 'data' });
+  },
+);
+
+test('sync --delete first deletes a last file that the source lacks', async () => {
+  await box.putObjects(filesOf('to'));
+  await box.writeFiles({ 'from/a': 'new', 'from/part/z': 'new' });
+  deny('to/part/z');
+  expect(await run('sync --delete ./from s3:to')).toMatchObject({ code: 3, last: { deleted: 1 } });
+  expect(await box.objects()).toEqual({ 'to/a': 'new', 'to/part/z': 'data' });
+});
+
+test('a key that may not delete the last file replaces nothing in its folder', async () => {
+  await box.allowOnly('ListBucket', 'GetObject', 'PutObject');
+  await box.putObjects(filesOf('to'));
+  await box.writeFiles(filesOf('from', 'new'));
+  const { code, lines } = await run('sync ./from s3:to');
+  expect([code, JSON.stringify(lines)]).toEqual([3, expect.stringContaining('may not delete it first')]);
+  expect(await box.objects()).toEqual(filesOf('to'));
 });
 
 test('a download removes the old last file before it replaces a file', async () => {
@@ -98,13 +133,16 @@ test('a download keeps a last file that the source lacks, or that is excluded', 
   expect(await box.files()).toMatchObject({ ...kept, 'to/a': 'new' });
 });
 
-test.each(['rm -r --yes s3:to', 'sync --delete ./from s3:to'])('%s keeps the files of a last file', async (line) => {
-  await box.putObjects({ ...filesOf('to/1'), ...filesOf('to/2') });
-  await mkdir(box.path('from'), { recursive: true });
-  await box.usePolicy([
-    { Effect: 'Allow', Action: 's3:*', Resource: 'arn:aws:s3:::*' },
-    { Effect: 'Deny', Action: 's3:DeleteObject', Resource: 'arn:aws:s3:::bucket/*1/meta.pt' },
-  ]);
-  expect((await run(line)).code).toBe(3);
-  expect(await box.objects()).toEqual(filesOf('to/1'));
-});
+test.each(['rm -r --yes s3:to', 'sync --delete --force ./from s3:to'])(
+  '%s keeps the files of a last file',
+  async (line) => {
+    await box.putObjects({ ...filesOf('to/1'), ...filesOf('to/2') });
+    await mkdir(box.path('from'), { recursive: true });
+    await box.usePolicy([
+      { Effect: 'Allow', Action: 's3:*', Resource: 'arn:aws:s3:::*' },
+      { Effect: 'Deny', Action: 's3:DeleteObject', Resource: 'arn:aws:s3:::bucket/*1/meta.pt' },
+    ]);
+    expect((await run(line)).code).toBe(3);
+    expect(await box.objects()).toEqual(filesOf('to/1'));
+  },
+);

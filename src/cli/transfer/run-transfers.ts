@@ -3,7 +3,8 @@
  * command.
  */
 
-import { dirname } from 'node:path';
+import { lstat } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import { mapBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -35,10 +36,11 @@ import {
 } from './delete-extra.ts';
 import { localFiles } from './local-files.ts';
 import { MovedSources } from './moved-sources.ts';
-import { type NameFilter, nameFilter } from './name-filter.ts';
+import { type FilterUse, type NameFilter, nameFilter } from './name-filter.ts';
 import { filesInTheWay } from './obstacles.ts';
 import { planTransfers, type TransferPlan } from './plan-transfers.ts';
 import { runInOrder } from './run-in-order.ts';
+import { openSource } from './source-file.ts';
 import { refuseStoreFiles } from './store-files.ts';
 import { TargetDirectory } from './target-directory.ts';
 import { TransferProgress } from './transfer-progress.ts';
@@ -99,9 +101,17 @@ export async function runTransfers(
     const mayPostpone = task.delete && plan.to.kind === 'local';
     return mayPostpone ? runOrPostpone(transfer, { postponed, progress, runNow }) : runNow(transfer);
   };
-  const canDownload = (name: string) => plan.filter.includes(name) && canSend(client, plan.from, name);
+  const { isConfirmed } = context;
+  const lastFiles = {
+    to: plan.to,
+    client,
+    canSend: (name: string) => plan.filter.includes(name) && canSend(client, plan.from, name),
+    mayDelete: (name: string, atStake: unknown) =>
+      task.delete === true && plan.filter.includes(name) && isConfirmed?.(atStake) !== false,
+    onDeleted: (path: string) => progress.deleted(path, false),
+  };
   try {
-    if (plan.recursive) await runInOrder(transfers, { to: plan.to, parallel, canDownload, run });
+    if (plan.recursive) await runInOrder(transfers, { ...lastFiles, parallel, run });
     else for await (const transfer of transfers) await runNow(transfer);
   } finally {
     await counting.stop();
@@ -109,7 +119,7 @@ export async function runTransfers(
   }
   if (moved) await finishMove(moved, parallel, progress);
   if (task.delete && progress.failed === 0) {
-    await deleteExtra(plan, { client, names, dryRun, progress, postponed, isConfirmed: context.isConfirmed });
+    await deleteExtra(plan, { client, names, dryRun, progress, postponed, isConfirmed });
   } else if (task.delete) {
     // Each postponed download now fails with an error that names what is in its way.
     for (const download of postponed) await download.run();
@@ -136,7 +146,12 @@ async function finishMove(moved: MovedSources, parallel: number, progress: Trans
 
 /** A listing says whether the object exists, because HEAD may be denied for a missing one. */
 async function canSend(client: S3Client, from: TransferPlan['from'], name: string): Promise<boolean> {
-  if (from.kind === 'local') return false;
+  if (from.kind === 'local') {
+    const path = join(from.path, name);
+    if ((await lstat(path).catch(() => undefined))?.isDirectory() !== false) return false;
+    await using _ = await openSource(path);
+    return true;
+  }
   const path = { bucket: from.bucket, key: prefixBelow(from.key) + name };
   const first = await firstObject(client, path);
   if (first?.key !== path.key) return false;
@@ -212,14 +227,16 @@ async function refuseMissingSlash({ to, recursive }: TransferPlan, client: S3Cli
 
 function planOf(
   [from = '', to = '']: readonly string[],
-  { recursive = false, force = false, move = false, versionId, exclude = [], include = [] }: TransferTask,
+  task: TransferTask,
   onSkipped: TransferPlan['onSkipped'],
 ): TransferPlan {
+  const { recursive = false, force = false, move = false, versionId, exclude = [], include = [] } = task;
   if (to === '-') throw new CopysetError('request.invalid', 'to write an object to standard output, use `copyset cat`');
   if (from === '-')
     throw new CopysetError('request.invalid', 'standard input cannot be uploaded; save it to a file first');
-  const filter = filterOf({ recursive, exclude, include });
   const ends = { from: parseLocation(from), to: parseLocation(to) };
+  const use = { ends: [ends.from, ends.to], deletes: move || task.delete === true };
+  const filter = filterOf({ recursive, exclude, include }, use);
   if (versionId !== undefined && (recursive || ends.from.kind === 'local'))
     throw new CopysetError('request.invalid', '--version-id copies one version of one object');
   const version = versionId === undefined ? {} : { versionId };
@@ -228,10 +245,13 @@ function planOf(
   return { ...ends, directory: new TargetDirectory(to), recursive, mustWrite, version, filter, onSkipped };
 }
 
-export function filterOf({ recursive, exclude, include }: Values<'recursive' | 'exclude' | 'include'>): NameFilter {
+export function filterOf(
+  { recursive, exclude, include }: Values<'recursive' | 'exclude' | 'include'>,
+  use?: FilterUse,
+): NameFilter {
   if (!recursive && exclude.length + include.length > 0)
     throw new CopysetError('request.invalid', '--exclude and --include choose among many files, so they need -r');
-  return nameFilter({ exclude, include });
+  return nameFilter({ exclude, include }, use);
 }
 
 /** Runs transfers that are all known in advance. The other arguments are those of `runOne`. */

@@ -6,7 +6,7 @@ import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { S3ObjectHeaders, S3Path, S3UploadPath } from '../../clients/s3/client.ts';
 import { checksumOf, hasSameContent, isSameChecksum } from '../../clients/transfer/checksums.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
-import { maxParts, type Outcome, type TransferContext } from '../../clients/transfer/transfer.ts';
+import { maxParts, type Outcome, type Protection, type TransferContext } from '../../clients/transfer/transfer.ts';
 import { withFence } from '../../clients/transfer/upload-states.ts';
 import {
   abandonUpload,
@@ -27,6 +27,7 @@ type UploadContext = TransferContext & {
    */
   readonly mustWrite: boolean;
   readonly headers?: S3ObjectHeaders;
+  readonly protection?: Protection | undefined;
 };
 
 export function uploadFile(source: SourceFile, target: S3Path, context: UploadContext): Promise<Outcome> {
@@ -39,7 +40,7 @@ async function putWhole(source: SourceFile, target: S3Path, context: UploadConte
   const body = source.body(0, source.bytes);
   const checksum = await checksumOf(kind, body.open());
   await source.expectUnchanged();
-  const etag = await whileUnchanged(source, client.put(target, body, { checksum, headers }));
+  const etag = await whileUnchanged(source, client.put(target, body, { ...context.protection, checksum, headers }));
   onBytes(source.bytes);
   return { bytes: source.bytes, resumedBytes: 0, etag };
 }
@@ -91,7 +92,11 @@ async function beginOrResume(source: SourceFile, target: S3Path, context: Upload
     await abandonUpload(upload, context);
   }
   const partBytes = Math.max(context.partBytes, Math.ceil(source.bytes / maxParts));
-  const uploadId = await client.createUpload(target, { checksum: { kind, isComposite: true }, headers });
+  const uploadId = await client.createUpload(target, {
+    ...context.protection,
+    checksum: { kind, isComposite: true },
+    headers,
+  });
   await states.keep(name, { uploadId, version, partBytes });
   return { upload: { ...target, uploadId }, partBytes, uploaded: new Map() };
 }

@@ -1,7 +1,7 @@
 /** The types and limits that all transfers share. */
 
 import type { Semaphore } from '../../base/async/semaphore.ts';
-import type { S3Client, S3ClientOptions } from '../s3/client.ts';
+import type { S3Client, S3ClientOptions, S3NewObject } from '../s3/client.ts';
 import type { UploadStates } from './upload-states.ts';
 
 export type TransferContext = {
@@ -24,6 +24,8 @@ export type Outcome = {
   readonly etag: string;
 };
 
+export type Protection = Pick<S3NewObject, 'tags' | 'encryption' | 'kmsKeyId'>;
+
 /** The copy of one object. */
 export type Transfer = {
   readonly from: string;
@@ -35,7 +37,10 @@ export type Transfer = {
   readonly check?: () => Promise<unknown>;
   /** Checks whether the target already has the same content. Without this function, the object is always copied. */
   readonly isUnchanged?: (() => Promise<boolean>) | undefined;
-  readonly run: () => Promise<Outcome>;
+  /** Whether the target has the name already. This may reuse what `isUnchanged` has read. */
+  readonly replaces?: () => Promise<boolean>;
+  /** A last file gets the protection of the object that was removed for the time of the copy. */
+  readonly run: (protection?: Protection) => Promise<Outcome>;
   /** The state that JSON output reports for the finished transfer. The default is `copied`. */
   readonly endState?: string | undefined;
 };

@@ -44,7 +44,8 @@ export function judge(command: Command, { before, after }: Record<'before' | 'af
   // A download that an extra file obstructs runs after the deletions.
   const isObstructed = ({ to }: Pair) =>
     to.startsWith('file:') && extra.some((place) => isWithin(place, to) || isWithin(to, place));
-  const mayDeleteExtra = unreadable.length === 0 && pairs.every((pair) => isCopied(pair) || isObstructed(pair));
+  const mayDeleteExtra =
+    pairs.length > 0 && unreadable.length === 0 && pairs.every((pair) => isCopied(pair) || isObstructed(pair));
   for (const place of new Set([...placesOf(before), ...placesOf(after)])) {
     if (identityOf(before, place) === identityOf(after, place)) continue;
     const isAsked = placesOf(after).includes(place)
