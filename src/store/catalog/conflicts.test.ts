@@ -155,7 +155,11 @@ describe('conflicts', () => {
         const [a] = sites;
         await a.receive(...sites);
         const conflicts = await a.conflicts();
-        for (const { winner, other } of conflicts) expect(known.get(realIdOf(winner))).not.toContain(realIdOf(other));
+        for (const { winner, other } of conflicts) {
+          const before = known.get(realIdOf(winner));
+          // A `null` version leaves the other side of an earlier conflict in place, and so becomes its winner.
+          expect(winner.isNull && other.isNull ? before?.slice(0, 1) : before).not.toContain(realIdOf(other));
+        }
         const parents = [...known.values()].map(([parent]) => parent);
         const hidden = (await a.versions()).slice(1).filter((version) => !parents.includes(realIdOf(version)));
         if (isCalm) expect(conflicts.map(({ other }) => other.etag)).toEqual(hidden.map(({ etag }) => etag));
@@ -184,9 +188,52 @@ describe('several null versions', () => {
     expect(versions.map(({ etag }) => etag)).toEqual(['c1', 'c2']);
   });
 
+  test('a write and a delete keep what a conflict has hidden, until it is restored or deleted', async () => {
+    const { a, ids, bucket } = await startWithThree();
+    const etags = async () => (await a.versions()).flatMap(({ key, etag }) => (key === 'key' ? etag : []));
+    await a.put('a2');
+    expect(await a.pairs()).toEqual(['a2>b1', 'a2>a1']);
+    await a.put('b1');
+    expect(await etags()).toEqual(['b1', 'a1']);
+    await a.remove();
+    expect(await a.pairs()).toEqual(['>a1']);
+    expect((await listKeys(a.kv, bucket, { ...everything, after: '' })).versions).toMatchObject([{ key: 'later' }]);
+    await a.remove(ids[0]);
+    expect(await etags()).toEqual([]);
+  });
+
+  test('without versioning, exactly the writes remain that no client has replaced', () => {
+    const site = fc.constantFrom(0, 1, 2);
+    const step = fc.tuple(fc.constantFrom('put', 'put', 'receive', 'receive', 'delete'), site, site);
+    return fc.assert(
+      fc.property(fc.array(step, { maxLength: 25, size: 'max' }), async (steps) => {
+        const sites = await startSites();
+        const unseen = new Set<string>();
+        for (const [at, [action, here, there]] of steps.entries()) {
+          const self = sites[here];
+          if (action !== 'receive') unseen.delete((await self.versions())[0]?.etag ?? '');
+          if (action === 'put') unseen.add(`e${at}`);
+          await {
+            put: () => self.put(`e${at}`),
+            delete: () => self.remove(),
+            receive: () => self.receive(sites[there]),
+          }[action]();
+        }
+        const [a] = sites;
+        await a.receive(...sites);
+        const left = (await a.versions()).map(({ etag }) => etag);
+        expect(new Set(left.filter(Boolean))).toEqual(unseen);
+        expect((await a.conflicts()).map(({ other }) => other.etag).filter(Boolean)).toEqual(
+          left.slice(1).filter(Boolean),
+        );
+      }),
+      { numRuns: 60 },
+    );
+  });
+
   test.each([
     { versioning: 'suspended', left: ['b1', 'a1', 'c2'] },
-    { versioning: undefined, left: ['c2'] },
+    { versioning: undefined, left: ['', 'b1', 'a1', 'c2'] },
   ] as const)('deleting the id null leaves $left (versioning $versioning)', async ({ versioning, left }) => {
     const { a, ids } = await startWithThree(versioning);
     await a.remove('null');

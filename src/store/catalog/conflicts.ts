@@ -3,8 +3,8 @@
  * version, and the newer one hides the other. A version is in conflict if all of this is true:
  *
  * 1. A newer version from another site was written without knowing it. Each version names its parent, which was current
- *    when it was written, so it knew nothing that sorts between the two. A `null` version also knew none of the `null`
- *    versions that still exist, because it would have replaced them.
+ *    when it was written, so it knew nothing that sorts between the two. A `null` version is also in conflict with
+ *    any newer `null` version, because that has replaced all that its client could see.
  * 2. It is the parent of no version. Otherwise a client has overwritten it on purpose.
  * 3. No newer version has the same content. Otherwise nothing is hidden, or the version has been restored.
  */
@@ -50,6 +50,24 @@ export async function* scanForConflicts(
   }
 }
 
+/**
+ * Takes the `null` versions of a key, newest first, and returns those that a write or a delete must keep, because they
+ * are in conflict. A `successor` ends the conflict of a version whose content it has, or that it sorts below.
+ */
+export function hiddenByConflict<T extends { readonly record: ComparedVersion }>(
+  nulls: readonly T[],
+  successor?: ComparedVersion,
+): T[] {
+  if (nulls[0] === undefined || nulls.length === 1) return [];
+  const newer = new NewerVersions(nulls[0].record);
+  return nulls.filter(({ record }) => {
+    const isHidden = newer.findConflict(record) !== undefined && !record.isDeleteMarker;
+    newer.add(record);
+    const isEnded = successor && (successor.stamp <= record.stamp || contentOf(successor) === contentOf(record));
+    return isHidden && !isEnded;
+  });
+}
+
 /** Only the contents of this many of a key's newest versions are remembered. */
 const maxContents = 10_000;
 
@@ -69,8 +87,9 @@ class NewerVersions {
     if (siteNumberOf(other) === 0 || this.#open.some((version) => compareParent(version, other) === 0))
       return undefined;
     const unaware = this.#open.filter((version) => compareParent(version, other) < 0);
-    if (other.isNull && this.#newestNull !== undefined) unaware.unshift(this.#newestNull);
-    const winner = unaware.find((version) => ![0, siteNumberOf(other)].includes(siteNumberOf(version)));
+    const winner =
+      (other.isNull ? this.#newestNull : undefined) ??
+      unaware.find((version) => ![0, siteNumberOf(other)].includes(siteNumberOf(version)));
     if (winner === undefined || this.#contents.has(contentOf(other))) return undefined;
     const winnerId = winner === this.#newestNull ? 'null' : realIdOf(winner);
     return { winner, winnerId, isCurrent: winner === this.current, other };

@@ -118,7 +118,10 @@ async function* scanNullVersions(
   }
 }
 
-/** Returns the `null` versions of a key, newest first. */
+/** Each conflict leaves a `null` version, and a write must not cost more with each of them. */
+export const maxFoundNulls = 20;
+
+/** Returns the `null` versions of a key, newest first, but no more than `maxFoundNulls`. */
 export async function findNullVersions(
   kv: Kv,
   bucket: BucketRecord,
@@ -131,7 +134,7 @@ export async function findNullVersions(
   const found: Scanned<VersionRecord>[] = [];
   for await (const version of scanNullVersions(kv, bucket, current.record.key, options)) {
     found.push(version);
-    if (hasAtMostOne) break;
+    if (hasAtMostOne || found.length === maxFoundNulls) break;
   }
   return found;
 }

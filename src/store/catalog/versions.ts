@@ -6,12 +6,14 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { WriteOrigin } from '../../base/notifications.ts';
 import type { VersionLock } from '../../base/object-lock.ts';
 import { becauseOf } from '../../base/obstacles.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
+import { hiddenByConflict } from './conflicts.ts';
 import { type EventCause, removalEvent } from './events.ts';
 import { type Fence, planFences } from './fences.ts';
 import {
@@ -20,6 +22,7 @@ import {
   findNullVersions,
   findVersion,
   keepsVersions,
+  maxFoundNulls,
   maxNullStampAfter,
   stillCurrent,
 } from './find-version.ts';
@@ -194,7 +197,9 @@ async function planNewVersion(
     ...ifUsable(request.reservedId, { bucket, current: current?.record }),
   };
   // A new `null` version replaces the old one. Versions with an id replace nothing.
-  const replaced = version.isNull ? await findNullVersions(kv, bucket, found, options) : [];
+  const nulls = version.isNull ? await findNullVersions(kv, bucket, found, options) : [];
+  const hidden = hiddenByConflict(nulls, version);
+  const replaced = nulls.filter((each) => !hidden.includes(each));
   const changes = [adding(version), ...replaced.map(removing)];
   const hidesObject = version.isDeleteMarker && visibleObject(current) !== undefined;
   const plan = await planVersions(
@@ -271,10 +276,13 @@ async function planRemoval(
   const found = await findCurrent(kv, bucket.record, key, options);
   condition?.(visibleObject(found.current));
   // Without versioning, the id `null` means the object. Otherwise it means one version, like every other id.
-  const versions =
-    versionId === undefined || (versionId === 'null' && !keepsVersions(bucket.record))
-      ? await findNullVersions(kv, bucket.record, found, options)
-      : [await findVersion(kv, bucket.record, key, { ...options, versionId })].filter((each) => each !== undefined);
+  const isObject = versionId === undefined || (versionId === 'null' && !keepsVersions(bucket.record));
+  const versions = isObject
+    ? await findNullVersions(kv, bucket.record, found, options)
+    : await findWithIdleMarker(kv, bucket.record, { key, found, versionId }, options);
+  // A version that a conflict has hidden stays, but it must not become the object.
+  if (isObject && (versions.length === maxFoundNulls || hiddenByConflict(versions).length > 0))
+    return planMarker(kv, bucket, key, options);
   const isCurrent = [...stillCurrent(bucket.record, found), ...(held ?? [])];
   const version = versions[0]?.record;
   if (version === undefined) return { version, expect: isCurrent, put: [], delete: [] };
@@ -282,6 +290,21 @@ async function planRemoval(
   const request = { cause: 'request', changes: versions.map(removing), stamps, event, bypassesGovernance } as const;
   const plan = await planVersions(kv, bucket.record, request, options);
   return { ...plan, version, expect: [...plan.expect, ...(condition === undefined ? [] : isCurrent)] };
+}
+
+/** Finds a version to remove. Without versioning, a delete marker goes with the last version that it hides. */
+async function findWithIdleMarker(
+  kv: Kv,
+  bucket: BucketRecord,
+  { key, found, versionId }: { readonly key: string; readonly found: Found; readonly versionId: string },
+  options: CallOptions,
+): Promise<Stored<VersionRecord>[]> {
+  const version = await findVersion(kv, bucket, key, { ...options, versionId });
+  if (version === undefined) return [];
+  if (keepsVersions(bucket) || found.current?.record.isDeleteMarker !== true) return [version];
+  const [marker, last, more] = await findNullVersions(kv, bucket, found, options);
+  const isLast = last !== undefined && more === undefined && equalBytes(last.key, version.key);
+  return isLast && marker?.record.isDeleteMarker ? [version, marker] : [version];
 }
 
 /**

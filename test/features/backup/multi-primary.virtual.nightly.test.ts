@@ -28,6 +28,6 @@ test('a conflict returns as it was', async () => {
   const { warnings } = await backup('restore', ...from, 's3://runs', '--into', 'copy', ...dir);
   expect(warnings).toEqual([expect.stringContaining('No other site has a replica of bucket copy')]);
   expect(await client.listVersions('copy')).toEqual(await client.listVersions('runs'));
-  await client.delete('copy', 'key');
-  expect(await client.listVersions('copy')).toEqual([]);
+  await client.put('copy', 'key', Buffer.from('later'));
+  expect((await client.listVersions('copy')).slice(1)).toEqual((await client.listVersions('runs')).slice(1));
 });
