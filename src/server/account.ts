@@ -1,7 +1,6 @@
 /** Connects the account of a server to the files that hold its root key. */
 
 import { ServerAccount } from '../api/admin/server-account.ts';
-import type { Log } from '../base/observe/log.ts';
 import type { AccessKey } from '../store/access/credentials.ts';
 import { accountIdOfStore } from '../store/catalog/records/store-entry.ts';
 import { openOsDisk } from '../store/disk/os/os-disk.ts';
@@ -9,17 +8,13 @@ import { replaceRootKey, saveNextRootKey } from '../store/startup/directory/root
 import type { OpenStore } from '../store/startup/prepare-store.ts';
 import type { ServerOptions } from './running-server.ts';
 
-type Parts = Pick<OpenStore, 'key' | 'store' | 'directory'> & { readonly log: Log };
+type Parts = Pick<OpenStore, 'key' | 'store'>;
 type Settings = Pick<ServerOptions, 'directory' | 'catalog' | 'rootKey' | 'rootKeyDirectory'>;
 
-export function openAccount({ key, store, directory, log }: Parts, options: Settings): ServerAccount {
+export function openAccount({ key, store }: Parts, options: Settings): ServerAccount {
   const account = { key, accountId: accountIdOfStore(store) };
   const path = rootKeyDirectoryOf(options);
-  if (path === undefined) return new ServerAccount(account, undefined);
-  return new ServerAccount(account, (next) => {
-    const volumes = options.rootKey === undefined ? directory.local : [];
-    return replaceRootKey({ home: openOsDisk(path), volumes, log }, next);
-  });
+  return new ServerAccount(account, path === undefined ? undefined : (next) => replaceRootKey(openOsDisk(path), next));
 }
 
 /** Returns the function that stores the root key for the next start, if the server may replace that key. */

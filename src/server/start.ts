@@ -65,6 +65,7 @@ import { connectAdmission, reportSiteKey } from './connect-admission.ts';
 import { consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
 import { createBuckets } from './create-buckets.ts';
+import { keepRootKey } from './keep-root-key.ts';
 import { LastingParts } from './lasting-parts.ts';
 import { availableMemory, type MemoryShares } from './memory-shares.ts';
 import { explainInStatus, explainWhileOpening, explainWhileWaiting } from './missing-catalog.ts';
@@ -147,7 +148,7 @@ async function startInto(
   const { log, audit, metrics } = monitoring;
   const started = await startStorage(stack, opened, options, call);
   const { storage, tiers, background, warnings, duties, runner, date } = started;
-  const account = openAccount({ key: opened.key, store, directory, log }, options);
+  const account = openAccount(opened, options);
   const host: Host<ServerOptions> = {
     options,
     stack,
@@ -246,6 +247,7 @@ async function startInto(
     directory,
     account: () => account.current,
     saveRootKey: rootKeySaver(options),
+    renewKeyShares: keepRootKey(host, directory),
     repairRate: options.repairRate,
     teamUsage: () => monitoring.teams.lastMinute(),
     admittedNodes: () => options.managed?.file.record.nodes ?? [],

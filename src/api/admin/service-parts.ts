@@ -43,6 +43,8 @@ export type ServiceParts = {
   readonly account: () => Account;
   readonly dataKey: Uint8Array | undefined;
   readonly saveRootKey: ((key: AccessKey | undefined) => Promise<void>) | undefined;
+  /** Erases the shares of the root key on volumes that are leaving, and gives the others new ones. */
+  readonly renewKeyShares?: () => Promise<void>;
   /** The OpenID provider of the console, if it has single sign-on. */
   readonly signOn?: { readonly issuer: string; readonly clientId: string } | undefined;
   /** The Kubernetes cluster in which the server runs. */

@@ -211,6 +211,7 @@ async function emptyVolume(
     registered.entry = { ...registered.entry, ...unwanted };
     await refreshLayouts(parts, job);
   }
+  await parts.renewKeyShares?.();
   // A volume that takes no writes stops counting as offline once it is draining.
   if (registered.entry.state === 'draining') await volumeMonitor.look(registered, job.signal);
   else if (state === 'retired') await volumeMonitor.releaseIfSilent(registered, job.signal);
@@ -345,5 +346,8 @@ async function forgetVolume(parts: ServiceParts, registered: RegisteredVolume, j
   const add = `copyset volume add ${registered.entry.path}`;
   const remedy = `reconnect the disk. If the store does not pick it up automatically, run \`${add}\``;
   await refuseOnlyCopies(storage, { volumes: [registered], subject: `volume ${id}`, remedy }, job);
+  // The volume can be reached only until it is removed, but a lost one may count as a holder until then.
+  await parts.renewKeyShares?.();
   await parts.remove(registered, job);
+  await parts.renewKeyShares?.();
 }

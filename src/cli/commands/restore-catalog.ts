@@ -6,6 +6,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
 import { rootKeyOf } from '../../server/server-options.ts';
+import { openOsDisk } from '../../store/disk/os/os-disk.ts';
 import type { RestoredCatalog } from '../../store/startup/catalog/restore-catalog.ts';
 import { becomeFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { makeDirectory } from '../../store/startup/directory/make-directory.ts';
@@ -16,10 +17,13 @@ const settings = ['catalog', 'rootAccessKeyId', 'rootSecretKey', 'rootSecretKeyF
 export const catalogRestore = defineCommand({
   name: 'catalog restore',
   text: 'after the loss of the catalog, load the copy that a volume keeps into a new one',
-  arguments: [{ name: 'url', text: 'URL or path of the volume, as in --volumes' }],
+  arguments: [
+    { name: 'url', text: 'URL or path of the volume, as in --volumes' },
+    { name: 'other', text: 'a volume on another disk of this machine, to rebuild a lost root key', optional: true },
+  ],
   options: ['dir', ...settings, 'json'],
   fromServerFile: settings,
-  run: async ({ args: [location = ''], options }, context) => {
+  run: async ({ args: [location = '', other], options }, context) => {
     refuseRemote(context, 'catalog restore');
     const { output } = context;
     const directory = resolve(options.dir);
@@ -27,11 +31,13 @@ export const catalogRestore = defineCommand({
     const disk = isUrl(url) ? undefined : url;
     // Only `node init` creates a managed etcd, and it takes the catalog from SQLite.
     const catalog = options.catalog === managedCatalog ? undefined : options.catalog;
-    const { keyOfDirectory } = await import('../../store/startup/directory/root-key.ts');
-    const key =
-      (await rootKeyOf(options)) ?? (await keyOfDirectory(directory)) ?? (await keyOfDirectory(disk ?? directory));
+    const { keyOfDirectory, keyOfVolumes, writeRootKey } = await import('../../store/startup/directory/root-key.ts');
+    const known = (await rootKeyOf(options)) ?? (await keyOfDirectory(directory));
+    const key = known ?? (await keyOfVolumes([disk, other].flatMap((path) => (path ? resolve(path) : []))));
     if (key === undefined) {
-      const hint = `set root-access-key-id and root-secret-key-file, or put root-key.json back into ${directory}`;
+      const hint =
+        'name a second volume of this machine, set root-access-key-id and root-secret-key-file, or put ' +
+        `root-key.json back into ${directory}`;
       throw new CopysetError('request.invalid', "The store's root key is needed", { details: { hint } });
     }
     const { withNewestCopy } = await import('../../features/backup/catalog-copy/read-copy.ts');
@@ -50,6 +56,7 @@ export const catalogRestore = defineCommand({
     const restored = await withNewestCopy({ url, rootSecret: key.secretAccessKey, workDir }, async (copy) => {
       await refuseRunningNodes(copy.recordsOf('site'));
       const loaded = await restoreCatalog({ ...copy, directory, catalog, disk, onProgress });
+      if (known === undefined) await writeRootKey(openOsDisk(directory), key);
       return { storeId: copy.storeId, atMs: copy.atMs, skipped: copy.skipped, ...loaded };
     });
     output.progress('');

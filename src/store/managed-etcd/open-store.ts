@@ -3,17 +3,14 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { BackgroundJob } from '../../base/jobs/runner.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { undefinedIfAway } from '../catalog/lease.ts';
 import { leaseCodec, lockKeys } from '../catalog/records/lease.ts';
 import { readRecord } from '../catalog/stored.ts';
 import { type NodeEnvironment, type NodeOptions, openNode } from '../cluster/open-node.ts';
-import { openOsDisk } from '../disk/os/os-disk.ts';
 import { isUncheckedError } from '../kv/checksum.ts';
 import { connectRpc } from '../rpc/connect.ts';
-import { loadRootKey, readRootKey, setRootKeyCopies } from '../startup/directory/root-key.ts';
-import type { StoreDirectory } from '../startup/directory/store-directory.ts';
+import { loadRootKey, readRootKey } from '../startup/directory/root-key.ts';
 import { parseAddress } from './addresses.ts';
 import { refreshSiteFile } from './follow-site.ts';
 import type { ManagedNode } from './managed-node.ts';
@@ -51,7 +48,6 @@ export async function openManagedStore(
   });
   storeSignal.throwIfAborted();
   await node.update((file) => ({ ...file, format: undefined }));
-  if (options.rootKey === undefined) stack.use(keepRootKeyCopies(node, opened.directory));
   const restarted = Promise.withResolvers<CopysetError>();
   const onRestart = () => {
     // A recovery or a removal of the node may leave the store stopped, and its disks must then be free.
@@ -102,29 +98,4 @@ async function storedRootKey({ own }: NodeOptions): Promise<AccessKey> {
   if ((await readRootKey(own.home)) !== undefined) return await loadRootKey({ ...own, volumes: [] });
   const advice = 'Copy it from another node, or set root-access-key-id and root-secret-key-file';
   throw new CopysetError('not_found', `${own.path}/root-key.json is missing. ${advice}`);
-}
-
-const enoughNodes = 3;
-const pauseMs = 2_000;
-/** A disk that was offline is put right after this time. */
-const repeatMs = 600_000;
-
-/**
- * The copies of the catalog are useless without the root key. A site of one or two nodes therefore keeps that key on
- * its disks, as a single server does. Three data directories are enough, so a larger site removes it, and a disk that
- * is stolen or sent back opens nothing.
- */
-function keepRootKeyCopies(node: ManagedNode, directory: StoreDirectory): BackgroundJob {
-  const { log } = node;
-  let done = '';
-  const round = async () => {
-    const isWanted = node.file.record.nodes.length < enoughNodes;
-    const key = isWanted ? await readRootKey(openOsDisk(node.directory)) : undefined;
-    // If the data directory has just failed, the copies are all that is left.
-    if (isWanted && key === undefined) return;
-    const wanted = JSON.stringify([key, directory.local, Math.floor(systemClock.monotonicMs() / repeatMs)]);
-    if (wanted !== done) await setRootKeyCopies({ volumes: directory.local, log }, key);
-    done = wanted;
-  };
-  return node.runner.every('copies of the root key', { on: 'every-node', withOldCatalog: 'run', pauseMs }, round);
 }

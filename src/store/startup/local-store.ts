@@ -7,11 +7,16 @@ import { systemClock } from '../../base/clock.ts';
 import { placesOf } from '../../base/config/initial-volumes.ts';
 import type { Jobs } from '../../base/jobs/jobs.ts';
 import type { AccessKey } from '../access/credentials.ts';
-import { isReplacedKey, openDataKey } from '../access/data-key.ts';
+import { isReplacedKey, openDataKey, readDataKey } from '../access/data-key.ts';
+import { allVolumes, volumeCodec } from '../catalog/records/volume-entry.ts';
+import { collectRecords } from '../catalog/stored.ts';
+import type { Kv } from '../kv/kv.ts';
 import { migrateLocalCatalog, migrateUncheckedLocal, type OnWaiting } from './catalog/earlier-format.ts';
 import { type OpenCatalogOptions, openCatalog } from './catalog/open-catalog.ts';
 import { type DirectoryOptions, openDirectory } from './directory/open-directory.ts';
-import { loadRootKey } from './directory/root-key.ts';
+import { loadRootKey, spreadRootKey } from './directory/root-key.ts';
+import { chooseHolders, keyPlacesOf } from './directory/root-key-holders.ts';
+import type { StoreDirectory } from './directory/store-directory.ts';
 import { checkStore, type OpenStore, prepareStore, type StoreSettings } from './prepare-store.ts';
 
 export type LocalStoreOptions = StoreSettings & {
@@ -31,7 +36,7 @@ export async function openLocalStore(
   const { own, jobs, copies } = options;
   const directory = await openDirectory(own, call);
   stack.defer(() => directory.close());
-  const { home, clock, random, log } = own;
+  const { clock, random, log } = own;
   const parts: OpenCatalogOptions = {
     directory,
     folder: join(own.path, 'catalog'),
@@ -51,7 +56,19 @@ export async function openLocalStore(
   await migrateLocalCatalog(kv, directory, options, call);
   const places = placesOf(own.initialVolumes);
   const store = await prepareStore({ kv, directory, clock: systemClock, copies, places });
-  const isReplaced = ({ secretAccessKey }: AccessKey) => isReplacedKey(kv, secretAccessKey, call);
-  const key = options.rootKey ?? (await loadRootKey({ home, volumes: directory.local, random, log, isReplaced }));
+  const key = options.rootKey ?? (await ownRootKey(kv, directory, own, call));
   return { directory, catalog, store, key, dataKey: await openDataKey({ kv, random }, key.secretAccessKey, call) };
+}
+
+/** The volumes get their shares before `openDataKey` makes an earlier root key useless. */
+async function ownRootKey(kv: Kv, directory: StoreDirectory, own: DirectoryOptions, call: CallOptions) {
+  const volumes = keyPlacesOf(directory, own.log);
+  // An older version of the file, or a key that an earlier release has made up, must not overwrite the right one.
+  const rank = async ({ secretAccessKey }: AccessKey) => {
+    if ((await readDataKey(kv, secretAccessKey, call)) !== undefined) return 2;
+    return (await isReplacedKey(kv, secretAccessKey, call)) ? 0 : 1;
+  };
+  const key = await loadRootKey({ ...own, volumes, rank });
+  await spreadRootKey(chooseHolders(volumes, await collectRecords(kv, volumeCodec, allVolumes, call)), key, own.random);
+  return key;
 }

@@ -109,7 +109,7 @@ test('etcd outlives the store but not the process, and never starts without its 
 test('a stolen voter is locked out by a new site key and a new root key', async () => {
   await using site = await ManagedSite.create();
   const { a, b, c } = await threeNodes(site);
-  await expect.poll(() => existsSync(join(a.root, 'disk1/root-key.json'))).toBe(false);
+  await expect.poll(() => existsSync(join(a.root, 'disk1/root-key-shares.json'))).toBe(false);
   const stolen = await keysOf(c, site);
   expect(await openedBy(stolen, b)).toEqual(allLocks);
   await c.stop();

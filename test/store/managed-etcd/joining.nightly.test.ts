@@ -155,7 +155,7 @@ test('a join can be repeated, and a forgotten node returns only with an invitati
   await b.stop();
   await site.join('b');
   expect(await read(b)).toBe('meow');
-  await expect.poll(() => existsSync(join(b.root, 'disk1/root-key.json')), patience).toBe(true);
+  await expect.poll(() => existsSync(join(b.root, 'disk1/root-key-shares.json')), patience).toBe(true);
 });
 
 test('after `node rekey`, the old keys open no port', async () => {

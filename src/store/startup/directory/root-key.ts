@@ -1,16 +1,13 @@
 /**
  * The root key is generated randomly at the first start, and stored in a file that only its owner can read (0600). The
- * volumes hold copies of that file. The root key protects the secrets of all access keys, so losing it with a single
+ * volumes hold shares of that file. The root key protects the secrets of all access keys, so losing it with a single
  * disk would make all of them unusable.
  */
 
 import { resolve } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
 import { isAccessKeyId, isSecretKey } from '../../../base/access-key-syntax.ts';
-import { raceAbort } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
-import { deadline, systemClock } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
 import { devSiteOf, firstDevSiteOr } from '../../../clients/admin/dev-site.ts';
@@ -18,11 +15,16 @@ import type { AccessKey } from '../../access/credentials.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
-import { identify } from '../volumes/volumes.ts';
 import { parseCheckedJson, printCheckedJson } from './checked-json.ts';
-import type { KnownVolume } from './store-file.ts';
+import {
+  wholeFileName as fileName,
+  findSecrets,
+  type KeyPlace,
+  type KeyPlaces,
+  sharesFileName,
+  spreadSecret,
+} from './key-shares.ts';
 
-const fileName = 'root-key.json';
 const nextFileName = 'next-root-key.json';
 
 /** Returns undefined if the directory has no root key, for example because the key is in the configuration. */
@@ -65,81 +67,77 @@ export async function keyOfDirectory(directory: string): Promise<AccessKey | und
   return own ?? (site === undefined ? undefined : readRootKey(openOsDisk(site)));
 }
 
-function parseKey(disk: Disk, name: string, bytes: Uint8Array): AccessKey {
+function keyIn(bytes: Uint8Array): AccessKey | undefined {
   const { accessKeyId = '', secretAccessKey = '' } = parseCheckedJson<AccessKey>(bytes);
-  if (isAccessKeyId(String(accessKeyId)) && isSecretKey(String(secretAccessKey)))
-    return { accessKeyId, secretAccessKey };
+  const isValid = isAccessKeyId(String(accessKeyId)) && isSecretKey(String(secretAccessKey));
+  return isValid ? { accessKeyId, secretAccessKey } : undefined;
+}
+
+function parseKey(disk: Disk, name: string, bytes: Uint8Array): AccessKey {
+  const key = keyIn(bytes);
+  if (key !== undefined) return key;
   const advice =
     name === fileName
-      ? 'Restore it from another node, a volume or your own copy. Without the file, a single server creates a new key'
+      ? 'Restore it from another node or your own copy. A single server restores it by itself if two of its volumes work'
       : 'Delete it, start the server, and repeat `copyset key replace-root`';
   throw new CopysetError('format.damaged', `${disk.root}/${name} is damaged. ${advice}`);
 }
 
-/** A volume that does not answer within this time is skipped. */
-const volumeTimeoutMs = 2_000;
-
 export type RootKeyOptions = {
   readonly home: Disk;
-  readonly volumes: readonly KnownVolume[];
+  readonly volumes: readonly KeyPlace[];
   readonly random: Random;
   readonly log: Log;
-  /** Recognizes the key in an older version of a file, which must not overwrite the copies of its successor. */
-  readonly isReplaced?: (key: AccessKey) => Promise<boolean>;
+  /** Says how well a key fits the catalog. Of several keys, the first with the highest number is used. */
+  readonly rank?: (key: AccessKey) => Promise<number>;
 };
 
 /**
- * Returns the key from the data directory, or else a copy from a volume, or else a new key. Missing, damaged and
- * outdated key files are rewritten. A damaged key is never replaced by a new one.
+ * Returns the key from the data directory, or else from the volumes, or else a new key. A missing, damaged or outdated
+ * file in the data directory is rewritten. A new key never replaces a damaged one, or one that has too few shares.
  */
-export async function loadRootKey({ home, volumes, random, log, isReplaced }: RootKeyOptions): Promise<AccessKey> {
+export async function loadRootKey({ home, volumes, random, log, rank }: RootKeyOptions): Promise<AccessKey> {
   await takeNextRootKey(home);
-  const copies = await Promise.all(volumes.map((volume) => onVolume(volume, readRootKey, log)));
+  const { secrets, withShares, damaged } = await findSecrets(volumes);
+  for (const volume of damaged) log.warn('The share of the root key on a volume is damaged.', { volume });
+  const copies = secrets.flatMap((bytes) => keyIn(bytes) ?? []);
   const own = await readRootKey(home).catch((error: unknown) => {
-    if (!isCopysetError(error, 'format.damaged') || copies.every((copy) => copy === undefined)) throw error;
+    if (!isCopysetError(error, 'format.damaged') || copies.length === 0) throw error;
     return undefined;
   });
-  const found = [own, ...copies].filter((each) => each !== undefined);
-  const replaced = await Promise.all(found.map(async (each) => isReplaced?.(each)));
-  const key = found.find((_, at) => replaced[at] !== true) ?? found[0] ?? newAccessKey(random);
+  const found = own === undefined ? copies : [own, ...copies];
+  if (found.length === 0 && withShares.length > 0) throw tooFewShares(home, withShares);
+  const ranks = await Promise.all(found.map(async (each) => (await rank?.(each)) ?? 0));
+  const key = found[ranks.indexOf(Math.max(...ranks))] ?? newAccessKey(random);
   if (key !== own) await writeRootKey(home, key);
   if (key !== own && found.length > 0)
-    log.warn('The root key was missing, damaged or outdated. It was restored from a volume.', { path: home.root });
-  const outdated = volumes.filter((_, at) => !isDeepStrictEqual(copies[at], key));
-  await Promise.all(outdated.map((volume) => onVolume(volume, (disk) => writeRootKey(disk, key), log)));
+    log.warn('The root key was missing, damaged or outdated. It was restored from the volumes.', { path: home.root });
   return key;
 }
 
-/** Replaces the root key in the data directory and on the volumes. Does nothing if the directory has this key. */
-export async function replaceRootKey({ home, volumes, log }: Omit<RootKeyOptions, 'random'>, key: AccessKey) {
-  if ((await readRootKey(home))?.secretAccessKey === key.secretAccessKey) return;
-  await Promise.all(volumes.map((volume) => onVolume(volume, (disk) => writeRootKey(disk, key), log)));
-  await writeRootKey(home, key);
+function tooFewShares({ root }: Disk, volumes: readonly string[]): CopysetError {
+  return new CopysetError(
+    'precondition_failed',
+    `${root}/${fileName} is missing, and it takes two disks with intact shares to rebuild it. Reconnect another ` +
+      'disk, or restore that file from your own copy. To start with a new root key instead, and then create all ' +
+      `other access keys again, delete ${sharesFileName} in volume ${volumes.join(', ')}`,
+  );
 }
 
-/** Writes the key to the volumes that answer. Without a key, it deletes their copies. */
-export async function setRootKeyCopies(
-  { volumes, log }: Pick<RootKeyOptions, 'volumes' | 'log'>,
-  key: AccessKey | undefined,
-): Promise<void> {
-  const set = (disk: Disk) => (key === undefined ? disk.remove(fileName) : writeRootKey(disk, key));
-  await Promise.all(volumes.map((volume) => onVolume(volume, set, log)));
+/** Reads the key that the volumes in these directories have together, for a command that runs without a server. */
+export async function keyOfVolumes(paths: readonly string[]): Promise<AccessKey | undefined> {
+  const { secrets } = await findSecrets(paths.map((id) => ({ id, use: (work) => work(openOsDisk(id)) })));
+  return secrets.flatMap((bytes) => keyIn(bytes) ?? [])[0];
 }
 
-/** Runs `work` on a volume's disk. Returns undefined if the volume is missing, does not answer or fails. */
-async function onVolume<T>(
-  { id, path }: KnownVolume,
-  work: (disk: Disk) => Promise<T>,
-  log: Log,
-): Promise<T | undefined> {
-  using limit = deadline(systemClock, volumeTimeoutMs, `the root key on ${path}`);
-  const run = async () => ((await identify(path))?.id === id ? await work(openOsDisk(path)) : undefined);
-  try {
-    return await raceAbort(run(), limit.signal);
-  } catch (error) {
-    log.warn('The copy of the root key on a volume cannot be read or written.', { path, error: toCopysetError(error) });
-    return undefined;
-  }
+/** Renews the shares on the volumes if they are not as they should be. Resolves with false if a volume was left out. */
+export function spreadRootKey(places: KeyPlaces, key: AccessKey, random: Random): Promise<boolean> {
+  return spreadSecret(places, printKey(key), random);
+}
+
+/** Replaces the root key in the data directory. Does nothing if the directory has this key. */
+export async function replaceRootKey(home: Disk, key: AccessKey): Promise<void> {
+  if ((await readRootKey(home))?.secretAccessKey !== key.secretAccessKey) await writeRootKey(home, key);
 }
 
 const idAlphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';

@@ -8,15 +8,13 @@ import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
 import type { InitialVolumes } from '../../../base/config/initial-volumes.ts';
 import { FaultSchedule } from '../../../base/fault-schedule.ts';
-import { newId } from '../../../base/ids.ts';
 import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { withVolumeFaults } from '../../volume/faults/faulty-volume.ts';
 import type { Volume } from '../../volume/volume.ts';
-import { createVolume } from '../volumes/volumes.ts';
 import { openDirectory, readStoreDirectory } from './open-directory.ts';
-import { loadRootKey, readRootKey } from './root-key.ts';
+import { loadRootKey } from './root-key.ts';
 import type { StoreDirectory } from './store-directory.ts';
 import type { KnownVolume } from './store-file.ts';
 
@@ -247,19 +245,6 @@ describe('the root key', () => {
     expect(key.secretAccessKey).toMatch(/^[0-9a-f]{40}$/);
     expect((await stat(join(path, 'root-key.json'))).mode & 0o777).toBe(0o600);
     expect(await loadRootKey(options)).toEqual(key);
-  });
-
-  it('survives the loss of the data directory or of a volume', async () => {
-    const [home, first, second] = [join(path, 'home'), join(path, 'a'), join(path, 'b')];
-    await mkdir(home);
-    const room = { clock: systemClock, random, log: silentLog };
-    const volumes = [await createVolume(first, newId(random), room), await createVolume(second, newId(random), room)];
-    const options = { home: openOsDisk(home), volumes, random, log: silentLog };
-    const key = await loadRootKey(options);
-    await rm(join(home, 'root-key.json'));
-    await rm(first, { recursive: true });
-    expect(await loadRootKey(options)).toEqual(key);
-    expect(await readRootKey(options.home)).toEqual(key);
   });
 
   it('is not replaced if it is damaged', async () => {

@@ -48,7 +48,10 @@ const badCopies = /"findings"|replica detected|Missing copies found|lost files|V
 
 const ofEveryNode: Record<string, Kind> = {
   segments: { home: 'volume', files: /^segments\/.*\.seg$/, sign: badCopies, isInUse: true },
-  'small files of a volume': { home: 'volume', files: /\.idx$|^(position|catalog-mark|catalog-claim|root-key)\.json$/ },
+  'small files of a volume': {
+    home: 'volume',
+    files: /\.idx$|^(position|catalog-mark|catalog-claim|root-key(-shares)?)\.json$/,
+  },
   'small files of the data directory': {
     home: 'data directory',
     files: /^(store|run)\.json$/,
