@@ -1,8 +1,10 @@
 /**
  * A driver answers `present` without reading its copy, which may have undetected damage. This wrapper
- * compares that copy with the block, and replaces it if it is damaged. See docs/design/reads.md.
+ * compares that copy with the block, and replaces it if it is damaged. Meanwhile a disk writes as much as for a new
+ * block, so that the time does not tell whether another tenant has these bytes. See docs/design/reads.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { allDone } from '../../base/async/promises.ts';
 import { TeamSemaphore } from '../../base/async/team-semaphore.ts';
 import { giveAtEnd } from '../../base/block-memory.ts';
 import { equalsPieces } from '../../base/bytes.ts';
@@ -25,7 +27,11 @@ export function comparingDuplicates(volume: Volume): Volume {
       if ((await volume.put(block, options)) === 'stored') return 'stored';
       const call = { signal: options?.signal };
       const bytes = Math.max(minChargedBytes, block.payloadBytes);
-      if (await reading.use(bytes, () => hasEqualCopy(volume, block, call), call)) return 'present';
+      const [isEqual] = await allDone([
+        reading.use(bytes, () => hasEqualCopy(volume, block, call), call),
+        volume.isInEngine === true ? Promise.resolve() : volume.put(block, { ...call, isDecoy: true }),
+      ]);
+      if (isEqual) return 'present';
       return await volume.put(block, { ...call, replace: true });
     },
   });

@@ -110,7 +110,11 @@ export type ListQuery = {
   readonly limit: number;
 };
 
-export type PutOptions = CallOptions & { readonly replace?: boolean };
+export type PutOptions = CallOptions & {
+  readonly replace?: boolean;
+  /** The block is present. A disk takes as long as for a new block, and changes nothing. Other drivers ignore this. */
+  readonly isDecoy?: boolean;
+};
 
 export type StatOptions = CallOptions & { readonly keep?: boolean };
 

@@ -11,6 +11,7 @@
 
 import { CallTable } from '../../../base/async/call-table.ts';
 import type { Gather } from '../../../base/async/gather.ts';
+import { allDone } from '../../../base/async/promises.ts';
 import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
 import { alignUp } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
@@ -20,7 +21,9 @@ import type { VolumeIdentity } from '../identity.ts';
 import { encodeSegmentHeader, type Frame, RecordList, segmentHeaderBytes, segmentSeed } from '../segment/format.ts';
 import type { Ledger } from '../segment/ledger.ts';
 import type { SealedBlock } from '../stored-form.ts';
+import { DecoyFile } from './decoy-file.ts';
 import {
+  type AdmittedJobs,
   admitJobs,
   encodeGroup,
   FreeSpace,
@@ -99,6 +102,7 @@ export class AppendLog {
   readonly #pending = new CallTable<Job, string>();
   readonly #firstEnd: number;
   readonly #space: FreeSpace;
+  readonly #decoyFile: DecoyFile;
   #queuedBytes = 0;
   #active: ActiveSegment | undefined;
   #nextSegment: number;
@@ -120,6 +124,7 @@ export class AppendLog {
       plentyBytes: limits.reserveBytes + plentyBytes,
       maxAgeMs: spaceMaxAgeMs,
     });
+    this.#decoyFile = new DecoyFile(disk, parts.writer);
     this.#active = parts.active;
     this.#nextSegment = parts.nextSegment;
     this.#nextSequence = parts.nextSequence;
@@ -140,6 +145,13 @@ export class AppendLog {
   /** Throws `busy` if too many writes are waiting. */
   put(block: SealedBlock): Promise<void> {
     return this.#write(block.address, this.#admit(newJob({ kind: 'put', block })));
+  }
+
+  /** Waits in the same queue as `put`, and writes and syncs as much, but stores nothing. */
+  async imitatePut(block: SealedBlock): Promise<void> {
+    const job = this.#admit({ ...newJob({ kind: 'put', block }), isDecoy: true });
+    this.#enqueue(job);
+    await job.done.promise;
   }
 
   /** Rejects with `busy` if too many writes are waiting. */
@@ -192,6 +204,7 @@ export class AppendLog {
     this.#closed = true;
     while (this.#queue.length > 0) await this.#lastTask;
     await this.#runExclusive(async () => {
+      await this.#decoyFile.close();
       await this.#saveSyncedEnd();
       const active = this.#active;
       if (active === undefined) return;
@@ -260,13 +273,15 @@ export class AppendLog {
     return group;
   }
 
-  async #appendGroup(jobs: readonly Job[]): Promise<void> {
+  async #appendGroup(group: readonly Job[]): Promise<void> {
+    const [jobs, decoys] = [group.filter(({ isDecoy }) => !isDecoy), group.filter(({ isDecoy }) => isDecoy)];
     const { guard, disk, limits, onGroup } = this.#parts;
     let roomBytes: number | undefined;
     try {
       if (guard.retired !== undefined) throw guard.retired;
       const admitted = admitJobs(jobs, this.#space.estimatedBytes ?? (await this.#space.ask()), limits);
-      if (admitted.written.length > 0) await this.#append(admitted.written);
+      if (decoys.length > 0) await this.#appendWithDecoys(admitted, decoys);
+      else if (admitted.written.length > 0) await this.#append(admitted.written);
       for (const { done } of admitted.written) done.resolve();
       roomBytes = admitted.roomBytes;
       if (admitted.surplus.length > 0) this.#refuse(admitted.surplus, full(disk));
@@ -276,7 +291,20 @@ export class AppendLog {
       if (isCopysetError(error, 'disk.full')) roomBytes = 0;
       this.#refuse(jobs, isCopysetError(error, 'disk.not_found') ? volumeGone(disk.root, error) : error);
     }
+    for (const { done } of decoys) done.resolve();
     onGroup(roomBytes);
+    if (this.#decoyFile.end > 0) await this.#decoyFile.trim(roomBytes ?? 0);
+  }
+
+  /** Both files are synced at the same time, so that a group with decoys takes no longer than one without. */
+  async #appendWithDecoys({ written, roomBytes }: AdmittedJobs, decoys: readonly Job[]): Promise<void> {
+    const { identity, writer } = this.#parts;
+    if (groupBytes(decoys, writer.alignBytes) <= roomBytes) {
+      const position = this.#decoyFile.end;
+      const frames = placeGroup(decoys, { segment: 0, position, sequence: 0, writtenAtMs: 0 }, writer.alignBytes);
+      await this.#decoyFile.write(encodeGroup(decoys, frames, { position, seed: 0, volumeId: identity.volumeId }));
+    }
+    await allDone([this.#decoyFile.sync(), ...(written.length > 0 ? [this.#append(written)] : [])]);
   }
 
   /** Fails the jobs. On a full disk, deletes succeed instead, but only in memory and thus only until the next start. */

@@ -87,7 +87,15 @@ export class FileVolume implements Volume, PageCache {
   }
 
   async put(block: SealedBlock, options: PutOptions = {}): Promise<'stored' | 'present'> {
-    const { compactor } = this.#parts;
+    const { compactor, log } = this.#parts;
+    if (options.isDecoy === true) {
+      this.#admit(options);
+      await raceAbort(
+        holdDuring(block.payload, () => log.imitatePut(block)),
+        options.signal,
+      );
+      return 'present';
+    }
     for (;;) {
       const { removals } = compactor;
       try {

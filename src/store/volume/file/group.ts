@@ -29,6 +29,8 @@ export type JobContent =
 /** A waiting write. */
 export type Job = {
   readonly content: JobContent;
+  /** The put only takes the time of a write; see decoy-file.ts. */
+  readonly isDecoy?: boolean;
   /** The encoded address of the block. */
   readonly address: Uint8Array;
   readonly storedBytes: number;
