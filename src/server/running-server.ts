@@ -82,6 +82,8 @@ type OwnOptions = {
   readonly adminTls?: CertificateFiles | undefined;
   /** The address of the admin API. Port 0 selects a free port. */
   readonly adminListen: ListenAddress;
+  /** The directories of this machine that calls with an access key may name. By default there are none. */
+  readonly allowedDirectories?: readonly string[];
   /** Whether that address also serves the web console, as it does by default. */
   readonly console?: 'on' | 'off';
   /** The addresses at which users reach the console and the S3 API, if they differ from those of the listeners. */

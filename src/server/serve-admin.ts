@@ -12,13 +12,17 @@ import { isLoopback } from '../clients/admin/wire.ts';
 import { type Credentials, storeCredentials } from '../store/access/credentials.ts';
 import { findKeyChain } from '../store/catalog/access-keys.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
+import type { Storage } from '../store/startup/storage.ts';
+import { allowedPlaces, type PlaceSettings } from './allowed-directories.ts';
 import { type ConsoleParts, connectConsole } from './connect-console.ts';
 import type { ServerOptions } from './running-server.ts';
 
 type AdminParts = ConsoleParts & {
+  readonly storage: Pick<Storage, 'registry'>;
   readonly service: AdminService;
   readonly consoleAddress: ConsoleAddress;
-  readonly options: Pick<ServerOptions, 'directory' | 'adminListen' | 'trustedProxies' | 'adminTls' | 'tls'>;
+  readonly options: Pick<ServerOptions, 'directory' | 'adminListen' | 'trustedProxies' | 'adminTls' | 'tls'> &
+    PlaceSettings;
 };
 
 /** Returns the URL of the TCP port. */
@@ -38,7 +42,8 @@ export async function serveAdmin(stack: AsyncDisposableStack, parts: AdminParts)
   });
   const { accessOf } = bucketRules(createObjectStore(storage.context));
   const credentials = credentialsOf({ account, dataKey, storage });
-  const access = { credentials, accountId, keys: service, accessOf, trustedProxies, clock: systemClock };
+  const places = allowedPlaces(storage, options);
+  const access = { credentials, accountId, keys: service, accessOf, places, trustedProxies, clock: systemClock };
   const admin = await startAdmin({
     service: { ...service, status },
     directory,

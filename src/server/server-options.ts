@@ -9,6 +9,7 @@ import { isDamagedKey } from '../base/encryption/checked-text.ts';
 import { CopysetError } from '../base/errors.ts';
 import { checkBucketName, refuseReservedName } from '../store/object/names.ts';
 import { readSecret, readSecretText } from '../store/startup/secret-files.ts';
+import { checkAllowedDirectories } from './allowed-directories.ts';
 import { checkKeySettings } from './connect-keys.ts';
 import { managedOptions } from './managed-options.ts';
 import type { ServerOptions } from './running-server.ts';
@@ -19,6 +20,7 @@ export async function serverOptions(options: ServerValues): Promise<ServerOption
   const { tlsCert: ____, tlsKey: _____, tlsClientCa: ______, backupUrl, backupKeyFile, ...more } = others;
   const { adminTlsCert, adminTlsKey, siteKey: _siteKey, firstRootSecretKey: _firstSecret, ...rest } = more;
   await checkKeySettings(options);
+  await checkAllowedDirectories(options);
   for (const bucket of options.buckets) {
     checkBucketName(bucket);
     refuseReservedName(bucket);

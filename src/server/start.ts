@@ -48,7 +48,6 @@ import { withFormerSettings } from '../store/managed-etcd/former-node.ts';
 import { openManagedStore } from '../store/managed-etcd/open-store.ts';
 import { defaultQuorum } from '../store/object/buckets.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
-import { refuseBackupCredentials } from '../store/startup/backup-credentials.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../store/startup/cache-tiers.ts';
 import { identifyHolder } from '../store/startup/directory/holder.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
@@ -226,7 +225,7 @@ async function startInto(
     jobs,
     catalog,
     cluster,
-    ...maintenanceParts(background, options),
+    ...maintenanceParts(background),
     losses,
     observations: () => warnings.observations(),
     failingJobs: monitoring.failingJobs,
@@ -341,12 +340,8 @@ async function announce(
 }
 
 /** Returns the parts of the admin service that come from the store's background jobs. */
-function maintenanceParts(background: BackgroundJobs, { backupUrl }: ServerOptions) {
-  const { volumeMonitor, positions, remove, compareVolumes } = background;
-  const adopt: typeof background.adopt = async (volume, call) => {
-    await refuseBackupCredentials(volume.path, backupUrl);
-    return await background.adopt(volume, call);
-  };
+function maintenanceParts(background: BackgroundJobs) {
+  const { volumeMonitor, positions, adopt, remove, compareVolumes } = background;
   return {
     volumeMonitor,
     positions,

@@ -40,7 +40,7 @@ export function AddVolumeDialog({
       </Text>
       <TextInput
         label="Directory or URL"
-        description="An empty directory on a disk of its own, or a place in an S3 service or in HDFS."
+        description="An empty directory on its own disk, or a URL of S3 or HDFS. Paths must be in allowed-directories."
         placeholder="/mnt/disk4/copyset"
         value={path}
         onChange={setPath}

@@ -12,6 +12,7 @@ import type { RequestContext } from '../../store/access/action.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { decide, isFullAdministrator } from '../../store/access/decide.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
+import { type AllowedPlaces, requireAllowedPlaces } from './allowed-places.ts';
 import { missingPermission, visibleReply } from './object-names.ts';
 
 type Sender = {
@@ -31,12 +32,13 @@ const keyChanges: readonly OperationName[] = ['createKey', 'setKey', 'removeKey'
 type Call = Pick<AdminCall, 'name' | 'input'>;
 
 /** Returns the rights of a sender whose credentials have been checked. */
-export function rightsOf(sender: Sender): Authenticated {
+export function rightsOf(sender: Sender & { readonly places: AllowedPlaces }): Authenticated {
   const isAdministrator = isFullAdministrator(sender.identity, sender.context);
   if (isAdministrator) {
     return {
-      authorize: async (call) => {
+      authorize: async (call, options) => {
         refuseRenewal(call, sender);
+        await requireAllowedPlaces(sender.places, call, options);
         return call.input;
       },
     };

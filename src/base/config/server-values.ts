@@ -56,6 +56,7 @@ export const serverOptionNames = [
   'tlsClientCa',
   'adminTlsCert',
   'adminTlsKey',
+  'allowedDirectories',
   'volumes',
   'replicas',
   'buckets',

@@ -67,6 +67,7 @@ export const scopes: Readonly<Record<keyof ServerValues, Scope>> = {
   tlsClientCa: 'file',
   adminTlsCert: 'machine',
   adminTlsKey: 'machine',
+  allowedDirectories: 'machine',
   volumes: 'machine',
   replicas: 'store',
   buckets: 'machine',

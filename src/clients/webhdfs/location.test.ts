@@ -32,11 +32,11 @@ test.each([
   expect(() => parseHdfsLocation(text)).toThrow(why);
 });
 
-test('a file with another secret, such as a new root key, does not pass for a token', async () => {
+test('a file has a token alone, or the response that contains it', async () => {
   await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-token-'));
   const file = join(folder.path, 'token');
   const read = (text: string) => writeFile(file, `${text}\n`).then(() => readToken(file));
   const token = Buffer.from('\x02id\x08password\x12WEBHDFS delegation\x07nn:8020').toString('base64url');
   expect([await read(token), await read(JSON.stringify({ Token: { urlString: token } }))]).toEqual([token, token]);
-  await expect(read('0123456789abcdef0123456789abcdef01234567')).rejects.toThrow('must contain the response');
+  await expect(read('{"RemoteException":{}}')).rejects.toThrow('must contain the response');
 });

@@ -41,7 +41,7 @@ export async function startBackups(host: Host<Settings>, call: CallOptions): Pro
     jobs,
     log,
     saveRootKey: isAlone && options.rootKey === undefined ? account.saveRootKey : undefined,
-    repositories: new Repositories(join(options.directory, 'backup-cache'), options.backupUrl),
+    repositories: new Repositories(join(options.directory, 'backup-cache')),
     jobsElsewhere: async (each) =>
       [...((await cluster?.reports(each)) ?? [])].flatMap(([node, report]) =>
         report.jobs.map((job) => ({ ...job, node })),

@@ -4,6 +4,7 @@ import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
+import { withoutLinks } from '../../base/real-path.ts';
 import type { NewTarget } from '../../clients/admin/target-service.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { allTargets, type TargetRecord, targetCodec, targetKey } from '../../store/catalog/records/target.ts';
@@ -11,7 +12,7 @@ import { asRead, collectRecords, scanRecords } from '../../store/catalog/stored.
 import { checkKey } from '../../store/object/names.ts';
 import { parallelSystemCalls } from './copier.ts';
 import type { Destination } from './destination.ts';
-import { locate, overlaps, refuseOwnLocation, withoutLinks } from './destinations/location.ts';
+import { locate, overlaps, refuseOwnLocation } from './destinations/location.ts';
 import { openDestination } from './destinations/open-destination.ts';
 import type { TargetParts } from './parts.ts';
 import { shownUrl } from './status.ts';

@@ -25,5 +25,4 @@ export type TargetParts = {
   readonly whenCurrent: (options: CallOptions) => Promise<void>;
   /** The directories and URLs in which the store keeps its own files. */
   readonly ownLocations: () => readonly string[];
-  readonly backupUrl?: string | undefined;
 };

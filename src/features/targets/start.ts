@@ -31,7 +31,6 @@ export function startTargets(host: Host<Settings>, attachments: Attachments): Fe
     isCoordinator: () => duties.isCoordinator(),
     isCatalogOld: () => storage.history?.isOld === true,
     whenCurrent: (call) => attachments.whenCurrent(call),
-    backupUrl,
     ownLocations: () => [
       directory,
       ...storage.registry.all().map(({ entry }) => entry.path),

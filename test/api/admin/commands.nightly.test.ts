@@ -105,13 +105,13 @@ test('an administrator works with keys, objects, volumes and backups', async () 
   const ann = (await succeed(store.server.credentials, 'key create ann --admin full')) as AccessKey;
   const bob = (await succeed(ann, 'key create bob --admin read-only')) as AccessKey;
   await writeFile(inFolder('file'), 'weights');
-  await mkdir(inFolder('backups'));
-  const backups = `${inFolder('backups')} --backup-key-file ${inFolder('backup.key')}`;
+  await mkdir(inFolder('allowed/backups'));
+  const backups = `${inFolder('allowed/backups')} --backup-key-file ${inFolder('backup.key')}`;
   for (const line of [
     'bucket create models',
     `cp ${inFolder('file')} s3://models/a`,
     'warmup s3://models',
-    `volume add ${inFolder('disk5')}`,
+    `volume add ${inFolder('allowed/disk5')}`,
     'volume drain v1',
     `backup create-key ${inFolder('backup.key')}`,
     `backup create ${backups}`,

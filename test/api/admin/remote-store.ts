@@ -1,6 +1,6 @@
 /** A store whose admin API uses TLS, and the means to call it as another machine would. */
 import { hash } from 'node:crypto';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import { Agent, request } from 'node:https';
 import { tmpdir } from 'node:os';
@@ -28,7 +28,10 @@ export async function startRemoteStore(settings: StartOptions = {}) {
   const url = `https://localhost:${port}`;
   const audit: Record<string, unknown>[] = [];
   const onLog = (line: string) => line.includes('"kind":"audit"') && audit.push(JSON.parse(line) as (typeof audit)[0]);
-  const server = await startServer({ ...files, adminListen: `127.0.0.1:${port}`, onLog, ...settings });
+  const allowed = join(folder, 'allowed');
+  await mkdir(allowed);
+  const access = { adminListen: `127.0.0.1:${port}`, allowedDirectories: [allowed] };
+  const server = await startServer({ ...files, ...access, onLog, ...settings });
   return {
     server,
     url,

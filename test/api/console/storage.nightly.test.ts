@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { TestSite } from '../../support/joined-sites.ts';
@@ -14,6 +15,10 @@ describe.skipIf(noBrowser)(`the page Storage${needsBrowser}`, () => {
 
   test('adds, drains, forgets, replaces and scrubs the volumes of one machine', async () => {
     await using site = await TestSite.start('a', { adminListen: '127.0.0.1:0', volumes: 3, replicas: 2 });
+    const disks = join(site.directory, '..', 'disks');
+    await mkdir(disks);
+    await site.stop();
+    await site.start({ allowedDirectories: [disks] });
     await site.client().createBucket({ Bucket: 'runs' });
     for (const [Key, Body] of objects) await site.client().putObject({ Bucket: 'runs', Key, Body });
     await using visit = await browser.open(site.admin, site.server.credentials, '/storage');
@@ -21,7 +26,7 @@ describe.skipIf(noBrowser)(`the page Storage${needsBrowser}`, () => {
     const jobs = visit.section('Jobs');
 
     await page.getByRole('button', { name: 'Add a volume' }).click();
-    await page.getByLabel('Directory or URL').fill(join(site.directory, markup));
+    await page.getByLabel('Directory or URL').fill(join(disks, markup));
     await visit.confirm('Add');
     await page.getByText('is on the same file system').waitFor();
     await page.getByRole('button', { name: 'Done' }).click();
@@ -35,7 +40,7 @@ describe.skipIf(noBrowser)(`the page Storage${needsBrowser}`, () => {
     await choose(visit, 'volume v1', 'Forget');
     await runShownCommand(visit, site.directory);
     await choose(visit, 'volume v2', 'Replace');
-    await page.getByLabel('Directory on the new disk').fill(join(site.directory, 'new'));
+    await page.getByLabel('Directory on the new disk').fill(join(disks, 'new'));
     await visit.confirm('Replace', 'v2');
     await jobs.getByText(/Replace of .* done/).waitFor();
     await page.getByRole('button', { name: 'Scrub' }).click();

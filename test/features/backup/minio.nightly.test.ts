@@ -119,7 +119,7 @@ describeClient('MinIO', await installMinio(), (programs) => {
       expect(await asThief('backup', 'prune', ...flags)).toMatchObject({ last: { result: { removed: [{}] } } });
     }
 
-    // A target can use the credentials of the backups. If it passed this metadata on, MinIO would unpack the archive
+    // An operator can give a target the credentials of the backups. If it passed this metadata on, MinIO would unpack the archive
     // anywhere in the bucket, and with its dates. So the forged files would be in the bucket's past.
     const earlier = new Date(Date.parse(history.time) - 1).toISOString();
     await vault.shell(`mkdir forged; cd forged
@@ -130,7 +130,7 @@ describeClient('MinIO', await installMinio(), (programs) => {
     const headers = [['x-amz-meta-snowball-auto-extract', 'true']] as const;
     const body = await readFile(vault.path('forged.tar'));
     await history.client.ask({ method: 'PUT', target: '/forged/archive', headers, body });
-    const admin = connectAdmin({ url: ready.admin, credentials: ready });
+    const admin = connectAdmin(history.directory);
     await admin.addTarget({ name: 'forged', bucket: 'forged', url: vault.url.replace('site-a', 'beside') });
     await expect.poll(() => admin.listTargets({})).toMatchObject([{ state: 'in-sync', pendingObjects: 0 }]);
 

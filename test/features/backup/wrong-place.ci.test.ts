@@ -1,6 +1,8 @@
 /** An operator has configured a place that does not hold this store's current backups. */
+
 import { mkdir, rename, symlink, writeFile } from 'node:fs/promises';
 import { expect, test } from 'vitest';
+import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import type { Repository } from '../../../src/features/backup/repository.ts';
 import { checkRepository } from '../../../src/features/backup/service/check-repository.ts';
 import { MemoryDisk } from '../../../src/store/disk/memory/memory-disk.ts';
@@ -48,13 +50,14 @@ test("the root key cannot turn the backups' credentials or key against them", as
   const backupUrl = await urlIn(host);
   await store.site.stop();
   await store.site.start({ backupUrl, backupKeyFile: store.path('key'), backupSchedule: 'off', drillSchedule: 'off' });
-  const { admin } = store.site;
+  const { admin: url = '' } = await store.site.admin.status({});
+  const admin = connectAdmin({ url, credentials: store.site.server.credentials });
   const relay = `s3://other/place?endpoint=http://127.0.0.1:9&credentials=${host.path('credentials')}`;
-  const refusal = 'has the credentials of the backups';
+  const refusal = 'is not in the allowed-directories';
   await expect(admin.addTarget({ name: 'thief', bucket: 'models', url: relay })).rejects.toThrow(refusal);
   await expect(admin.addVolume({ path: relay, force: true })).rejects.toThrow(refusal);
   await expect(admin.listBackups({ url: relay })).rejects.toThrow(refusal);
-  expect(await store.run('create', relay)).toMatchObject(failure(refusal));
+  expect(await admin.listBackups({ url: backupUrl })).toMatchObject({ snapshots: [] });
   expect((await store.run('prune', store.url)).err).toContain('give --backup-key-file');
 });
 

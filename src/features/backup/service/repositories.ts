@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { systemClock } from '../../../base/clock.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { dayMs } from '../../../base/units.ts';
-import { refuseBackupCredentials } from '../../../store/startup/backup-credentials.ts';
 import { openRepositoryFiles } from '../drivers/open-files.ts';
 import { removeCache } from '../repository/local-database.ts';
 import { Repository } from '../repository.ts';
@@ -40,13 +39,11 @@ export async function readRepository<T>(location: Location, work: Work<T>, paren
 export class Repositories {
   readonly #directory: string;
   readonly #readers: string;
-  readonly #backupUrl: string | undefined;
   #cleared: Promise<void> | undefined;
   #writer: (Location & { readonly repository: Repository; readonly credentials: string }) | undefined;
 
   /** The directory is created when it is needed. Its content is only a cache. */
-  constructor(directory: string, backupUrl?: string) {
-    this.#backupUrl = backupUrl;
+  constructor(directory: string) {
     this.#directory = directory;
     this.#readers = join(directory, 'readers');
   }
@@ -57,7 +54,6 @@ export class Repositories {
    */
   async forWriting(location: Location): Promise<Repository> {
     const { url, secret } = location;
-    await refuseBackupCredentials(url, this.#backupUrl);
     const credentials = await readCredentials(url);
     const open = this.#writer;
     if (open?.url === url && open.secret === secret && open.credentials === credentials) return open.repository;
@@ -68,7 +64,6 @@ export class Repositories {
 
   /** Readers can run beside each other and beside the writer. The first one removes what a crash has left. */
   async read<T>(location: Location, work: Work<T>): Promise<T> {
-    await refuseBackupCredentials(location.url, this.#backupUrl);
     await this.#clearReaders();
     await mkdir(this.#readers, { recursive: true, mode: 0o700 });
     return readRepository(location, work, this.#readers);

@@ -1,6 +1,5 @@
 /** Parses the directory or URL of a target, and finds out whether two of them share files. */
-import { realpath } from 'node:fs/promises';
-import { basename, dirname, join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { unescape as decodePercents } from 'node:querystring';
 import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
@@ -36,14 +35,6 @@ function namesIn(path: string): string[] {
   const names = path.split('/').filter((name) => name !== '');
   if (!names.includes('.') && !names.includes('..')) return names;
   throw new CopysetError('request.invalid', `The path ${path} must not contain . or .. as a name`);
-}
-
-/** Resolves the symbolic links in as much of a path as exists. A URL stays as it is. */
-export async function withoutLinks(path: string): Promise<string> {
-  if (isUrl(path)) return path;
-  // `locate` removes each `..` together with the name before it, even if that is a link, so this must do the same.
-  const plain = resolve(path);
-  return await realpath(plain).catch(async () => join(await withoutLinks(dirname(plain)), basename(plain)));
 }
 
 /** Whether one path is inside the other. The servers are not compared, because one server can have many names. */

@@ -2,7 +2,6 @@
 
 import type { Semaphore } from '../../../base/async/semaphore.ts';
 import type { TargetRecord } from '../../../store/catalog/records/target.ts';
-import { refuseBackupCredentials } from '../../../store/startup/backup-credentials.ts';
 import type { Destination } from '../destination.ts';
 import type { TargetParts } from '../parts.ts';
 import { FileDestination } from './file-destination.ts';
@@ -27,7 +26,6 @@ export async function openDestination(
 ): Promise<Destination> {
   const location = locate(target.url);
   refuseOwnLocation(location, parts.ownLocations());
-  await refuseBackupCredentials(target.url, parts.backupUrl);
   const { kind, names } = location;
   if (kind === 's3') return await openS3Destination(parts, target, { names, signal: options.signal });
   const root = `/${names.join('/')}`;
