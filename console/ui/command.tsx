@@ -1,7 +1,6 @@
 import { ActionIcon } from '@mantine/core';
 import { useClipboard } from '@mantine/hooks';
 import { Check, Copy } from 'lucide-react';
-import { shellWord } from '../../src/base/shell-word.ts';
 
 /** A command, a link or a secret, with a button that copies it. */
 export function Command({ children, label = 'command' }: { readonly children: string; readonly label?: string }) {
@@ -24,7 +23,4 @@ export function Command({ children, label = 'command' }: { readonly children: st
   );
 }
 
-/** Quotes the values in a command for the shell, as in: sh`copyset rm ${url}`. */
-export function sh(texts: TemplateStringsArray, ...values: readonly (string | number)[]): string {
-  return String.raw({ raw: texts }, ...values.map((value) => shellWord(String(value))));
-}
+export { sh } from '../../src/base/shell.ts';

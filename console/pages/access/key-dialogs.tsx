@@ -1,11 +1,12 @@
 /** The dialogs that create, change and delete access keys. */
 import { Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
+import { sh } from '../../../src/base/shell.ts';
 import type { AccessKeyStatus } from '../../../src/clients/admin/contract.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { useSession } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { Command, sh } from '../../ui/command.tsx';
+import { Command } from '../../ui/command.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
 import { PolicyEditor, usePolicyDraft } from './policy-editor.tsx';

@@ -1,6 +1,7 @@
 /** Shows and changes the limits of a team, which are stored with its topmost keys or with its role. */
 import { NumberInput, SimpleGrid, Text } from '@mantine/core';
 import { useState } from 'react';
+import { sh } from '../../../src/base/shell.ts';
 import type { TeamLimits } from '../../../src/base/team.ts';
 import { MiB } from '../../../src/base/units.ts';
 import type { AccessKeyStatus } from '../../../src/clients/admin/contract.ts';
@@ -9,7 +10,6 @@ import { describeLimits } from '../../../src/clients/terminal/describe-limits.ts
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import type { Action } from '../../ui/actions.tsx';
-import { sh } from '../../ui/command.tsx';
 
 /** A role, or a key that has no parent. */
 export type LimitHolder = AccessKeyStatus | RoleStatus;

@@ -1,6 +1,7 @@
 /** Chooses a policy from templates, with its JSON beside them. Editing the JSON makes it a custom policy. */
 import { Radio, SimpleGrid, Stack, Textarea, TextInput } from '@mantine/core';
 import { type ReactNode, useState } from 'react';
+import { sh, withFlags } from '../../../src/base/shell.ts';
 import { BucketInput } from '../../ui/bucket-input.tsx';
 import { policyOf, reformat, type Template, templateNames, templateOf } from './templates.ts';
 import './policy-editor.css';
@@ -32,15 +33,16 @@ export function usePolicyDraft(before?: string): PolicyDraft {
     change: (fields) => setDraft({ ...draft, ...fields }),
     policy,
     isComplete: !(hasBucket(draft) && bucket === '') && !(hasPrefix(draft) && prefix === ''),
-    addTo: (command) => `${command} ${policyFlag(policy)}`,
+    addTo: (command) => withPolicy(command, policy),
   };
 }
 
-function policyFlag(policy: string): string {
+function withPolicy(command: string, policy: string): string {
   const name = templateOf(policy)?.name;
-  if (name === 'monitor' || name === 'administrator') return `--admin ${name === 'monitor' ? 'read-only' : 'full'}`;
+  if (name === 'monitor' || name === 'administrator')
+    return withFlags(command, sh`--admin ${name === 'monitor' ? 'read-only' : 'full'}`);
   // The shell expands nothing in this document, and its only line cannot end it early.
-  return `--policy /dev/stdin <<'END'\n${reformat(policy).replaceAll('\n', ' ')}\nEND`;
+  return `${withFlags(command, '--policy /dev/stdin')} <<'END'\n${reformat(policy).replaceAll('\n', ' ')}\nEND`;
 }
 
 const descriptions: Partial<Record<Template['name'], string>> = {

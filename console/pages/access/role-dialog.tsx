@@ -1,10 +1,10 @@
 /** Creates or changes a role. The rarer settings, such as the issuer's CA, are left to the command line. */
 import { SimpleGrid, Textarea, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
+import { sh, withFlags } from '../../../src/base/shell.ts';
 import type { RoleStatus } from '../../../src/clients/admin/role-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { sh } from '../../ui/command.tsx';
 import { PolicyEditor, usePolicyDraft } from './policy-editor.tsx';
 
 const linesOf = (text: string) => text.split('\n').flatMap((line) => line.trim() || []);
@@ -29,16 +29,16 @@ export function RoleDialog({ before, onClose }: { readonly before?: RoleStatus; 
   const draft = usePolicyDraft(before?.policy);
   const lists = { groups: linesOf(groups), subjects: linesOf(subjects), audiences: linesOf(audiences) };
   const input = { name, policy: draft.policy, ...lists, ...(issuer && { issuer }) };
-  const command = [
+  const command = withFlags(
     sh`copyset role ${before ? 'set' : 'create'} ${name || 'NAME'}`,
     ...flagsOf(lists, before),
     issuer && sh`--issuer ${issuer}`,
-  ];
+  );
   return (
     <ActionDialog
       title={before ? `Change the role ${name}` : 'Create a role'}
       label={before ? 'Save' : 'Create'}
-      command={draft.addTo(command.filter(Boolean).join(' '))}
+      command={draft.addTo(command)}
       isDisabled={name === '' || !draft.isComplete || (before?.issuer !== undefined && issuer === '')}
       isWide
       run={() => callAdmin(before ? 'setRole' : 'createRole', input)}

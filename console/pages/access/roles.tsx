@@ -1,12 +1,12 @@
 /** The roles, which people and pods use through temporary credentials. */
 import { Text } from '@mantine/core';
 import { Users } from 'lucide-react';
+import { sh } from '../../../src/base/shell.ts';
 import type { RoleStatus } from '../../../src/clients/admin/role-service.ts';
 import { describeMembers } from '../../../src/clients/terminal/describe-role.ts';
 import { callAdmin, useAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';
-import { sh } from '../../ui/command.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Empty } from '../../ui/empty.tsx';
 import { Loaded } from '../../ui/loaded.tsx';

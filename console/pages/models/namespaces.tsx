@@ -1,9 +1,10 @@
 /** Shows which namespaces of a hub are local. */
 import { Stack } from '@mantine/core';
+import { sh } from '../../../src/base/shell.ts';
 import type { NamespaceEntry } from '../../../src/clients/hub/format/namespaces.ts';
 import { useAdmin } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
-import { Command, sh } from '../../ui/command.tsx';
+import { Command } from '../../ui/command.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';

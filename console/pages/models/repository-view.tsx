@@ -3,6 +3,7 @@ import { Anchor, Group, NativeSelect, Stack } from '@mantine/core';
 import { Boxes } from 'lucide-react';
 import { Link, useLocation } from 'wouter';
 import { counted } from '../../../src/base/counted.ts';
+import { sh } from '../../../src/base/shell.ts';
 import {
   type BucketReader,
   findRepository,
@@ -16,7 +17,7 @@ import { repositoryPrefix, revisionPrefix } from '../../../src/clients/hub/forma
 import { printBytes, printLine } from '../../../src/clients/terminal/print.ts';
 import { useBucket } from '../../api/buckets.ts';
 import { useSession } from '../../api/session.ts';
-import { Command, sh } from '../../ui/command.tsx';
+import { Command } from '../../ui/command.tsx';
 import { Ago } from '../../ui/data.tsx';
 import { Empty } from '../../ui/empty.tsx';
 import { Figures } from '../../ui/figures.tsx';

@@ -4,6 +4,7 @@ import { useMutation, useQuery } from '@tanstack/react-query';
 import { ShieldCheck } from 'lucide-react';
 import { useState } from 'react';
 import { counted } from '../../../src/base/counted.ts';
+import { sh } from '../../../src/base/shell.ts';
 import type { BlockCopies, BlockCopy, CopyState } from '../../../src/clients/admin/object-data.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
 import { callAdmin, maxItems, streamAdmin, useStatus } from '../../api/admin.ts';
@@ -11,7 +12,7 @@ import { useBucket } from '../../api/buckets.ts';
 import type { ObjectHead, ObjectRef } from '../../api/objects.ts';
 import { useCan } from '../../api/session.ts';
 import { useNewSignal } from '../../api/signal.ts';
-import { Command, sh } from '../../ui/command.tsx';
+import { Command } from '../../ui/command.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { ErrorNotice, Notice } from '../../ui/notice.tsx';
@@ -118,7 +119,7 @@ export function Copies({ object, head }: { readonly object: ObjectRef; readonly 
           {verify.isPending && <Meter fraction={(verified?.bytes ?? 0) / head.bytes} label="Verified" />}
           <ErrorNotice error={verify.error} />
           {result !== undefined && <Verdict tally={result} />}
-          {!verify.isIdle && <Command>{`copyset object verify ${versionFlag(object)}${sh`${s3Url(object)}`}`}</Command>}
+          {!verify.isIdle && <Command>{sh`copyset object verify ${versionFlag(object)} ${s3Url(object)}`}</Command>}
         </Stack>
       )}
     </Section>

@@ -1,6 +1,7 @@
 /** The headers, the metadata and the tags of an object. */
 import { Button, CloseButton, Group, Text, TextInput, Title } from '@mantine/core';
 import { useState } from 'react';
+import { sh, withFlags } from '../../../src/base/shell.ts';
 import { printBytes, printCount, printLine } from '../../../src/clients/terminal/print.ts';
 import { getTags, type ObjectHead, type ObjectRef, putTags, type Tag } from '../../api/objects.ts';
 import { isDenied } from '../../api/request.ts';
@@ -8,7 +9,7 @@ import { useS3 } from '../../api/s3.ts';
 import { useCan, useSession } from '../../api/session.ts';
 import { useUnchangedCheck } from '../../api/unchanged.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { Command, sh } from '../../ui/command.tsx';
+import { Command } from '../../ui/command.tsx';
 import { Facts, timeOf } from '../../ui/data.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Section } from '../../ui/page.tsx';
@@ -44,7 +45,7 @@ export function Details({ object, head }: { readonly object: ObjectRef; readonly
           <Pairs pairs={Object.entries(metadata)} />
         </>
       )}
-      <Command>{`copyset cp ${versionFlag(object)}${sh`${url} ${hasFileName ? '.' : 'object'}`}`}</Command>
+      <Command>{sh`copyset cp ${versionFlag(object)} ${url} ${hasFileName ? '.' : 'object'}`}</Command>
     </Section>
   );
 }
@@ -103,12 +104,12 @@ function EditTags({ object, tags, onClose }: ObjectDialog & { readonly tags: rea
   const [rows, setRows] = useState(() => (tags.length === 0 ? [newRow()] : tags.map((tag) => newRow(tag))));
   const TagSet = rows.filter(({ Key, Value }) => Key + Value !== '').map(({ Key, Value }) => ({ Key, Value }));
   const tagging = sh`--tagging ${JSON.stringify({ TagSet })} --endpoint-url ${endpoint}`;
-  const target = sh`--bucket ${object.bucket} --key=${object.key} ` + versionFlag(object);
+  const target = sh`--bucket ${object.bucket} --key=${object.key} ${versionFlag(object)}`;
   return (
     <ActionDialog
       title="Edit tags"
       label="Save"
-      command={`aws s3api put-object-tagging ${target}${tagging}`}
+      command={withFlags('aws s3api put-object-tagging', target, tagging)}
       run={() => checkUnchanged().then(() => putTags(object, TagSet))}
       onClose={onClose}
     >

@@ -2,6 +2,7 @@
 import { NativeSelect, Stack, Text } from '@mantine/core';
 import { useRef, useState } from 'react';
 import { useLocation } from 'wouter';
+import { sh } from '../../../src/base/shell.ts';
 import { consolePaths, type ShareLink, type ShareRequest } from '../../../src/clients/admin/console-contract.ts';
 import { useDocument } from '../../api/buckets.ts';
 import type { ObjectRef } from '../../api/objects.ts';
@@ -9,7 +10,7 @@ import { post } from '../../api/request.ts';
 import { s3 } from '../../api/s3.ts';
 import { useSession } from '../../api/session.ts';
 import { ActionDialog, Dialog } from '../../ui/action-dialog.tsx';
-import { Command, sh } from '../../ui/command.tsx';
+import { Command } from '../../ui/command.tsx';
 import { timeOf } from '../../ui/data.tsx';
 import { folderOf, hrefOf, nameOf, nameToConfirm, s3Url } from './address.ts';
 
@@ -74,7 +75,7 @@ export function DeleteObject({ object, onClose }: ObjectDialog) {
       title={`Delete ${versionId === undefined ? '' : 'a version of '}${nameOf(key)}`}
       label="Delete"
       confirmName={nameToConfirm(bucket, key)}
-      command={`copyset rm ${versionFlag(object)}${sh`${s3Url(object)}`}`}
+      command={sh`copyset rm ${versionFlag(object)} ${s3Url(object)}`}
       {...{ run, onClose }}
     >
       <Text>
@@ -100,7 +101,7 @@ export function DeleteEffect({ bucket }: { readonly bucket: string }) {
     : 'Versioning is off in this bucket, so no version is kept that you could restore.';
 }
 
-/** The option that selects the version, with a space after it. It is empty for the current version. */
-export function versionFlag({ versionId }: ObjectRef): string {
-  return versionId === undefined ? '' : sh`--version-id ${versionId} `;
+/** The option that selects the version. It is empty for the current version. */
+export function versionFlag({ versionId }: ObjectRef): string[] {
+  return versionId === undefined ? [] : ['--version-id', versionId];
 }

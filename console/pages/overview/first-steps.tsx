@@ -1,8 +1,8 @@
 import { Button } from '@mantine/core';
 import { Link } from 'wouter';
+import { sh } from '../../../src/base/shell.ts';
 import { useAdmin } from '../../api/admin.ts';
 import { useCan, useSession } from '../../api/session.ts';
-import { sh } from '../../ui/command.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Snippets } from '../../ui/snippets.tsx';
 

@@ -2,13 +2,13 @@
 import { Text } from '@mantine/core';
 import { Lock, SearchX } from 'lucide-react';
 import { useLocation, useParams } from 'wouter';
+import { sh } from '../../../src/base/shell.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { useBucket, useBuckets, useDocument } from '../../api/buckets.ts';
 import { isDenied } from '../../api/request.ts';
 import { isMissing, s3 } from '../../api/s3.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { sh } from '../../ui/command.tsx';
 import { Empty } from '../../ui/empty.tsx';
 import { Page } from '../../ui/page.tsx';
 import { Breadcrumbs } from '../objects/breadcrumbs.tsx';

@@ -2,9 +2,9 @@
 import { Group, NativeSelect, Radio, Stack, Text, TextInput } from '@mantine/core';
 import { useState } from 'react';
 import { counted } from '../../../src/base/counted.ts';
+import { sh } from '../../../src/base/shell.ts';
 import { type DefaultRetention, type Documents, putDocument, useDocument } from '../../api/buckets.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { sh } from '../../ui/command.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Badge } from '../../ui/state.tsx';
 import { type BucketProps, DocumentDialog, type Editor, Setting, useSetting } from './setting.tsx';

@@ -2,13 +2,13 @@
 import { Anchor, Checkbox, Group, Stack, Text } from '@mantine/core';
 import { useState } from 'react';
 import { Link } from 'wouter';
+import { sh } from '../../../src/base/shell.ts';
 import type { BucketStatus } from '../../../src/clients/admin/contract.ts';
 import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
 import { describeState } from '../../../src/clients/terminal/describe-links.ts';
 import { callAdmin, useStatus } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { sh } from '../../ui/command.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Badge } from '../../ui/state.tsx';
 import { replicationOf, toneOf } from '../sites/links.ts';

@@ -2,6 +2,7 @@
 import { Box, Button, CloseButton, Group, Stack, Text, Title } from '@mantine/core';
 import type { UseQueryResult } from '@tanstack/react-query';
 import { type ComponentProps, type ReactNode, useId, useState } from 'react';
+import { sh } from '../../../src/base/shell.ts';
 import {
   type DocumentName,
   type Documents,
@@ -14,7 +15,6 @@ import { isDenied } from '../../api/request.ts';
 import { useCan, useSession } from '../../api/session.ts';
 import { useUnchangedCheck } from '../../api/unchanged.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { sh } from '../../ui/command.tsx';
 import { ErrorNotice } from '../../ui/notice.tsx';
 
 export type BucketProps = { readonly bucket: string };
@@ -94,10 +94,10 @@ export function DocumentDialog<Name extends keyof typeof commands>({
   ...dialog
 }: DocumentProps<Name>) {
   const [put, option, remove] = commands[name];
-  const target = sh`--bucket ${bucket} --endpoint-url ${useSession().s3Url}`;
+  const target = ['--bucket', bucket, '--endpoint-url', useSession().s3Url];
   const json = typeof value === 'string' ? value.replace(/\n\s*/g, '') : JSON.stringify(value);
   const command =
-    value === null ? `aws s3api ${remove} ${target}` : `aws s3api ${put} ${target} ${option} ${sh`${json}`}`;
+    value === null ? sh`aws s3api ${remove ?? ''} ${target}` : sh`aws s3api ${put} ${target} ${[option, json]}`;
   const checkUnchanged = useUnchangedCheck(useDocument(bucket, name).data, () => getDocument(bucket, name));
   const run = () => checkUnchanged().then(() => putDocument(bucket, name, value));
   return <ActionDialog {...dialog} command={command} run={run} />;

@@ -2,6 +2,7 @@
 import { Anchor, Group, Stack, Text } from '@mantine/core';
 import { ArrowRightLeft } from 'lucide-react';
 import { Link } from 'wouter';
+import { sh } from '../../../src/base/shell.ts';
 import type { JobProgress, StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
 import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
@@ -9,7 +10,6 @@ import { describeSaved, describeState } from '../../../src/clients/terminal/desc
 import { callAdmin, type FollowedJob, streamAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';
-import { sh } from '../../ui/command.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Empty } from '../../ui/empty.tsx';
 import { Named } from '../../ui/named.tsx';

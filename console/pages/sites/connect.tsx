@@ -1,11 +1,12 @@
 /** Connects two sites: one creates an invitation, and the other one uses it. */
 import { Text, Textarea, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
+import { sh } from '../../../src/base/shell.ts';
 import type { GroupStatus, SiteInvitation } from '../../../src/clients/admin/group-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';
-import { Command, sh } from '../../ui/command.tsx';
+import { Command } from '../../ui/command.tsx';
 import { Ago } from '../../ui/data.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';

@@ -2,11 +2,11 @@
  * The read-only copies of buckets that are no longer replicated to this site. The section is hidden if there are none.
  */
 import { Text } from '@mantine/core';
+import { sh } from '../../../src/base/shell.ts';
 import type { DroppedCopy } from '../../../src/clients/admin/replication-status.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';
-import { sh } from '../../ui/command.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Section } from '../../ui/page.tsx';
 

@@ -1,13 +1,13 @@
 /** The sites of the group. */
 import { Group, NumberInput, Text } from '@mantine/core';
 import { useState } from 'react';
+import { cmd, sh } from '../../../src/base/shell.ts';
 import { MiB } from '../../../src/base/units.ts';
 import type { GroupSiteStatus, GroupStatus } from '../../../src/clients/admin/group-service.ts';
 import { printSkew } from '../../../src/clients/terminal/describe-links.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';
-import { sh } from '../../ui/command.tsx';
 import { Ago, type Column, DataTable } from '../../ui/data.tsx';
 import { Named } from '../../ui/named.tsx';
 import { Notice } from '../../ui/notice.tsx';
@@ -152,7 +152,7 @@ function LeaveDialog({ self, onClose }: { readonly self: string } & Closable) {
   const showResult = useShowResult();
   const run = async ({ force }: { readonly force: boolean }) => {
     const { home, isHomeInformed } = await callAdmin('leaveGroup', { force });
-    const advice = `Site ${home} did not answer. Run \`copyset site rm ${self}\` there.`;
+    const advice = `Site ${home} did not answer. Run ${cmd`copyset site rm ${self}`} there.`;
     if (!isHomeInformed)
       showResult({ title: 'This site has left its group', body: <Notice tone="warn">{advice}</Notice> });
   };

@@ -1,5 +1,6 @@
 /** The buttons for the outage of a site and for the return of this one. Each appears when the status advises it. */
 import { Group } from '@mantine/core';
+import { sh } from '../../../src/base/shell.ts';
 import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
 import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
 import { ActionButton } from '../../ui/actions.tsx';
@@ -20,7 +21,7 @@ export function NextStep({ store: { issues, replication = [] }, group: { self, s
           id={`outage:${name}`}
           label={`Take over from site ${name}`}
           needs={{ action: 'admin:failOver', administrator: true }}
-          applies={isAdvised(`copyset failover --from ${name} --force`)}
+          applies={isAdvised(sh`copyset failover --from ${name} --force`)}
           dialog={(onClose) => <SiteFailoverDialog from={name} onClose={onClose} />}
         />
       ))}

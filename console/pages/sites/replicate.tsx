@@ -1,12 +1,12 @@
 /** The dialog that chooses the sites of a bucket and their roles. */
 import { Checkbox, Group, NativeSelect, Radio, Stack } from '@mantine/core';
 import { useState } from 'react';
+import { sh } from '../../../src/base/shell.ts';
 import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
 import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
 import { callAdmin, useAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { BucketInput } from '../../ui/bucket-input.tsx';
-import { sh } from '../../ui/command.tsx';
 import { ErrorNotice } from '../../ui/notice.tsx';
 
 const modes = {

@@ -1,13 +1,13 @@
 /** The writes that a rejoin has set aside in this site. The section is hidden if there are none. */
 import { Code, Stack, Text } from '@mantine/core';
 import { counted } from '../../../src/base/counted.ts';
+import { sh } from '../../../src/base/shell.ts';
 import type { UnreplicatedWrites } from '../../../src/clients/admin/replication-status.ts';
 import { UnreplicatedSums } from '../../../src/clients/terminal/describe-unreplicated.ts';
 import { streamAdmin } from '../../api/admin.ts';
 import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';
-import { sh } from '../../ui/command.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Section } from '../../ui/page.tsx';
 import { useShowResult } from '../../ui/result.tsx';

@@ -2,6 +2,7 @@
 import { Checkbox, Stack, Text } from '@mantine/core';
 import { useState } from 'react';
 import { counted } from '../../../src/base/counted.ts';
+import { sh } from '../../../src/base/shell.ts';
 import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
 import { describeCounts, type LastVerification, type Verification } from '../../../src/clients/admin/verification.ts';
 import { streamAdmin } from '../../api/admin.ts';
@@ -81,7 +82,7 @@ function VerifyDialog({ self, onClose }: { readonly self: string; readonly onClo
     }
     showResult({ title: 'Result of the verification', body: <Verdicts results={results} />, isWide: true });
   };
-  const command = `copyset site verify${repair ? ' --repair' : ''}`;
+  const command = sh`copyset site verify ${repair ? ['--repair'] : []}`;
   return (
     <ActionDialog
       title="Verify the sites"

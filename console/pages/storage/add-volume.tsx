@@ -1,8 +1,8 @@
 import { Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
+import { sh } from '../../../src/base/shell.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { sh } from '../../ui/command.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
 
@@ -29,7 +29,7 @@ export function AddVolumeDialog({
     <ActionDialog
       title={node === undefined ? 'Add a volume' : `Add a volume to node ${node}`}
       label="Add"
-      command={sh`copyset volume add ${path || 'PATH'}` + (domain && sh` --domain ${domain}`)}
+      command={sh`copyset volume add ${path || 'PATH'} ${domain ? ['--domain', domain] : []}`}
       isDisabled={path === ''}
       run={run}
       onClose={onClose}

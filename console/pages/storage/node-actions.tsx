@@ -2,6 +2,7 @@
 import { NativeSelect, Text } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import type { ReactNode } from 'react';
+import { sh } from '../../../src/base/shell.ts';
 import type { JobProgress } from '../../../src/clients/admin/contract.ts';
 import type { InputOf } from '../../../src/clients/admin/operations.ts';
 import type { NodeStatus } from '../../../src/clients/admin/site-status.ts';
@@ -10,7 +11,6 @@ import { callAdmin, streamAdmin, useAdmin } from '../../api/admin.ts';
 import { isDenied } from '../../api/request.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import type { Action } from '../../ui/actions.tsx';
-import { sh } from '../../ui/command.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';

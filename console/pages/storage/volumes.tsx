@@ -3,6 +3,7 @@
 import { Stack, Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import { counted } from '../../../src/base/counted.ts';
+import { sh } from '../../../src/base/shell.ts';
 import type { JobProgress, StoreStatus, VolumeCondition, VolumeStatus } from '../../../src/clients/admin/contract.ts';
 import { withVolumeNames } from '../../../src/clients/admin/volume-names.ts';
 import { printBytes } from '../../../src/clients/terminal/print.ts';
@@ -10,7 +11,6 @@ import { callAdmin, type FollowedJob, streamAdmin } from '../../api/admin.ts';
 import { useSession } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionMenu } from '../../ui/actions.tsx';
-import { sh } from '../../ui/command.tsx';
 import { Named } from '../../ui/named.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Prose, sentence } from '../../ui/prose.tsx';
@@ -213,7 +213,7 @@ function ReplaceDialog({ volume, store, job, onClose }: ReplaceProps) {
   const { id, name, node } = volume;
   const [path, setPath] = useInputState('');
   const { isAdministrator } = useSession();
-  const command = sh`copyset volume replace ${name}` + (path && sh` ${path}`);
+  const command = path ? sh`copyset volume replace ${name} ${path}` : sh`copyset volume replace ${name}`;
   const isElsewhere = node !== store.node && isDirectory(volume.path) && isDirectory(path || volume.path);
   return (
     <ActionDialog
