@@ -6,7 +6,6 @@ import type { OptionName } from '../base/config/options.ts';
 import { type Given, type Resolved, resolveOptions } from '../base/config/resolve.ts';
 import { absoluteLocation, isUrl } from '../base/config/volume-location.ts';
 import { CopysetError } from '../base/errors.ts';
-import { shellWord } from '../base/shell-word.ts';
 import { connectAdmin } from '../clients/admin/client.ts';
 import type { Command, CommandContext } from '../clients/terminal/command.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
@@ -67,6 +66,6 @@ export function storeFlags(call: { readonly options: object; readonly origins: o
   const { options, origins } = call as Record<keyof typeof call, Partial<Record<StoreName, string | string[]>>>;
   return (['dir', 'config', 'adminUrl'] as const).flatMap((name) => {
     const origin = String(origins[name]);
-    return origin.startsWith('--') ? [origin, shellWord(String(options[name]))] : [];
+    return origin.startsWith('--') ? [origin, String(options[name])] : [];
   });
 }

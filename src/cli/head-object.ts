@@ -1,5 +1,6 @@
 /** Reads the metadata of an object that a user has named, and explains the problem if the object is missing. */
 import { CopysetError, isCopysetError, throwIfBug } from '../base/errors.ts';
+import { cmd } from '../base/shell.ts';
 import type { S3Client, S3ObjectInfo, S3Path, S3VersionOptions } from '../clients/s3/client.ts';
 import { isDenied, unlessDenied } from '../clients/transfer/denied.ts';
 import { parentOf, prefixBelow, printS3Location } from './s3-location.ts';
@@ -18,7 +19,7 @@ export async function headObject(
   } catch (cause) {
     if (isDenied(cause)) throw await explainDenial(client, path, cause);
     if (!isCopysetError(cause)) throw cause;
-    const listVersions = `\`copyset ls --versions ${printS3Location(path)}\``;
+    const listVersions = cmd`copyset ls --versions ${printS3Location(path)}`;
     const missing = (message: string, hint: string) =>
       new CopysetError('not_found', message, { cause, details: { ...cause.details, hint } });
     if (version.versionId !== undefined) {
@@ -37,7 +38,7 @@ export async function headObject(
     const near = found === '' ? parentOf(path) : { ...path, key: prefixBelow(path.key) };
     const hint = path.key.includes('*')
       ? "keys have no wildcards; `cp` and `mv` choose objects with -r --exclude '*' --include PATTERN"
-      : `\`copyset ls ${printS3Location(near)}\` shows what is there`;
+      : `${cmd`copyset ls ${printS3Location(near)}`} shows what is there`;
     throw missing(`${printS3Location(path)} does not exist${below}`, hint);
   }
 }

@@ -6,7 +6,7 @@
 import { getSystemErrorMap } from 'node:util';
 import { CopysetError, type ErrorCode, type ErrorKind, toCopysetError } from '../base/errors.ts';
 import { isObstacle, obstacles } from '../base/obstacles.ts';
-import { shellWord } from '../base/shell-word.ts';
+import { cmd } from '../base/shell.ts';
 import { type ExitCode, exitCodes } from '../clients/terminal/command.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
 
@@ -75,7 +75,7 @@ function hintOf(error: CopysetError): string {
   if (code === 'not_found' && details.what === 'object') return '`copyset ls -r s3://BUCKET` lists the objects';
   const bucket = String(details.bucket ?? 'NAME');
   if (code === 'not_found' && details.what === 'bucket')
-    return `\`copyset mb s3://${bucket}\` creates this bucket, and \`copyset ls\` lists the others`;
+    return `${cmd`copyset mb s3://${bucket}`} creates this bucket, and \`copyset ls\` lists the others`;
   if (details.s3 === 'ExpiredToken' || details.s3 === 'InvalidToken')
     return 'get new temporary credentials, or unset AWS_SESSION_TOKEN if the key is a permanent one';
   if (code === 'access.denied') return deniedHints[String(details.s3)] ?? deniedHints.AccessDenied ?? hint;
@@ -84,7 +84,7 @@ function hintOf(error: CopysetError): string {
   if (code !== 'not_serving') return hint;
   if (details.endpoint !== undefined && details.status === undefined)
     return 'check --endpoint or AWS_ENDPOINT_URL, or start the server with `copyset dev` or `systemctl start copyset`';
-  const dev = `\`copyset dev --dir ${shellWord(String(details.directory))}\``;
+  const dev = cmd`copyset dev --dir ${String(details.directory)}`;
   if (details.isStore === false)
     return `that directory has no store; name yours with --dir, --config or --admin-url, or create one with ${dev}`;
   if (details.isStore === true) return `start it with ${dev}, or with \`systemctl start copyset\``;

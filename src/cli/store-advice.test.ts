@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { issue } from '../clients/admin/issues.ts';
 import { adviceOf } from './store-advice.ts';
 
-const printing = { flags: ['--dir', "'/a $& b'"], showsCodes: true };
+const printing = { flags: ['--dir', '/a $& b'], showsCodes: true };
 
 test('only the commands that run here get the flags, and text from clients is no command', () => {
   const found = issue(

@@ -1,5 +1,6 @@
 /** Makes the commands that `status` recommends work in the shell in which `status` ran. */
 
+import { sh, withFlags } from '../base/shell.ts';
 import { causesOf, type Findings } from '../clients/admin/causes.ts';
 import type { Issue, Remedy } from '../clients/admin/issues.ts';
 
@@ -26,7 +27,7 @@ export function adviceOf(status: Advised, { flags, showsCodes }: Printing) {
   const print = ({ code, message, commands }: Issue) => {
     let text = message;
     for (const { line } of commands.filter(runsHere))
-      text = text.replaceAll(`\`${line}\``, () => `\`${[line, ...flags].join(' ')}\``);
+      text = text.replaceAll(`\`${line}\``, () => `\`${withFlags(line, sh`${flags}`)}\``);
     return showsCodes ? `${text} [${code}]` : text;
   };
   return {

@@ -5,7 +5,7 @@ import { deadline, settlesWithin, systemClock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { JobProgress } from '../base/jobs/job-progress.ts';
 import { silentLog } from '../base/observe/log.ts';
-import { shellWord } from '../base/shell-word.ts';
+import { cmd, sh } from '../base/shell.ts';
 import type { AdminService } from '../clients/admin/contract.ts';
 import { movedNodesAdvice, slowDiskHint } from '../clients/admin/managed-members.ts';
 import { type OperationName, operationNames, operations } from '../clients/admin/operations.ts';
@@ -146,7 +146,7 @@ function adviceOf({ file, directory, disks: { suspects } }: ManagedNode): string
   const voters = nodes.filter(({ client }) => file.voters.includes(client)).map(({ name }) => name);
   return (
     `most members of etcd (on ${voters.join(', ')}) must run and reach each other. ` +
-    `${movedNodesAdvice(`copyset node reconnect NEW_ADDRESSES --dir ${shellWord(directory)}`)}. ` +
-    `\`copyset catalog recover --dir ${shellWord(directory)}\` names the next step`
+    `${movedNodesAdvice(sh`copyset node reconnect NEW_ADDRESSES --dir ${directory}`)}. ` +
+    `${cmd`copyset catalog recover --dir ${directory}`} names the next step`
   );
 }

@@ -4,7 +4,7 @@ import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '..
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import { areSameLimits } from '../../base/team.ts';
 import type { AccessKeyService, AccessKeyStatus, NewAccessKey } from '../../clients/admin/contract.ts';
 import type { LimitChange } from '../../clients/admin/teams.ts';
@@ -104,7 +104,7 @@ async function addToTeam(kv: Kv, record: AccessKeyRecord, change: LimitChange, o
   const limits = changedLimits(oldest?.limits, change);
   if (oldest !== undefined && !areSameLimits(limits, oldest.limits)) {
     const problem = `The keys named ${name} share their limits, and those differ from the given ones`;
-    const command = `copyset key set ${shellWord(oldest.accessKeyId)}`;
+    const command = sh`copyset key set ${oldest.accessKeyId}`;
     const advice = `Leave them out, choose another name, or first run \`${command}\``;
     throw new CopysetError('precondition_failed', `${problem}. ${advice}`);
   }

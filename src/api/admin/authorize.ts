@@ -5,6 +5,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { cmd } from '../../base/shell.ts';
 import type { AdminCall, Authenticated } from '../../clients/admin/caller.ts';
 import type { AccessKeyService } from '../../clients/admin/contract.ts';
 import { type Input, type OperationName, operationOf } from '../../clients/admin/operations.ts';
@@ -79,7 +80,7 @@ async function requirePermissions({ name, input }: Call, sender: Sender, options
   if (decide(identity, action, { resource, policy: undefined, context }) === 'deny') {
     const target = bucket === undefined ? '' : ` for bucket ${bucket}`;
     const [what, command] = identity.kind === 'role' ? ['', 'role'] : ['key ', 'key'];
-    const hint = `an administrator can change the policy with \`copyset ${command} set\``;
+    const hint = `an administrator can change the policy with ${cmd`copyset ${command} set`}`;
     throw denied(name, `the policy of ${what}${identity.accessKeyId} does not allow ${action}${target}`, hint);
   }
 

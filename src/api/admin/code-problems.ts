@@ -1,6 +1,7 @@
 /** Reports the coded classes that survive less than their code promises, and will until an operator acts. */
 import { counted } from '../../base/counted.ts';
 import { codeFits, codeOfClass, type ErasureCode, fragmentCount } from '../../base/erasure-code.ts';
+import { sh } from '../../base/shell.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { CatalogStatus } from '../../clients/admin/contract.ts';
 import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
@@ -33,7 +34,7 @@ function disksOfClass({ registry, layouts }: Storage, classId: number) {
 function tooFewDisks(storage: Storage, { classId, name, buckets }: ClassStatus, code: ErasureCode): Issue[] {
   const { kind, nodes } = disksOfClass(storage, classId);
   if (codeFits(code, nodes)) return [];
-  const add = `copyset volume add PATH${kind === undefined ? '' : ` --kind ${kind}`}`;
+  const add = sh`copyset volume add PATH ${kind === undefined ? [] : ['--kind', kind]}`;
   const disks = nodes.reduce((sum, count) => sum + count, 0);
   const needed = fragmentCount(code);
   if (disks < needed) {

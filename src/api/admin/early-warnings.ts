@@ -4,6 +4,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { partitionCount } from '../../base/block-name.ts';
 import { counted } from '../../base/counted.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { sh } from '../../base/shell.ts';
 import { dayMs, KiB } from '../../base/units.ts';
 import type { VolumeStatus } from '../../clients/admin/contract.ts';
 import type {
@@ -86,8 +87,8 @@ function slowPart({ volume, node, operation, bytes, ms, peersMs, forMs, seenBy }
     { volume, node },
     (offer) =>
       `Volume ${volume} ${numbers} Check the disk with smartctl, and its cable. To stop using it, run ` +
-      `${offer(`copyset volume drain ${volume}`)}. If it is slower by design, run ` +
-      `${offer(`copyset volume set ${volume} --kind KIND`)}.`,
+      `${offer(sh`copyset volume drain ${volume}`)}. If it is slower by design, run ` +
+      `${offer(sh`copyset volume set ${volume} --kind KIND`)}.`,
   );
 }
 
@@ -102,12 +103,12 @@ function failingDisk({ registry }: Storage, { volume, errors, incidents, state, 
   const there = node === undefined ? '' : ` on ${node}`;
   const whyNot = obstacle === undefined ? '' : ` It is not drained automatically, because ${obstacle}.`;
   const describe = (offer: Offer) => {
-    const replace = offer(`copyset volume replace ${volume} NEW_PATH`, { node }) + there;
+    const replace = offer(sh`copyset volume replace ${volume} NEW_PATH`, { node }) + there;
     if (state === 'drained')
       return (
         `The store is taking volume ${volume} at ${entry.path} out of use, because ${entry.reason}. Add a new disk ` +
-        `with ${replace}, or do without it: ${offer(`copyset volume forget ${volume}`)}. If the disk is fine, undo ` +
-        `this with ${offer(`copyset volume add ${entry.path}`, { node })}${there}.`
+        `with ${replace}, or do without it: ${offer(sh`copyset volume forget ${volume}`)}. If the disk is fine, undo ` +
+        `this with ${offer(sh`copyset volume add ${entry.path}`, { node })}${there}.`
       );
     return (
       `Volume ${volume} at ${entry.path} is failing: ` +

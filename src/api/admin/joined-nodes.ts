@@ -1,5 +1,6 @@
 /** A machine gets the site's keys when it joins. So `status` lists it from then on, even if it never starts. */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { sh } from '../../base/shell.ts';
 import { addIssues } from '../../clients/admin/causes.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { issue } from '../../clients/admin/issues.ts';
@@ -37,7 +38,7 @@ function warningOf({ name, address }: SiteNode) {
     { node: name },
     (offer) =>
       `Node ${name} at ${address} has joined and has the site's keys, but has not started. Start it, or remove it ` +
-      `with ${offer(`copyset node forget ${name}`)}. If you do not trust that machine, also replace the site key and ` +
-      'the root key, as docs/operating/replace-secrets.md describes.',
+      `with ${offer(sh`copyset node forget ${name}`)}. If you do not trust that machine, also replace the site key ` +
+      'and the root key, as docs/operating/replace-secrets.md describes.',
   );
 }

@@ -4,6 +4,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { cmd } from '../../base/shell.ts';
 import type { CatalogDatabase, CatalogMember } from '../../clients/admin/catalog-database.ts';
 import type { NodeState } from '../../store/catalog/nodes.ts';
 import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
@@ -172,7 +173,7 @@ function affectedDisks(
   const isUp = record?.isLive === true;
   const isAvailable = ({ entry }: RegisteredVolume) => parts.storage.registry.isAvailable(entry.id);
   if (change === 'drain') {
-    if (!isUp) throw refusal(`Node ${name} is down. Start it, or give it up with \`copyset node forget ${name}\`.`);
+    if (!isUp) throw refusal(`Node ${name} is down. Start it, or give it up with ${cmd`copyset node forget ${name}`}.`);
     const silent = disks.find((disk) => ['active', 'draining'].includes(disk.entry.state) && !isAvailable(disk));
     if (silent !== undefined)
       throw refusal(
@@ -188,7 +189,7 @@ function affectedDisks(
   if (change === 'forget') {
     if (!isUp) return disks;
     const first = disks.some(({ entry }) => entry.state === 'active')
-      ? `Run \`copyset node drain ${name}\`, and stop`
+      ? `Run ${cmd`copyset node drain ${name}`}, and stop`
       : 'Stop';
     throw refusal(`Node ${name} is running. ${first} it. Then run this command again.`);
   }
@@ -201,7 +202,7 @@ function affectedDisks(
   const former = disks.filter((disk) => !isAvailable(disk));
   if (former.length > 0) return former;
   throw refusal(
-    `All disks of node ${name} are up. Name the node that replaces it: \`copyset node replace ${name} NEW\`.`,
+    `All disks of node ${name} are up. Name the node that replaces it: ${cmd`copyset node replace ${name} NEW`}.`,
   );
 }
 
@@ -252,7 +253,7 @@ export function refuseTooFew(
   if (left >= copies || by === node) return;
   throw refusal(
     `Without node ${node}, ${counted(left, 'node')} would be left for ${copies} copies. ` +
-      `Start another node, and run \`copyset node replace ${node} NEW\`.`,
+      `Start another node, and run ${cmd`copyset node replace ${node} NEW`}.`,
   );
 }
 
@@ -269,6 +270,6 @@ export function refuseTooFewForCodes(
   if (obstacle === undefined || by === node) return;
   throw refusal(
     `Without node ${node}, ${obstacle}. Start another node with as many disks, ` +
-      `and run \`copyset node replace ${node} NEW\`.`,
+      `and run ${cmd`copyset node replace ${node} NEW`}.`,
   );
 }

@@ -5,7 +5,7 @@ import { counted } from '../../base/counted.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { JobProgress } from '../../base/jobs/job-progress.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import { nameForRestore } from '../../clients/admin/backup-service.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { CatalogStatus, VolumeStatus } from '../../clients/admin/contract.ts';
@@ -131,7 +131,7 @@ function lostData(
     bucket,
     all.map(({ name }) => name),
   );
-  const restore = `copyset backup restore ${shellWord(backupUrl)} s3://${bucket} --into ${into}`;
+  const restore = sh`copyset backup restore ${backupUrl} s3://${bucket} --into ${into}`;
   const isElsewhere = all.some((each) => buckets.includes(each.name) && isReplicated(each));
   return [
     issue(
@@ -145,11 +145,11 @@ function lostData(
         adviseAdding(addable, offer) +
         'Bring back a volume or node that has a ' +
         `copy, or run ${offer(restore)}, or upload these ` +
-        `objects again with ${offer(`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +
+        `objects again with ${offer(sh`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +
         'The restore heals the original, because both buckets share their data. ' +
         'Delete the new bucket afterwards; with object lock, that is possible only when its locks end. ' +
-        `A cache may still have some: ${show(`copyset sync s3://${bucket} NEW_DIRECTORY`)} saves what can be read. ` +
-        `For a key that cannot be a file name, redirect ${show(`copyset cat s3://${bucket}/KEY`)} to a file.`,
+        `A cache may still have some: ${show(sh`copyset sync s3://${bucket} NEW_DIRECTORY`)} saves what can be read. ` +
+        `For a key that cannot be a file name, redirect ${show(sh`copyset cat s3://${bucket}/KEY`)} to a file.`,
     ),
   ];
 }
@@ -160,9 +160,9 @@ function unusableVolume({ id, node, path, state, reason = '', isAwaited }: Volum
   return issue(code, { volume: id, node }, (offer) => {
     const problem = `Volume ${id} at ${path} is ${state}: ${reason}`;
     if (isReadOnly)
-      return `${problem} It can still be read. To move its data, run ${offer(`copyset volume drain ${id}`)}.`;
-    const ifNew = mayBeNew ? ` If node ${node} has new disks, run ${offer(`copyset node replace ${node}`)}.` : '';
-    const giveUp = isAwaited ? ` To give the volume up, run ${offer(`copyset volume retire ${id}`)}.` : '';
+      return `${problem} It can still be read. To move its data, run ${offer(sh`copyset volume drain ${id}`)}.`;
+    const ifNew = mayBeNew ? ` If node ${node} has new disks, run ${offer(sh`copyset node replace ${node}`)}.` : '';
+    const giveUp = isAwaited ? ` To give the volume up, run ${offer(sh`copyset volume retire ${id}`)}.` : '';
     return problem + ifNew + giveUp;
   });
 }
@@ -172,8 +172,8 @@ function lostVolume({ id, node, path, reason }: VolumeStatus): Issue {
     const there = node === undefined ? '' : ` on ${node}`;
     const remedy = isUrl(path)
       ? 'It is used again when its storage engine works.'
-      : `Put in a new disk and run ${offer(`copyset volume replace ${id}`, { node })}${there}.`;
-    const otherwise = `To do without it, run ${offer(`copyset volume forget ${id}`)}.`;
+      : `Put in a new disk and run ${offer(sh`copyset volume replace ${id}`, { node })}${there}.`;
+    const otherwise = `To do without it, run ${offer(sh`copyset volume forget ${id}`)}.`;
     return `Volume ${id} at ${path} is lost: ${reason}. ${remedy} ${otherwise}`;
   });
 }
@@ -191,7 +191,7 @@ function replacedVolume({ id, node, path }: VolumeStatus, jobs: readonly JobProg
     const problem = `Volume ${id} at ${path} is lost, and a new disk has taken its place.`;
     if (isRunning) return `${problem} The replacement is still running.`;
     const there = node === undefined ? '' : ` on ${node}`;
-    return `${problem} To finish the replacement, run ${offer(`copyset volume replace ${id}`, { node })}${there}.`;
+    return `${problem} To finish the replacement, run ${offer(sh`copyset volume replace ${id}`, { node })}${there}.`;
   });
 }
 
@@ -268,7 +268,7 @@ function unmetRule({ layouts, registry }: Storage, bucket: BucketRecord): Issue[
       { buckets: [bucket.name] },
       (offer) =>
         `Bucket ${bucket.name} wants ${printRule([unmet])}, but there are too few such volumes. Other volumes store ` +
-        `these copies until you add one with ${offer(`copyset volume add PATH --kind ${unmet.kind}`)}, or change ` +
+        `these copies until you add one with ${offer(sh`copyset volume add PATH --kind ${unmet.kind}`)}, or change ` +
         '`copyset bucket placement`.',
     ),
   ];

@@ -3,7 +3,7 @@
 import { defaultBalancerWeight } from '../../base/config/balancer-options.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import { describeAbsence, leftOutIssue } from '../../clients/admin/causes.ts';
 import type { VolumeStatus } from '../../clients/admin/contract.ts';
 import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
@@ -133,7 +133,7 @@ export function offlineWithNode(volumes: readonly VolumeStatus[], nodes: readonl
 /** Returns a sentence and a space for each volume. A volume that an operator has retired does not return by itself. */
 export function adviseAdding(addable: readonly VolumeStatus[], offer: Offer): string {
   const advise = ({ id, node, path }: VolumeStatus) => {
-    const command = offer(`copyset volume add ${shellWord(path)}`, { node });
+    const command = offer(sh`copyset volume add ${path}`, { node });
     return `If the retired volume ${id} still works, run ${command}${node === undefined ? '' : ` on ${node}`}. `;
   };
   return addable.map(advise).join('');
@@ -167,7 +167,7 @@ export function nodeProblems(
         { node: name },
         (offer) =>
           `Node ${name} was given up, and its copies go to the other nodes. ${ifBack}` +
-          `If it is gone for good, run ${offer(`copyset node forget ${name}`)}.`,
+          `If it is gone for good, run ${offer(sh`copyset node forget ${name}`)}.`,
       );
     }
     const own = volumes.filter(({ node, path }) => node === name && !isUrl(path));
@@ -193,7 +193,7 @@ function emptyNode(name: string, retired: readonly VolumeStatus[], addable: read
     { node: name },
     (offer) =>
       `Node ${name} is running, but all its volumes are retired. ${adviseAdding(ownAddable, offer)}` +
-      `To do without them, run ${retired.map(({ id }) => offer(`copyset volume forget ${id}`)).join(' and ')}.`,
+      `To do without them, run ${retired.map(({ id }) => offer(sh`copyset volume forget ${id}`)).join(' and ')}.`,
   );
 }
 

@@ -6,7 +6,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import { withIssues } from '../../clients/admin/causes.ts';
 import type { StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
@@ -104,7 +104,7 @@ function addedLater({ id, node, path }: UnlistedVolume): Issue {
     { volume: id, node },
     (offer) =>
       `${path} is a volume of this store that the catalog does not list, so its blocks cannot be read. To use it, ` +
-      `run ${offer(`copyset volume add ${shellWord(path)}`, { node })}${onNode(node)}.`,
+      `run ${offer(sh`copyset volume add ${path}`, { node })}${onNode(node)}.`,
   );
 }
 
@@ -115,7 +115,7 @@ function replacedLater({ id }: VolumeStatus, { node, path }: UnlistedVolume): Is
     (offer) =>
       `Volume ${id} is missing, and ${path} is a volume of this store that the catalog does not list. The catalog ` +
       'is probably from before that disk was replaced. To use the new disk with its data, run ' +
-      `${offer(`copyset volume replace ${id} ${shellWord(path)}`, { node })}${onNode(node)}.`,
+      `${offer(sh`copyset volume replace ${id} ${path}`, { node })}${onNode(node)}.`,
   );
 }
 

@@ -5,6 +5,7 @@
 import type { Clock } from '../clock.ts';
 import { CopysetError, toCopysetError } from '../errors.ts';
 import { getOrCreate, memoize } from '../memoize.ts';
+import { cmd } from '../shell.ts';
 import { deriveKey } from './cipher.ts';
 import { defaultKeyName, type KeySource, noSuchKey, type WrappingKey } from './key-source.ts';
 import { currentKey, type MasterKey, type MasterKeys } from './master-keys.ts';
@@ -29,7 +30,7 @@ export class KeyRing implements KeySource {
     const recent = await this.recent();
     const file = has(recent) ? recent : await this.reread();
     if (!has(file))
-      throw noSuchKey(`There is no key named ${name}; \`copyset encryption create-key ${name}\` creates it`);
+      throw noSuchKey(`There is no key named ${name}; ${cmd`copyset encryption create-key ${name}`} creates it`);
     const master = currentKey(file);
     return { id: master.id, key: keyOf(master, name) };
   }

@@ -4,6 +4,7 @@
  */
 import { arch, availableParallelism, cpus, platform, totalmem } from 'node:os';
 import { counted } from '../../base/counted.ts';
+import { sh } from '../../base/shell.ts';
 import { MiB } from '../../base/units.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { isLoopback } from '../../clients/admin/wire.ts';
@@ -111,7 +112,7 @@ export function printReport(report: ReturnType<typeof reportOf>): string {
   const pieces = `parts of ${printBytes(sizes.partBytes)}, ranges of ${printBytes(rangeBytes)}`;
   return [
     '```',
-    `copyset bench ${report.version}`,
+    sh`copyset bench ${report.version}`,
     `Client:      ${machine}, ${client.system}, Node ${client.node}`,
     `Store:       ${server.join(', ')}`,
     `Connection:  ${path}, ${sizes.parallel} requests in parallel`,

@@ -1,4 +1,5 @@
 import { systemClock } from '../../base/clock.ts';
+import { sh } from '../../base/shell.ts';
 import { type Balancer, refuse, settingNames } from '../../clients/balancer/balancer.ts';
 import { haproxy } from '../../clients/balancer/haproxy.ts';
 import { install } from '../../clients/balancer/install.ts';
@@ -20,7 +21,7 @@ export const balancerCommand = defineCommand({
   run: async ({ args: [kind = ''], options }, { connect, adminUrls, output, terminal }) => {
     const balancer = balancers.get(kind) ?? refuse(`unknown load balancer ${kind}; choose nginx, haproxy or lvs`);
     balancer.checkSettings(options);
-    const { file, reload = `systemctl reload-or-restart ${balancer.service}` } = options;
+    const { file, reload = sh`systemctl reload-or-restart ${balancer.service}` } = options;
     if (file === undefined && (options.watch || options.reload !== undefined))
       refuse('--watch and --reload need --file with the path of the configuration');
     const { dir, secondSite } = options;

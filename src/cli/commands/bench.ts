@@ -2,7 +2,7 @@
 import { deadline, systemClock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { cmd } from '../../base/shell.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
@@ -71,9 +71,9 @@ async function cleanUp(folder: RunFolder, call: EndpointCall, { output }: Comman
     throwIfBug(error);
     output.note(`The clean-up failed: ${(error as Error).message}`);
     const { options, origins } = call;
-    const endpoint = origins.endpoint === '--endpoint' ? ['--endpoint', shellWord(options.endpoint ?? '')] : [];
-    const words = [shellWord(folder.url), '--clean-up', ...endpoint, ...storeFlags(call)];
-    output.note(`To repeat it, run \`copyset bench ${words.join(' ')}\` against the same store.`);
+    const endpoint = origins.endpoint === '--endpoint' ? ['--endpoint', options.endpoint ?? ''] : [];
+    const command = cmd`copyset bench ${folder.url} --clean-up ${endpoint} ${storeFlags(call)}`;
+    output.note(`To repeat it, run ${command} against the same store.`);
     return false;
   }
 }

@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { cmd } from '../../base/shell.ts';
 import { type CacheClient, cacheOn } from '../../clients/s3/cache/values.ts';
 import { type Call, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { connectS3, credentialsFor, endpointOptionNames } from '../connect-s3.ts';
@@ -29,7 +30,7 @@ async function withCache<T>(
     return await use(cache, name);
   } catch (error) {
     if (!isCopysetError(error, 'not_found')) throw error;
-    throw withHint(error, `create it with \`copyset bucket create ${name.split('/')[0]} --expire-days 1\``);
+    throw withHint(error, `create it with ${cmd`copyset bucket create ${name.split('/', 1)} --expire-days 1`}`);
   } finally {
     cache.close();
   }

@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { catalogUrl, managedCatalog, readValue } from '../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { sh } from '../../base/shell.ts';
 import type { CatalogService } from '../../clients/admin/catalog-service.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
@@ -121,7 +122,7 @@ function nextStep({ disksLeft, lost }: JournalLoss, isAccepted: boolean, newDisk
   }
   if (hasDisk)
     return 'Accepted. A server that is waiting for its journals continues now. Otherwise start or restart it.';
-  const replace = `copyset volume replace ${lost[0]?.volume} ${resolve(newDisk)}`;
+  const replace = sh`copyset volume replace ${lost[0]?.volume ?? 'VOLUME'} ${resolve(newDisk)}`;
   return `Accepted. Start the server, and then run \`${replace}\`. Writes can fail until then.`;
 }
 

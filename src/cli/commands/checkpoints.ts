@@ -10,7 +10,7 @@ import {
 } from '../../base/checkpoints/contract.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import type { S3Client, S3SiteOptions } from '../../clients/s3/client.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, type Output, printBytes, printLine } from '../../clients/terminal/print.ts';
@@ -137,7 +137,7 @@ function describeLatest(url: string, latest: LatestCheckpoint): string[] {
 function describeUncommitted({ files, bytes, entries, isPartial }: Uncommitted): string[] {
   if (files === 0) return isPartial ? ['Not all of the run could be searched for uncommitted files.'] : [];
   const sizeOf = (count: FileCount) => `${counted(count.files, 'file')}, ${printBytes(count.bytes)}`;
-  const commands = entries.map(({ url }) => `copyset rm ${url.endsWith('/') ? '-r ' : ''}${shellWord(url)}`);
+  const commands = entries.map(({ url }) => sh`copyset rm ${url.endsWith('/') ? ['-r'] : []} ${url}`);
   const width = Math.min(maxCommandWidth, Math.max(...commands.map(({ length }) => length)));
   const unlisted = entries.reduce((left, entry) => left - entry.files, files);
   return [

@@ -18,10 +18,10 @@ export const conflicts = defineCommand({
   run: async ({ args: [where], options, origins }, { connect, output }) => {
     const location = where === undefined ? undefined : parseS3Location(where);
     const query = location === undefined ? {} : { bucket: location.bucket, prefix: location.key };
-    const dirFlag = ['', ...storeFlags({ options, origins })].join(' ');
+    const flags = storeFlags({ options, origins });
     let count = 0;
     for await (const conflict of connect(options.dir).listConflicts(query)) {
-      const commands = conflictCommands(conflict, dirFlag);
+      const commands = conflictCommands(conflict, flags);
       output.value({ ...conflict, ...commands }, () => describe(conflict, commands));
       count += 1;
     }

@@ -1,6 +1,6 @@
 import { serverOptionNames } from '../../base/config/server-values.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import { countDevMembers, countDevNodes, countDevSites } from '../../clients/admin/dev-site.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printDuration } from '../../clients/terminal/print.ts';
@@ -128,7 +128,7 @@ async function runSites(
     onDown: (site, reason) =>
       print(
         { event: 'down', ...describeSite(site), reason },
-        `Site ${site.name} ${reason}. Start it again with: copyset dev --dir ${shellWord(site.dir)}\n`,
+        `Site ${site.name} ${reason}. Start it again with: ${sh`copyset dev --dir ${site.dir}`}\n`,
       ),
   });
 }

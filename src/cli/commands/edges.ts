@@ -3,6 +3,7 @@
 import { resolve } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
 import { printAddress } from '../../base/config/value.ts';
+import { sh } from '../../base/shell.ts';
 import { isEdgeDirectory } from '../../clients/admin/edge-directory.ts';
 import type { EdgeStatus, StatusAtEdge, Warmup } from '../../clients/admin/edge-service.ts';
 import {
@@ -37,7 +38,7 @@ const add = defineCommand({
       edge,
       () =>
         `Edge ${name} may read ${edge.buckets.join(', ')}. Run this on its machine, with the disk space that it may ` +
-        `use:\n\n  copyset edge serve --budget 100GiB --token ${edge.token}\n\n` +
+        `use:\n\n  ${sh`copyset edge serve --budget 100GiB --token ${edge.token}`}\n\n` +
         'To use the token on several machines, add --member-listen 0.0.0.0:9006 on each.\n\n' +
         'Applications can keep their own keys. This key also works while the link is down, but only at the edge, ' +
         'and not for encrypted objects:\n\n' +

@@ -1,6 +1,6 @@
 /** Copies from this store to another S3 service. */
 import { CopysetError } from '../../base/errors.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { cmd } from '../../base/shell.ts';
 import { defineCommand } from '../../clients/terminal/command.ts';
 import { isHdfsLocation } from '../../clients/webhdfs/location.ts';
 import { storeFlags } from '../connect-admin.ts';
@@ -32,9 +32,9 @@ export const exportCommand = defineCommand({
 });
 
 function notABucket(from: string, to: string, flags: readonly string[]): CopysetError {
-  const ends = [shellWord(printS3Location(parseS3Location(from))), shellWord(to), ...flags].join(' ');
+  const source = printS3Location(parseS3Location(from));
   const advice = isHdfsLocation(to)
-    ? `\`copyset target add NAME ${ends}\` keeps a copy in HDFS`
-    : `\`copyset sync ${ends}\` copies objects to a directory`;
+    ? `${cmd`copyset target add NAME ${source} ${to} ${flags}`} keeps a copy in HDFS`
+    : `${cmd`copyset sync ${source} ${to} ${flags}`} copies objects to a directory`;
   return new CopysetError('request.invalid', `\`export\` writes only to s3://BUCKET at another service; ${advice}`);
 }

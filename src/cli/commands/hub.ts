@@ -2,7 +2,7 @@
 
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { cmd, sh } from '../../base/shell.ts';
 import { presenceOf, printName } from '../../clients/hub/format/browse.ts';
 import { revisionPrefix } from '../../clients/hub/format/layout.ts';
 import { maxPortableLength } from '../../clients/hub/format/tokens.ts';
@@ -32,7 +32,7 @@ const token = defineCommand({
     const { endpoint, token } = await hubAccessOf(call, context, parseBucket(call.args[0] ?? ''), expiresAtMs);
     if (token.length > maxPortableLength)
       context.output.note('warning: this token is too long for llama.cpp; a permanent access key gives a shorter one');
-    const text = call.options.export ? `export HF_ENDPOINT=${shellWord(endpoint)} HF_TOKEN=${token}` : token;
+    const text = call.options.export ? sh`export HF_ENDPOINT=${endpoint} HF_TOKEN=${token}` : token;
     printForShell(text, { endpoint, token }, call, context);
     return exitCodes.ok;
   },
@@ -67,7 +67,7 @@ const path = defineCommand({
     const { repository, commit } = await requireRevision(reader, call.args[0] ?? '');
     const { missing } = await presenceOf(reader, repository, commit);
     if (missing !== undefined && missing.length > 0) {
-      const pull = `\`copyset hub pull ${printName(repository)}@${commit.id} --bucket ${bucket}\` fetches them`;
+      const pull = `${cmd`copyset hub pull ${printName(repository)}@${commit.id} --bucket ${bucket}`} fetches them`;
       const advice = repository.document.upstream === undefined ? 'they were deleted or replaced over S3' : pull;
       context.output.note(
         `warning: the prefix lacks ${missing.length} of ${counted(commit.files.length, 'file')}; ${advice}`,

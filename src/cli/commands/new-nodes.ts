@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { keptOptionNames } from '../../base/config/node-file.ts';
 import { systemRandom } from '../../base/random.ts';
+import { sh } from '../../base/shell.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { becomeFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { readSiteFile } from '../../store/startup/site/site-file.ts';
@@ -56,7 +57,7 @@ const nodeInvite = defineCommand({
     const invited = await requestInvitation(resolve(options.dir), {});
     const advice = `On each new machine, run this within an hour:
 
-  copyset node join ${invited.invitation} --volumes PATH,...
+  ${sh`copyset node join ${invited.invitation} --volumes PATH,...`}
 
 Whoever has the invitation can take over the site. Earlier invitations no longer work.
 `;
@@ -122,7 +123,7 @@ function rekeySteps(siteKey: string, otherNodes: readonly string[]): string {
   return `1. Enter it on every other node that you trust (the site has: ${otherNodes.join(', ') || 'none'}), over SSH or
    another way that the thief cannot read. With Kubernetes, also put it into the Secret.
 
-     copyset node rekey ${siteKey}
+     ${sh`copyset node rekey ${siteKey}`}
 
 2. Stop all nodes, and start them again. Until then, the old key works. Nodes with different keys refuse each other.
    With \`tls: site\`, clients then fail until they have the new tls/authority.pem from a data directory.

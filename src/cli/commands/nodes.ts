@@ -1,4 +1,5 @@
 import { CopysetError } from '../../base/errors.ts';
+import { cmd } from '../../base/shell.ts';
 import { type CatalogDatabase, type CatalogMember, describeMember } from '../../clients/admin/catalog-database.ts';
 import type { AdminService, JobProgress, StoreStatus } from '../../clients/admin/contract.ts';
 import { describeManaged } from '../../clients/admin/managed-members.ts';
@@ -117,7 +118,7 @@ async function runChange(
 }
 
 function stopAndForget(node: string, { database }: StoreStatus): string {
-  const next = `Stop it, and run \`copyset node forget ${node}\` to remove it from the site.`;
+  const next = `Stop it, and run ${cmd`copyset node forget ${node}`} to remove it from the site.`;
   if (database?.managed !== undefined) return next;
   const member = database?.members.find(({ nodes }) => nodes.includes(node));
   const unplaced = database?.members.find(({ isMachineUnknown }) => isMachineUnknown);
@@ -187,7 +188,7 @@ const nodeMaintenance = defineCommand({
     // `node maintenance NODE on` is accepted too, because people write it either way.
     const [state, node] = second === 'on' || second === 'off' ? [second, first] : [first, second];
     if (state !== 'on' && state !== 'off')
-      throw new CopysetError('request.invalid', `say on or off, as in \`copyset node maintenance on ${first}\``);
+      throw new CopysetError('request.invalid', `say on or off, as in ${cmd`copyset node maintenance on ${first}`}`);
     const survives = await connect(options.dir).setMaintenance({
       isOn: state === 'on',
       ...(node && { node }),

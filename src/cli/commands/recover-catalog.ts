@@ -1,7 +1,6 @@
 /** `copyset catalog recover` changes nothing. Each step that it names is a command of its own. */
 import { resolve } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
-import { shellWord } from '../../base/shell-word.ts';
 import { countDevSites, devSiteDirectory, devSiteNames } from '../../clients/admin/dev-site.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { storeFlags } from '../connect-admin.ts';
@@ -28,7 +27,7 @@ export const catalogRecover = defineCommand({
     };
     // Each site of a development group has its own catalog.
     const sites = devSiteNames.slice(0, isRemote ? 0 : countDevSites(dir)).map((name) => devSiteDirectory(dir, name));
-    const ofSites = await Promise.all(sites.map((path) => advise(path, ['--dir', shellWord(path)])));
+    const ofSites = await Promise.all(sites.map((path) => advise(path, ['--dir', path])));
     const advice =
       ofSites.find(({ state }) => state !== 'healthy' && state !== 'stopped') ??
       ofSites.find(({ state }) => state === 'stopped') ??
@@ -41,7 +40,7 @@ export const catalogRecover = defineCommand({
 
 /** A URL with a password becomes a placeholder. */
 function printableUrl(url = ''): string {
-  return /\/\/[^/:]*:[^/]*@|password=/.test(url) ? 'DATABASE_URL' : shellWord(url);
+  return /\/\/[^/:]*:[^/]*@|password=/.test(url) ? 'DATABASE_URL' : url;
 }
 
 function describe({ message, steps }: Advice): string {

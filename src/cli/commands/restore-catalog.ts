@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path';
 import { managedCatalog } from '../../base/config/value.ts';
 import { absoluteLocation, isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { sh } from '../../base/shell.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
 import { rootKeyOf } from '../../server/server-options.ts';
@@ -81,7 +82,7 @@ function stepsOf({ lostDisks, newDisk }: RestoredCatalog): string[] {
     acceptStep,
     ...lostDisks.map((id, at) => {
       const path = (at === 0 ? newDisk : undefined) ?? 'NEW_DISK';
-      return `If that disk is lost: copyset volume replace ${id} ${path}`;
+      return `If that disk is lost: ${sh`copyset volume replace ${id} ${path}`}`;
     }),
   ];
 }

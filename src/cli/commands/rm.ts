@@ -4,6 +4,7 @@ import type { Values } from '../../base/config/options.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { DeleteOrder, lastFileStays } from '../../base/last-files/delete-order.ts';
+import { cmd } from '../../base/shell.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import {
   type Call,
@@ -152,7 +153,7 @@ async function removeAll(
   const below = printS3Location(selection);
   if (kept > 0) output.note(`Kept ${describe(kept, selection)} that the question did not include.`);
   else if (deleted + failed === 0)
-    output.note(`Nothing matched; \`copyset ls ${printS3Location(parentOf(selection))}\` shows what is there.`);
+    output.note(`Nothing matched; ${cmd`copyset ls ${printS3Location(parentOf(selection))}`} shows what is there.`);
   output.value({ deleted, failed, below }, () => `deleted ${describe(deleted, selection)}\n`);
   return failed + kept === 0 ? exitCodes.ok : exitCodes.notMet;
 }

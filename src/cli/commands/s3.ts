@@ -2,6 +2,7 @@
 
 import type { Values } from '../../base/config/options.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { cmd } from '../../base/shell.ts';
 import type { S3Client, S3ListedObject, S3ListedVersion } from '../../clients/s3/client.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, type Output, printBytes, printCount, printLine } from '../../clients/terminal/print.ts';
@@ -68,7 +69,7 @@ async function suggestSlash(error: unknown, client: S3Client, { bucket, key }: S
   if (!isCopysetError(error) || !isDenied(error) || prefix === key) throw error;
   const firstPage = client.list(bucket, { prefix, delimiter: '/', pageKeys: 1 })[Symbol.asyncIterator]().next();
   if ((await firstPage.catch(unlessDenied)) === undefined) throw error;
-  throw withHint(error, `add a slash: this key may run \`copyset ls ${printS3Location({ bucket, key: prefix })}\``);
+  throw withHint(error, `add a slash: this key may run ${cmd`copyset ls ${printS3Location({ bucket, key: prefix })}`}`);
 }
 
 function describe(bucket: string, object: S3ListedObject | S3ListedVersion): string {
@@ -124,7 +125,7 @@ const rb = defineCommand({
     using client = await connectS3(call, context);
     await client.deleteBucket(bucket).catch((cause: unknown) => {
       if (!isCopysetError(cause, 'not_empty')) throw cause;
-      const advice = `\`copyset rm -r --versions s3://${bucket}\` deletes its objects for good`;
+      const advice = `${cmd`copyset rm -r --versions s3://${bucket}`} deletes its objects for good`;
       throw new CopysetError('not_empty', `s3://${bucket} is not empty; ${advice}`, { cause });
     });
     context.output.value({ deleted: `s3://${bucket}` }, () => `deleted s3://${bucket}\n`);

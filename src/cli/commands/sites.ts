@@ -2,6 +2,7 @@
 
 import { systemClock } from '../../base/clock.ts';
 import { bytes, readValue } from '../../base/config/value.ts';
+import { cmd, sh } from '../../base/shell.ts';
 import { KiB } from '../../base/units.ts';
 import type { GroupSiteStatus, GroupStatus, GroupTakeOver } from '../../clients/admin/group-service.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
@@ -25,7 +26,7 @@ const invite = defineCommand({
       invited,
       () =>
         `Run this at site ${name} within ${printDuration(invited.expiresAtMs - systemClock.wallMs())}:\n\n` +
-        `  copyset site join ${invited.invitation}\n\n` +
+        `  ${sh`copyset site join ${invited.invitation}`}\n\n` +
         'Keep it secret: whoever uses it first gets the root key and all access keys of this group.\n' +
         (isLocal ? `This site listens at ${own.join(', ')}. For other machines, restart it with --site-listen.\n` : ''),
     );
@@ -49,7 +50,7 @@ const join = defineCommand({
           : '') +
         `\n${printGroup(group)}\n` +
         'To replicate a bucket, run this at the site that has it:\n\n' +
-        `  copyset bucket replicate BUCKET --sites ${group.home},${group.self}\n\n` +
+        `  ${sh`copyset bucket replicate BUCKET --sites ${group.home},${group.self}`}\n\n` +
         `With an arbiter, \`copyset site protect\` at site ${group.home} protects all buckets of two sites instead.\n`,
     );
     return exitCodes.ok;
@@ -96,7 +97,7 @@ const leave = defineCommand({
   question: () => 'Remove this site from its group?',
   run: async ({ options: { force, dir } }, { connect, output }) => {
     const left = await connect(dir).leaveGroup(force ? { force } : {});
-    const advice = `Site ${left.home} did not answer. Run \`copyset site rm ${left.self}\` there.\n`;
+    const advice = `Site ${left.home} did not answer. Run ${cmd`copyset site rm ${left.self}`} there.\n`;
     output.value(
       left,
       () =>

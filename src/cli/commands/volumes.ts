@@ -1,5 +1,6 @@
 import { absoluteLocation } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { cmd } from '../../base/shell.ts';
 import type { AdminService, VolumeCondition, VolumeStatus } from '../../clients/admin/contract.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { locationOnServer } from '../connect-admin.ts';
@@ -49,7 +50,7 @@ const volumeAdd = defineCommand({
 function sharedDiskWarning(path: string, other: string): string {
   return (
     `Warning: ${path} is on the same file system as ${other}. If its disk is not mounted, undo this with ` +
-    `\`copyset volume drain ${path}\` and \`copyset volume forget ${path}\`.\n`
+    `${cmd`copyset volume drain ${path}`} and ${cmd`copyset volume forget ${path}`}.\n`
   );
 }
 

@@ -7,6 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
+import { cmd } from '../../base/shell.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printDuration } from '../../clients/terminal/print.ts';
@@ -175,6 +176,6 @@ function wantedSites({ path: { bucket }, siteCount }: Goal, available: number): 
   const wanted = siteCount ?? Math.max(2, available);
   if (wanted <= available) return wanted;
   const problem = available === 1 ? 'is not replicated' : `is in only ${available} sites, not in ${wanted}`;
-  const advice = `\`copyset bucket replicate ${bucket} --sites A,B\` chooses its sites`;
+  const advice = `${cmd`copyset bucket replicate ${bucket} --sites A,B`} chooses its sites`;
   throw new CopysetError('precondition_failed', `bucket ${bucket} ${problem}; ${advice}`);
 }

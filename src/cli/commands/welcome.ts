@@ -2,7 +2,7 @@
 
 import { fileURLToPath } from 'node:url';
 import { counted } from '../../base/counted.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import { printTable } from '../../clients/terminal/print.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { reachable } from '../connect-s3.ts';
@@ -112,18 +112,18 @@ Press Ctrl-C to stop.
 
 function fleetSteps({ site, bucket, edge, members }: RunningFleet): string {
   const file = `s3://${bucket}/demo/weights`;
-  const reads = members.map(({ endpoint }) => `copyset cat ${file} --endpoint ${reachable(endpoint)} | cksum`);
+  const reads = members.map(({ endpoint }) => sh`copyset cat ${file} --endpoint ${reachable(endpoint)} | cksum`);
   return `Store a file at the site, and read it at every member. The site sends it once:
 
-  head -c 100000000 /dev/urandom > demo-weights && copyset cp demo-weights ${file}
+  head -c 100000000 /dev/urandom > demo-weights && ${sh`copyset cp demo-weights ${file}`}
   ${reads.join('\n  ')}
   copyset edge ls
 
 Pin it in the fleet. The edge's own key reads it even while the site is frozen:
 
-  copyset warmup s3://${bucket}/demo --edge ${edge.name}
+  ${sh`copyset warmup s3://${bucket}/demo --edge ${edge.name}`}
   kill -STOP ${site.pid}
-  AWS_ACCESS_KEY_ID=${edge.accessKeyId} AWS_SECRET_ACCESS_KEY=${shellWord(edge.secretAccessKey)} ${reads[0]}
+  ${sh`AWS_ACCESS_KEY_ID=${edge.accessKeyId} AWS_SECRET_ACCESS_KEY=${edge.secretAccessKey}`} ${reads[0]}
   kill -CONT ${site.pid}
 `;
 }
@@ -150,14 +150,14 @@ function replicationSteps(bucket: string, { name, endpoint, pid, dir }: RunningS
   return `Write in site a, wait until the object is safe, and read it in site ${name}:
 
   aws s3 cp README.md s3://${bucket}/
-  copyset wait s3://${bucket}/README.md --sites 2
+  ${sh`copyset wait s3://${bucket}/README.md --sites 2`}
   aws s3 ls s3://${bucket}/ --endpoint ${reachable(endpoint)}
   copyset status
 
 Without the AWS CLI, write \`copyset\` in place of \`aws s3\`. Then kill site ${name}, write more, and start it again:
 
   kill -9 ${pid}; aws s3 cp README.md s3://${bucket}/again; copyset status
-  copyset dev --dir ${shellWord(dir)}
+  ${sh`copyset dev --dir ${dir}`}
 `;
 }
 
@@ -165,13 +165,13 @@ function failoverSteps(home: RunningSite, { name, dir }: RunningSite): string {
   return `
 Or lose site ${home.name}, see what a failover to site ${name} would cost, and make it:
 
-  kill -9 ${home.pid}; copyset failover --from ${home.name} --dir ${shellWord(dir)}
-  copyset failover --from ${home.name} --force --dir ${shellWord(dir)}
-  copyset dev --dir ${shellWord(home.dir)}
+  kill -9 ${home.pid}; ${sh`copyset failover --from ${home.name} --dir ${dir}`}
+  ${sh`copyset failover --from ${home.name} --force --dir ${dir}`}
+  ${sh`copyset dev --dir ${home.dir}`}
 
 In another shell, move everything back to site ${home.name}:
 
-  copyset failback --dir ${shellWord(home.dir)}
+  ${sh`copyset failback --dir ${home.dir}`}
 `;
 }
 
@@ -190,11 +190,11 @@ function shellSetup(
     AWS_ACCESS_KEY_ID: accessKeyId,
     AWS_SECRET_ACCESS_KEY: secretAccessKey,
     COPYSET_DIR: directory,
-  }).map(([name, value]) => `${name}=${shellWord(value)}`);
+  }).map(([name, value]) => sh`${name}=${value}`);
   return `Paste this into another terminal:
 
   export ${variables.join(' ')}
-  copyset() { node ${shellWord(programPath)} "$@"; }
+  ${sh`copyset() { node ${programPath} "$@"; }`}
 `;
 }
 
@@ -213,9 +213,8 @@ ${hubSteps(options)}`;
 function hubSteps(options: ServerOptions, sites: readonly RunningSite[] = []): string {
   const { hubApi, hubApiBuckets = [], hubUpstream, hubBucket = 'hub' } = options;
   if (hubApi === 'off' || (hubApiBuckets.length > 0 && !hubApiBuckets.includes(hubBucket))) return '';
-  const bucket = shellWord(hubBucket);
   const names = sites.map(({ name }) => name).join(',');
-  const replicate = sites.length > 1 ? ` && copyset bucket replicate ${bucket} --sites ${names}` : '';
+  const replicate = sites.length > 1 ? sh` && copyset bucket replicate ${hubBucket} --sites ${names}` : '';
   const mirror =
     hubUpstream === undefined
       ? 'To mirror public models, too, start with `--hub-upstream https://huggingface.co`.'
@@ -223,6 +222,6 @@ function hubSteps(options: ServerOptions, sites: readonly RunningSite[] = []): s
   return `This line makes \`hf\` and \`transformers\` in that terminal use the store as their Hugging Face Hub.
 ${mirror}
 
-  copyset mb ${bucket}${replicate} && eval "$(copyset hub token ${bucket} --export)"
+  ${sh`copyset mb ${hubBucket}`}${replicate} && eval "$(${sh`copyset hub token ${hubBucket} --export`})"
 `;
 }

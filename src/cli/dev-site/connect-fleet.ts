@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { cmd } from '../../base/shell.ts';
 import { connectAdmin } from '../../clients/admin/client.ts';
 import type { NewEdge } from '../../clients/admin/edge-service.ts';
 import { readDevGrant, saveDevGrant } from '../../store/startup/dev-fleet.ts';
@@ -27,7 +28,7 @@ async function requireGrant(siteDirectory: string): Promise<NewEdge> {
   const grant = await readDevGrant(siteDirectory);
   if (grant !== undefined) return grant;
   const problem = `The store has an edge ${edgeName} whose token is not in ${siteDirectory}`;
-  const advice = `Start with --edges 0 and run \`copyset edge rm ${edgeName}\`, or choose another --dir`;
+  const advice = `Start with --edges 0 and run ${cmd`copyset edge rm ${edgeName}`}, or choose another --dir`;
   throw new CopysetError('already_exists', `${problem}. ${advice}`);
 }
 

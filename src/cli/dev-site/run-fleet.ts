@@ -5,7 +5,7 @@
 
 import { join } from 'node:path';
 import { anySignal } from '../../base/async/abort.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import { GiB } from '../../base/units.ts';
 import { devFleetFolder, devMemberNames } from '../../clients/admin/dev-site.ts';
 import { isEdgeDirectory } from '../../clients/admin/edge-directory.ts';
@@ -128,5 +128,5 @@ function restartCommand({ name, dir, endpoint, metrics }: RunningMember, options
       : ['edge', 'serve', '--machine', name, '--member-listen', '127.0.0.1:0'];
   const ports = ['--listen', new URL(endpoint).host, '--metrics-listen', new URL(metrics).host];
   const certificate = tls === undefined ? [] : ['--tls-cert', tls.cert, '--tls-key', tls.key];
-  return ['copyset', ...command, '--dir', dir, ...ports, ...certificate].map(shellWord).join(' ');
+  return sh`copyset ${command} --dir ${dir} ${ports} ${certificate}`;
 }

@@ -4,6 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { stat } from 'node:fs/promises';
 import { readCertificate } from '../../api/s3/http/certificate-files.ts';
 import { systemClock } from '../../base/clock.ts';
+import { sh } from '../../base/shell.ts';
 import { dayMs } from '../../base/units.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import type { Diagnosis } from './diagnosis.ts';
@@ -22,7 +23,7 @@ export async function checkCertificate(
   const { mode } = await stat(tls.key);
   if ((mode & readableByOthers) === 0) return [expiry];
   const message = `Every user of this machine can read the private key ${tls.key}.`;
-  const fix = `Let only the user of the server read it: chown USER ${tls.key} && chmod 600 ${tls.key}`;
+  const fix = `Let only the user of the server read it: ${sh`chown USER ${tls.key} && chmod 600 ${tls.key}`}`;
   return [expiry, { check: 'certificate', state: 'problem', message, fix }];
 }
 

@@ -9,6 +9,7 @@ import { settlesWithin, systemClock } from '../../base/clock.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
 import { type BlockDevice, disksBelow, type Mount, mountOf, readMounts } from '../../base/mounts.ts';
+import { sh } from '../../base/shell.ts';
 import { describeSystemDisk } from '../../clients/admin/system-disk.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { openOsDisk } from '../../store/disk/os/os-disk.ts';
@@ -179,10 +180,10 @@ async function checkFileOwner({ path, directory }: Location, user: User | undefi
   const owner = `${user.uid}:${user.gid}`;
   if (directory === path) {
     const message = `${path} belongs to user ${uid}, but the server runs as user ${user.uid}.`;
-    return { check: 'disks', state: 'problem', message, fix: `chown -R ${owner} ${path}` };
+    return { check: 'disks', state: 'problem', message, fix: sh`chown -R ${owner} ${path}` };
   }
   const message = `${path} does not exist, and the user of the server (${user.uid}) cannot create it.`;
-  return { check: 'disks', state: 'problem', message, fix: `install -d -o ${user.uid} -g ${user.gid} ${path}` };
+  return { check: 'disks', state: 'problem', message, fix: sh`install -d -o ${user.uid} -g ${user.gid} ${path}` };
 }
 
 async function checkSync({ path, directory, disks }: Location): Promise<Diagnosis | undefined> {

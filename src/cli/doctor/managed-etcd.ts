@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { cmd } from '../../base/shell.ts';
 import { blockedPorts } from '../../store/managed-etcd/admission/port-checks.ts';
 import { hasMemberData, removedFolders } from '../../store/managed-etcd/etcd-process.ts';
 import { checkEtcdVersion, findEtcd } from '../../store/managed-etcd/etcd-program.ts';
@@ -33,7 +34,7 @@ async function checkKey(directory: string): Promise<Diagnosis[]> {
   const path = join(directory, 'site-key');
   if (((await stat(path)).mode & readableByOthers) === 0) return [];
   const message = `Other users may read ${path}, which gives full control of the site.`;
-  const fix = `Run \`chmod 600 ${path}\`. If somebody may have read it, replace it with \`copyset node rekey\`.`;
+  const fix = `Run ${cmd`chmod 600 ${path}`}. If somebody may have read it, replace it with \`copyset node rekey\`.`;
   return [{ check, state: 'problem', message, fix }];
 }
 

@@ -1,6 +1,6 @@
 /** The decisions of `copyset catalog recover`. This file has no I/O; examine-catalog.ts collects the facts. */
 
-import { shellWord } from '../../base/shell-word.ts';
+import { sh, withFlags } from '../../base/shell.ts';
 import type { StoreStatus } from '../../clients/admin/contract.ts';
 import { issueCodes } from '../../clients/admin/issue-codes.ts';
 import { movedNodesAdvice } from '../../clients/admin/managed-members.ts';
@@ -47,20 +47,20 @@ export function judgeStatus({ issues }: Pick<StoreStatus, 'issues'>): CatalogFin
 }
 
 export function adviseRecovery(found: CatalogFinding, { flags, catalogFlags }: Naming): Advice {
-  const withFlags = (...words: readonly string[]) => [...words, ...flags].join(' ');
-  const copyset = (...words: readonly string[]) => withFlags('copyset', ...words);
-  const restore = (engine = 'VOLUME') => copyset('catalog restore', shellWord(engine), ...catalogFlags);
-  return { message: found.message, steps: stepsFor(found, { withFlags, copyset, restore }) };
+  const named = (line: string) => withFlags(line, sh`${flags}`);
+  const copyset = (words: string, ...values: readonly string[]) => named(sh`copyset ${words.split(' ')} ${values}`);
+  const restore = (engine = 'VOLUME') => copyset('catalog restore', engine, ...catalogFlags);
+  return { message: found.message, steps: stepsFor(found, { named, copyset, restore }) };
 }
 
 type Commands = {
-  readonly withFlags: (line: string) => string;
+  readonly named: (line: string) => string;
   readonly copyset: (...words: readonly string[]) => string;
   readonly restore: (engine: string | undefined) => string;
 };
 
 function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
-  const { withFlags, copyset, restore } = commands;
+  const { named, copyset, restore } = commands;
   switch (found.state) {
     case 'healthy':
     case 'node_excluded':
@@ -69,7 +69,7 @@ function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
       return [{ text: 'The status has the details and the remedy.', command: copyset('status') }];
     case 'waiting': {
       const { hint, command } = found;
-      return [{ text: `Next, ${command === undefined ? hint : hint.replace(command, () => withFlags(command))}.` }];
+      return [{ text: `Next, ${command === undefined ? hint : hint.replace(command, () => named(command))}.` }];
     }
     case 'journal_damaged':
       return [{ text: 'Most journals are intact. A scrub repairs the others.', command: copyset('scrub') }];

@@ -4,6 +4,7 @@
  */
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { cmd } from '../../base/shell.ts';
 import { findRepository, printName } from '../../clients/hub/format/browse.ts';
 import type { RepositoryName } from '../../clients/hub/format/layout.ts';
 import type { PruneRequest, PruneResult } from '../../clients/hub/format/prune.ts';
@@ -86,7 +87,7 @@ export async function removeRepository(call: Call<HubOptionName | 'yes'>, contex
   const shown = printName(repository);
   if (!call.options.yes) {
     await readWholeRepository(call, context);
-    const plan = `This would delete ${shown} with all its revisions, which \`copyset hub ls ${shown}\` shows`;
+    const plan = `This would delete ${shown} with all its revisions, which ${cmd`copyset hub ls ${shown}`} shows`;
     if (!(await context.confirm(`${plan}.`))) {
       context.output.value({ wouldDelete: shown }, () => `${plan}. Add --yes to delete it.\n`);
       return exitCodes.notMet;

@@ -1,5 +1,6 @@
 /** `copyset hub namespaces` shows and changes which namespaces of a hub are local. It calls the admin API. */
 
+import { cmd } from '../../base/shell.ts';
 import type { HubNamespaces, NamespaceEntry } from '../../clients/hub/format/namespaces.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, printLine, printTable } from '../../clients/terminal/print.ts';
@@ -51,7 +52,7 @@ export const namespacesCommand = defineCommand({
     if (local !== undefined)
       output.note(
         'Mirrored repositories of a local namespace keep their files, but get no others. ' +
-          `See \`copyset hub ls NAMESPACE/ --bucket ${bucket}\`.`,
+          `See ${cmd`copyset hub ls NAMESPACE/ --bucket ${bucket}`}.`,
       );
     return exitCodes.ok;
   },

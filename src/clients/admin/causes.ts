@@ -7,6 +7,7 @@
  */
 import { isUrl } from '../../base/config/volume-location.ts';
 import { counted } from '../../base/counted.ts';
+import { sh } from '../../base/shell.ts';
 import { type Issue, issue, messagesOf, type Offer } from './issues.ts';
 import type { Absence, NodeStatus } from './site-status.ts';
 import { withVolumeNames } from './volume-names.ts';
@@ -174,7 +175,7 @@ function describeAbsent(group: Group, downMembers: readonly Placed[]): Issue {
   const ofVoters = (offer: Offer) =>
     ` etcd is down on ${listed(voters)} too, so stop no other node that has a member. ` +
     `If node ${voters[0]} is gone for good, add a new node and run ` +
-    `${offer(`copyset node replace ${voters[0]} NEW`)}.`;
+    `${offer(sh`copyset node replace ${voters[0] ?? 'NODE'} NEW`)}.`;
   return issue(code, about, (offer) => problem + (voters.length === 0 ? '' : ofVoters(offer)));
 }
 
@@ -200,7 +201,7 @@ export function leftOutIssue(names: readonly string[]): Issue {
       `recovered, so ${isOne ? 'its' : 'their'} volumes are offline. If clients have written there since, first ` +
       `rescue those writes as docs/operating/second-site.md describes. Run ${offer('copyset node invite')}. If a ` +
       'machine still has its disks, stop Copyset there, join with that invitation and --force, and start it again. ' +
-      `Otherwise let a new machine join, and run ${offer(`copyset node replace ${names[0]} NEW`)}` +
+      `Otherwise let a new machine join, and run ${offer(sh`copyset node replace ${names[0] ?? 'NODE'} NEW`)}` +
       (isOne ? '.' : ', or the same for the other nodes.'),
   );
 }

@@ -1,11 +1,12 @@
 /** The problem of a site that runs twice. Its own nodes can notice that, and so can the other sites of its group. */
-import { shellWord } from '../../base/shell-word.ts';
+
+import { sh } from '../../base/shell.ts';
 import { type Issue, issue, type Subject } from './issues.ts';
 
 /** `evidence` is a sentence. `endpoint` is the S3 API of the other side, if `status` runs at one and knows it. */
 export function duplicateSite(about: Subject, evidence: string, endpoint?: string): Issue {
-  const source = `--from-endpoint ${shellWord(endpoint ?? 'URL')} --from-credentials FILE`;
-  const line = `copyset import --all-buckets --force ${source}`;
+  const source = ['--from-endpoint', endpoint ?? 'URL', '--from-credentials', 'FILE'];
+  const line = sh`copyset import --all-buckets --force ${source}`;
   return issue(
     'site.duplicate',
     about,

@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh, withFlags } from '../../base/shell.ts';
 import { type Issue, issue, type Offer } from './issues.ts';
 
 /** A `paused` target waits for something in this store, such as the scan of a replica. */
@@ -93,10 +93,10 @@ export function targetIssues(
   const uncopied = (offer: Offer, show: Offer) =>
     `${counted(uncopiedObjects, 'object')} cannot be copied to target ${name}` +
     `${target.deletes ? ' or deleted there' : ''}. ` +
-    `${show(`copyset target ls ${name}`)} lists the reasons.${mayOverwrite ? adviseOverwrite(target, offer) : ''}`;
+    `${show(sh`copyset target ls ${name}`)} lists the reasons.${mayOverwrite ? adviseOverwrite(target, offer) : ''}`;
   const isBehind = (targetLagMs(target, nowMs) ?? 0) > maxLagMs;
   const about = { target: name, buckets: [target.bucket] };
-  const commands = target.remedy === 'remove' ? [{ line: `copyset target rm ${name}` }] : [];
+  const commands = target.remedy === 'remove' ? [{ line: sh`copyset target rm ${name}` }] : [];
   return [
     ...(problem === undefined ? [] : [{ ...issue('target.stopped', about, problem), commands }]),
     ...(problem === undefined && isBehind ? [issue('replication.behind', about, behind)] : []),
@@ -109,12 +109,12 @@ function adviseOverwrite(target: TargetStatus, offer: Offer): string {
   const { name, bucket, prefix, url, deletes, limitBytesPerSecond: rate } = target;
   // The status of any other target lacks the options for access.
   const isDirectory = url.startsWith('/');
-  const line = [
-    `copyset target add ${name} ${shellWord(`s3://${bucket}/${prefix}`)} ${isDirectory ? shellWord(url) : 'URL'}`,
-    ...(deletes ? ['--delete'] : []),
-    ...(rate === undefined ? [] : [`--bandwidth ${rate}B`]),
+  const line = withFlags(
+    sh`copyset target add ${name} s3://${bucket}/${prefix} ${isDirectory ? url : 'URL'}`,
+    deletes && '--delete',
+    rate !== undefined && sh`--bandwidth ${rate}B`,
     '--overwrite',
-  ].join(' ');
+  );
   return (
     ' Unknown objects at the target are in the way: copies from before it was moved or added again, or the work of ' +
     `another program. ${offer(line)} replaces them, and from then on everything there that has the name of an ` +

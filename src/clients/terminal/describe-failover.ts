@@ -4,6 +4,7 @@
  */
 
 import { counted } from '../../base/counted.ts';
+import { sh } from '../../base/shell.ts';
 import { type FailoverStep, needsForce } from '../admin/failover-service.ts';
 import type { RejoinReport, TakeOver } from '../admin/replication-status.ts';
 import { printTime } from './describe-links.ts';
@@ -148,7 +149,7 @@ export type CommandLine = { readonly words: readonly string[]; readonly storeFla
 
 /** Returns the paragraphs that follow the steps. */
 export function nextSteps(steps: readonly FailoverStep[], { words, storeFlags }: CommandLine): string[] {
-  const command = ['copyset', ...words, ...storeFlags].join(' ');
+  const command = sh`copyset ${words} ${storeFlags}`;
   const open = steps.filter(({ result, kind }) => (result === 'previewed' || result === 'refused') && kind !== 'none');
   const toRun = open.some(needsForce)
     ? `Nothing has changed. To accept this, run:\n\n  ${command} --force`
@@ -166,7 +167,7 @@ export function describeFollowUp(steps: readonly FailoverStep[], storeFlags: rea
   const paragraphs = [
     first !== undefined && !isReturned && describeReturn(first, [...new Set(forced.map(({ to }) => to))]),
     steps.some(({ rejoin }) => rejoin !== undefined && rejoin.setAside + rejoin.undoneDeletes > 0) &&
-      `To see what was set aside, run:\n\n  ${['copyset unreplicated', ...storeFlags].join(' ')}`,
+      `To see what was set aside, run:\n\n  ${sh`copyset unreplicated ${storeFlags}`}`,
     failures > 0 && `${counted(failures, 'step has', 'steps have')} failed. It is safe to run the command again.`,
   ];
   return paragraphs.filter((paragraph) => paragraph !== false);

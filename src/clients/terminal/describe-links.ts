@@ -1,7 +1,7 @@
 /** Describes the links and conflicts between sites, for the command line and the console. */
 
 import { counted } from '../../base/counted.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import type { Conflict } from '../admin/conflict-service.ts';
 import type { LinkStatus } from '../admin/replication-status.ts';
 import { printBytes, printDuration } from './print.ts';
@@ -53,9 +53,11 @@ export const conflictAdvice = 'Unless the bucket has versioning, restoring a ver
 export type ConflictCommands = { readonly restore: string; readonly dismiss: string };
 
 /** Returns the commands that restore or delete the version that has lost. `flags` is appended to both. */
-export function conflictCommands({ bucket, key, other }: Conflict, flags = ''): ConflictCommands {
+export function conflictCommands({ bucket, key, other }: Conflict, flags: readonly string[] = []): ConflictCommands {
   const { versionId, isDeleteMarker } = other;
-  const object = shellWord(`s3://${bucket}/${key}`);
-  const restore = isDeleteMarker ? `rm ${object}` : `cp --version-id ${versionId} ${object} ${object}`;
-  return { restore: `copyset ${restore}${flags}`, dismiss: `copyset rm --version-id ${versionId} ${object}${flags}` };
+  const object = `s3://${bucket}/${key}`;
+  const restore = isDeleteMarker
+    ? sh`copyset rm ${object} ${flags}`
+    : sh`copyset cp --version-id ${versionId} ${object} ${object} ${flags}`;
+  return { restore, dismiss: sh`copyset rm --version-id ${versionId} ${object} ${flags}` };
 }

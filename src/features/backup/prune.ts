@@ -224,7 +224,7 @@ async function refuse(repository: Repository, source: Source, found: Findings, o
   const when = first === undefined ? '' : first === last ? ` (of ${first})` : ` (from ${first} to ${last})`;
   const problem = `Nothing was pruned, because ${counted(ids.length, 'snapshot is', 'snapshots are')} damaged${when}`;
   const { url, fullUrl = url } = repository.files;
-  const command = removalCommand(fullUrl, ids.slice(0, maxNamedSnapshots).map(shortId).join(), options.keyFile);
+  const command = removalCommand(fullUrl, [ids.slice(0, maxNamedSnapshots).map(shortId).join()], options.keyFile);
   const hint = `bring back the lost files, or give up whatever can still be restored from there with \`${command}\``;
   throw new CopysetError('format.damaged', problem, { details: { hint, commands: [command] } });
 }

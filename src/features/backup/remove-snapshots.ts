@@ -5,7 +5,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import { idOfDocument } from './repository/documents.ts';
 import type { Repository } from './repository.ts';
 import { describeSnapshot, type Snapshot, shortId } from './snapshot.ts';
@@ -22,9 +22,9 @@ export type RemoveOptions = CallOptions & {
 const maxDescribed = 5;
 
 /** Returns the command that removes `what`, which is a list of ids or the option `--series`. */
-export function removalCommand(url: string, what: string, keyFile: string | undefined): string {
-  const key = keyFile === undefined ? '' : ` --backup-key-file ${shellWord(keyFile)}`;
-  return `copyset backup rm ${shellWord(url)} ${what}${key} --force`;
+export function removalCommand(url: string, what: readonly string[], keyFile: string | undefined): string {
+  const key = keyFile === undefined ? [] : ['--backup-key-file', keyFile];
+  return sh`copyset backup rm ${url} ${what} ${key} --force`;
 }
 
 /**

@@ -1,6 +1,6 @@
 /** The part of `status` about checkpoint rules. It reads only the summaries that the passes have stored. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import type { CheckpointStatus } from '../../clients/admin/checkpoint-status.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
@@ -27,7 +27,7 @@ export async function checkpointHealth(kv: Kv, buckets: readonly BucketRecord[],
 
 function issueOf(bucket: string, { kind, run, detail }: CheckpointStatus['findings'][number]): Issue | undefined {
   const about = { buckets: [bucket] };
-  const list = `copyset checkpoint ls ${shellWord(run)}`;
+  const list = sh`copyset checkpoint ls ${run}`;
   switch (kind) {
     case 'failed':
       return issue('data.checkpoints_kept', about, `The checkpoint rule could not be applied to ${run}: ${detail}.`);

@@ -1,7 +1,7 @@
 /** Decides from which checkpoint a job resumes. It uses only the commits, and never a name or a date. */
 import type { LatestCheckpoint } from '../../base/checkpoints/contract.ts';
 import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { cmd } from '../../base/shell.ts';
 import { printBytes } from '../../clients/terminal/print.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplica } from '../../store/catalog/replicated.ts';
@@ -62,7 +62,7 @@ export async function findLatest(
   if (newBytes > 2 * chosen.bytes)
     warnings.push(
       `${printBytes(newBytes)} were written to the run after its newest commit, so the job may be saving without ` +
-        `committing. \`copyset checkpoint ls ${shellWord(run.urlOf(run.folder))}\` shows those files.`,
+        `committing. ${cmd`copyset checkpoint ls ${run.urlOf(run.folder)}`} shows those files.`,
     );
   return { outcome: 'found', checkpoint: describe(chosen), warnings };
 }
@@ -94,12 +94,12 @@ async function explainChange(run: RunReader, newest: Checkpoint | 'unreadable'):
     newest === 'unreadable'
       ? `The newest commit of ${url} cannot be read${run.outage ? `: ${run.outage.message}` : ''}.`
       : `Step ${newest.step} of ${url} has changed since its commit: ${newest.change}. If the run is being copied, ` +
-        `finish that, and then run \`copyset checkpoint commit ${shellWord(url)} --copied\`.`;
+        `finish that, and then run ${cmd`copyset checkpoint commit ${url} --copied`}.`;
   const intact = await findIntact(run);
   const rollback =
     intact &&
     `To resume from step ${intact.step}, run ` +
-      `\`copyset checkpoint commit ${shellWord(run.urlOf(intact.path))} --step ${intact.step} --rollback\`.`;
+      `${cmd`copyset checkpoint commit ${run.urlOf(intact.path)} --step ${intact.step} --rollback`}.`;
   const other = 'If you know that a checkpoint is whole, commit it. To start from scratch, use an empty folder';
   return [cause, rollback, other].filter(Boolean).join(' ');
 }

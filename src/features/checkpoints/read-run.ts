@@ -1,6 +1,6 @@
 /** Reads and judges a whole run. Listings, previews and the job that deletes all use this result. */
 import type { RunInfo } from '../../base/checkpoints/contract.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { cmd } from '../../base/shell.ts';
 import type { Durability } from './describe.ts';
 import { type Judgment, judgeRun, type Retention, retentionOf } from './judge.ts';
 import { findLatest } from './latest.ts';
@@ -30,7 +30,7 @@ export async function readRun(run: RunReader, { describe, countSites }: Durabili
     if (typeof found === 'object') checkpoints.push(found);
     // Such a commit could have rolled the run back to any of the checkpoints.
     if (found !== 'unreadable') continue;
-    const removal = `remove it with \`copyset rm ${shellWord(run.urlOf(commit.key))}\``;
+    const removal = `remove it with ${cmd`copyset rm ${run.urlOf(commit.key)}`}`;
     const advice = run.outage ? `if its volumes or its key are lost for good, ${removal}` : removal;
     problem ??= `a commit cannot be read; ${advice}`;
   }

@@ -16,7 +16,7 @@ import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
 import type { BackgroundJob, JobRunner, RoundControl } from '../../base/jobs/runner.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { cmd, sh } from '../../base/shell.ts';
 import { hourMs, MiB } from '../../base/units.ts';
 import type { EdgePin } from '../../clients/admin/edge-service.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
@@ -153,7 +153,7 @@ export class Pins {
       issue('edge.pin_unmet', { buckets: [plan.bucket] }, (offer) =>
         plan.isFromSite
           ? `${cause} ${this.#evictAtSite(plan)}.`
-          : `${cause} ${offer(`copyset warmup ${shellWord(printPath(plan))} --evict`)}.`,
+          : `${cause} ${offer(sh`copyset warmup ${printPath(plan)} --evict`)}.`,
       );
     const advice = hasTooManyBlocks ? `${tooManyBlocks}. Unpin` : 'Raise --budget, or unpin';
     const tooLarge = hasTooManyBlocks || neededBytes > this.maxBytes ? plans.slice(-1) : [];
@@ -237,7 +237,7 @@ export class Pins {
   }
 
   #evictAtSite(pin: PinPath): string {
-    return `\`copyset warmup ${shellWord(printPath(pin))} --edge ${this.#options.edgeName} --evict\` at the upstream`;
+    return `${cmd`copyset warmup ${printPath(pin)} --edge ${this.#options.edgeName} --evict`} at the upstream`;
   }
 
   get #pauseMs(): number {

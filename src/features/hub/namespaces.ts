@@ -6,6 +6,7 @@
 
 import { Steps } from '../../base/async/steps.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { sh } from '../../base/shell.ts';
 import { repositoryRoots } from '../../clients/hub/format/browse.ts';
 import { isRepositoryId, type RepositoryName, type RepositoryType } from '../../clients/hub/format/layout.ts';
 import {
@@ -107,7 +108,7 @@ export async function admitNamespace({ bucket, identity, mirror }: HubCall, name
   const state = stateOf(namespaces, namespace);
   const found = state === undefined ? await surveyNamespace(bucket, namespace) : undefined;
   if (namespaces.isRestricted === true && state !== 'local' && found !== 'own') {
-    const command = `copyset hub namespaces --local ${namespace} --bucket ${bucket.name}`;
+    const command = sh`copyset hub namespaces --local ${namespace} --bucket ${bucket.name}`;
     throw hubError(
       'Forbidden',
       `${namespace} is not a local namespace. Choose another one, or ask an administrator to run \`${command}\``,

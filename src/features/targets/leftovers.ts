@@ -8,6 +8,7 @@
  * Only an operator deletes a leftover, because it may be the last copy of a lost write, or another program's object.
  */
 
+import { cmd } from '../../base/shell.ts';
 import type { TargetProgress, TargetRecord } from '../../store/catalog/records/target.ts';
 import { maxKeyBytes } from '../../store/object/names.ts';
 import type { Backlog } from './backlog.ts';
@@ -32,7 +33,7 @@ export function mayHaveLeftovers({ deletes, firstId }: TargetRecord): boolean {
 export function describeLeftover({ name }: TargetRecord): string {
   return (
     'only the target has this object, which may be a copy from before the target was moved; ' +
-    `save it if you need it, delete it there, and run \`copyset target scan ${name}\`; ` +
+    `save it if you need it, delete it there, and run ${cmd`copyset target scan ${name}`}; ` +
     'to keep all such objects, remove the target and add it again'
   );
 }

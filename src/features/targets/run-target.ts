@@ -6,6 +6,7 @@
 import { LinkedAbort } from '../../base/async/abort.ts';
 import { Bandwidth } from '../../base/async/bandwidth.ts';
 import type { RoundControl } from '../../base/jobs/runner.ts';
+import { cmd } from '../../base/shell.ts';
 import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import { groupCodec, groupKey, selfOf } from '../../store/catalog/records/group.ts';
 import {
@@ -86,11 +87,11 @@ async function findSource({ kv, isCatalogOld }: TargetParts, target: TargetRecor
   if (isCatalogOld()) return { pause: 'the catalog was restored from an old copy, and the target may have newer data' };
   const bucket = (await readRecord(kv, bucketCodec, bucketKey(target.bucket), run))?.record;
   if (bucket?.id !== target.bucketId)
-    return { pause: `its bucket was deleted; run \`copyset target rm ${target.name}\``, remedy: 'remove' as const };
+    return { pause: `its bucket was deleted; run ${cmd`copyset target rm ${target.name}`}`, remedy: 'remove' as const };
   // A removed site talks to no other site, so it would never hear of a move.
   const group = bucket.sites && (await readRecord(kv, groupCodec, groupKey, run))?.record;
   if (group && selfOf(group).isRemoved === true) {
-    const advice = `If another site has taken the target over, run \`copyset target rm ${target.name}\` here`;
+    const advice = `If another site has taken the target over, run ${cmd`copyset target rm ${target.name}`} here`;
     return {
       pause: `this site was removed from its group, and has not left it yet. ${advice}`,
       remedy: 'remove' as const,

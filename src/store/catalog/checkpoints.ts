@@ -4,6 +4,7 @@ import type { CheckpointRule, CheckpointRuleChange } from '../../base/checkpoint
 import { parsePattern } from '../../base/checkpoints/pattern.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { memoize } from '../../base/memoize.ts';
+import { cmd } from '../../base/shell.ts';
 import type { BucketRecord } from './records/bucket.ts';
 
 /** The rules are part of the bucket's record, which every write compares. These limits keep them below 64 KiB. */
@@ -22,7 +23,7 @@ export function changedRules(bucket: BucketRecord, change: CheckpointRuleChange)
     throw new CopysetError(
       'request.invalid',
       `Bucket ${bucket.name} is multi-primary, so its writes have no single order, which checkpoint rules need. ` +
-        `Use another bucket, or run \`copyset bucket replicate ${bucket.name} --no-multi-primary\``,
+        `Use another bucket, or run ${cmd`copyset bucket replicate ${bucket.name} --no-multi-primary`}`,
     );
   if (others.length >= maxRules)
     throw new CopysetError('request.invalid', `A bucket has at most ${maxRules} checkpoint rules; combine some with *`);
@@ -51,7 +52,7 @@ export function requireNoRules({ name, checkpointRules }: BucketRecord): void {
   throw new CopysetError(
     'precondition_failed',
     `Bucket ${name} cannot be multi-primary, because its checkpoint rules need a single order of writes. ` +
-      `\`copyset checkpoint rule s3://${name}\` lists them, and --off removes one`,
+      `${cmd`copyset checkpoint rule s3://${name}`} lists them, and --off removes one`,
   );
 }
 

@@ -6,7 +6,7 @@
 import { systemClock } from '../../../base/clock.ts';
 import { flagOf } from '../../../base/config/options.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { shellWord } from '../../../base/shell-word.ts';
+import { cmd } from '../../../base/shell.ts';
 import type { RestoreRequest } from '../../../clients/admin/backup-service.ts';
 import type { AdminService } from '../../../clients/admin/contract.ts';
 import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../../clients/terminal/command.ts';
@@ -124,6 +124,6 @@ function nextSteps({ options, origins }: RestoreCall, keyFlags: readonly string[
     value === undefined ? [] : [flagOf(name as keyof typeof given), value],
   );
   const file = /^(.*):\d+$/.exec(origins.dir)?.[1];
-  const words = [...(file === undefined ? flags : ['--config', file]), ...keyFlags].map(shellWord);
-  return `Start the store with \`copyset serve ${words.join(' ')}\`.\n`;
+  const words = [...(file === undefined ? flags : ['--config', file]), ...keyFlags];
+  return `Start the store with ${cmd`copyset serve ${words}`}.\n`;
 }

@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { counted } from '../../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { cmd } from '../../../base/shell.ts';
 import type { RestoreRequest } from '../../../clients/admin/backup-service.ts';
 import { bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
@@ -88,7 +89,7 @@ async function mentionOtherSeries(
   if (!isCopysetError(error, 'not_found')) throw error;
   const other = (await repository.snapshots(options)).snapshots.findLast(({ series }) => series !== used.series);
   if (other?.series === undefined) throw error;
-  const hint = `choose another backup with --at, or another series, such as \`--series ${shortId(other.series)}\``;
+  const hint = `choose another backup with --at, or another series, such as ${cmd`--series ${shortId(other.series)}`}`;
   throw new CopysetError('not_found', error.message, { details: { hint } });
 }
 

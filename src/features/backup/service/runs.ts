@@ -113,7 +113,7 @@ function seriesIssues({ settings, context }: Parts, { url, otherSeries = [], goo
     issues.push(issue('backup.other_series', {}, message));
   }
   if (old !== undefined) {
-    const removal = removalCommand(url, `--series ${shortId(old.id)}`, settings.backupKeyFile);
+    const removal = removalCommand(url, ['--series', shortId(old.id)], settings.backupKeyFile);
     const describe = (offer: Offer) =>
       `Series ${shortId(old.id)} of the backups is not this store's, so it never expires. Its last snapshot, of ` +
       `${printTime(old.newestMs)}, is older than the whole retention. If nobody needs its data, run ` +

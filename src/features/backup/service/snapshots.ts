@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { counted } from '../../../base/counted.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { cmd } from '../../../base/shell.ts';
 import {
   describeKeys,
   type SnapshotChoice,
@@ -99,7 +100,7 @@ const maxDescribedSeries = 10;
 function needsChoice(url: string, snapshots: readonly Snapshot[]): CopysetError {
   const newest = [...new Map(snapshots.map((each) => [each.series, each])).values()];
   const describe = ({ series = '', atMs, versions, storeId }: Snapshot) =>
-    `\`--series ${shortId(series)}\` (store ${storeId}, ` +
+    `${cmd`--series ${shortId(series)}`} (store ${storeId}, ` +
     `last backup ${printTime(atMs)} with ${counted(versions, 'version')})`;
   const what = newest.length > 1 ? `${newest.length} series of backups` : "only a series that is not this store's";
   const hint = `choose one with ${newest.slice(-maxDescribedSeries).map(describe).join(' or ')}`;

@@ -1,4 +1,6 @@
 /** The warnings about edges. An edge has no data of its own, so none of its troubles is a problem for this site. */
+
+import { sh } from '../../../base/shell.ts';
 import type { EdgeStatus, MemberStatus } from '../../../clients/admin/edge-service.ts';
 import type { IssueCode } from '../../../clients/admin/issue-codes.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
@@ -19,7 +21,7 @@ export function warnAboutEdge(edge: EdgeStatus): Issue[] {
       { edge: name },
       (offer) =>
         `Edge ${name} does not call, so it may serve outdated objects. Check its machine and its link. If it is gone ` +
-        `or was stolen, run ${offer(`copyset edge rm ${name}`)}.`,
+        `or was stolen, run ${offer(sh`copyset edge rm ${name}`)}.`,
     ),
   ];
 }
@@ -27,7 +29,7 @@ export function warnAboutEdge(edge: EdgeStatus): Issue[] {
 function warnAboutGrants({ name: edge, buckets, deletedBuckets }: EdgeStatus): Issue[] {
   if (deletedBuckets === undefined) return [];
   const remedy =
-    buckets.length === 0 ? `copyset edge rm ${edge}` : `copyset edge set ${edge} --buckets ${buckets.join()}`;
+    buckets.length === 0 ? sh`copyset edge rm ${edge}` : sh`copyset edge set ${edge} --buckets ${buckets.join()}`;
   // No command for a new bucket is offered, because pasting it could give the edge another tenant's data.
   const text = (offer: Offer) =>
     `Bucket ${deletedBuckets.join(', ')} of edge ${edge} was deleted, which can keep a failover from moving the ` +

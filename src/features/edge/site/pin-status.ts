@@ -1,6 +1,6 @@
 /** Decides from the reports of an edge's machines how far its pins are loaded. */
 
-import { shellWord } from '../../../base/shell-word.ts';
+import { sh } from '../../../base/shell.ts';
 import type { EdgeStatus, PinObstacle, SitePinStatus } from '../../../clients/admin/edge-service.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import type { PinsReport, SitePins } from '../../../store/catalog/records/edge-pins.ts';
@@ -97,7 +97,7 @@ export function warnAboutPins({ name, pins = [] }: EdgeStatus): Issue[] {
     .filter(({ unmet }) => unmet.some(({ obstacle }) => !warnedElsewhere.includes(obstacle)))
     .map((pin) =>
       issue('edge.warmup_unmet', { edge: name }, (offer) => {
-        const evict = offer(`copyset warmup ${shellWord(pin.location)} --edge ${name} --evict`);
+        const evict = offer(sh`copyset warmup ${pin.location} --edge ${name} --evict`);
         return `Edge ${name} cannot load all of a pin. ${explainUnmet(pin)} To remove the pin, run ${evict}.`;
       }),
     );

@@ -13,6 +13,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
 import type { JobProgress } from '../../../base/jobs/job-progress.ts';
 import type { Random } from '../../../base/random.ts';
+import { cmd } from '../../../base/shell.ts';
 import { KiB } from '../../../base/units.ts';
 import type { SitePinStatus, WarmupFromSite } from '../../../clients/admin/edge-service.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
@@ -81,7 +82,7 @@ async function addPin(edge: WarmedEdge, input: WarmupFromSite, options: CallOpti
   await edge.change(({ id, name, buckets, pins: { list } = noSitePins }) => {
     if (!isGranted(buckets, bucket)) {
       const names = new Set(namesOf([...buckets, bucket]));
-      const details = { hint: `run \`copyset edge set ${name} --buckets ${[...names].join()}\`` };
+      const details = { hint: `run ${cmd`copyset edge set ${name} --buckets ${[...names].join()}`}` };
       throw new CopysetError('precondition_failed', `Edge ${name} may not read bucket ${pin.bucket}`, { details });
     }
     const at = list.findIndex((each) => isSame(each, pin));

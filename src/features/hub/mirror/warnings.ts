@@ -1,6 +1,6 @@
 /** The warnings of `status` about the mirror. */
 
-import { shellWord } from '../../../base/shell-word.ts';
+import { sh } from '../../../base/shell.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
 import type { MirrorStatus } from '../../../clients/admin/mirror-status.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
@@ -16,7 +16,7 @@ function outageWarnings(mirror: MirrorStatus, buckets: readonly BucketRecord[]):
   if (!buckets.some(({ name }) => name === bucket)) {
     const missing = 'The bucket for the mirror does not exist.';
     return [
-      issue('mirror.no_bucket', about, (offer) => `${missing} Create it with ${offer(`copyset mb s3://${bucket}`)}.`),
+      issue('mirror.no_bucket', about, (offer) => `${missing} Create it with ${offer(sh`copyset mb s3://${bucket}`)}.`),
     ];
   }
   return upstreamWarnings(mirror);
@@ -36,7 +36,7 @@ function mixedNamespaceWarnings({ name: bucket, hubNamespaces, sites }: BucketRe
   const mixed = hubNamespaces?.entries.filter(({ state }) => state === 'mixed').slice(0, maxNamespaceWarnings) ?? [];
   const place = sites === undefined || sites.home === sites.self ? {} : { site: sites.home };
   return mixed.map(({ name }) => {
-    const command = (flag: string) => `copyset hub namespaces --${flag} ${shellWord(name)} --bucket ${bucket}`;
+    const command = (flag: string) => sh`copyset hub namespaces --${flag} ${name} --bucket ${bucket}`;
     const message = (offer: Offer) =>
       `Bucket ${bucket} has both own and mirrored repositories of ${name}, so a job that asks for a ` +
       `missing name gets the files of whoever has that namespace in the upstream hub. If it is yours, run ` +

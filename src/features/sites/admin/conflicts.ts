@@ -5,6 +5,7 @@ import { type Clock, settlesWithin } from '../../../base/clock.ts';
 import { counted } from '../../../base/counted.ts';
 import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { BucketId } from '../../../base/ids.ts';
+import { sh } from '../../../base/shell.ts';
 import type { ConflictCount, ConflictingVersion, ConflictService } from '../../../clients/admin/conflict-service.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
@@ -68,7 +69,7 @@ export function conflictWarnings(counts: readonly ConflictCount[]): Issue[] {
       { buckets: [bucket] },
       (_, show) =>
         `Bucket ${bucket} has ${conflicts} between writes in different sites. ` +
-        `${show(`copyset conflicts s3://${bucket}`)} shows the versions that are hidden.`,
+        `${show(sh`copyset conflicts s3://${bucket}`)} shows the versions that are hidden.`,
     );
   });
 }

@@ -4,6 +4,7 @@ import type { Report } from '../../../api/admin/feature.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { counted } from '../../../base/counted.ts';
+import { sh } from '../../../base/shell.ts';
 import type { GroupStatus } from '../../../clients/admin/group-service.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import {
@@ -143,8 +144,8 @@ function describeMassDeletion({ bucket, massDeletion }: KeptVersions): Issue[] {
       (offer) =>
         `Bucket ${bucket} has lost ${objects.toLocaleString('en-US')} of its ` +
         `${counted(objectsBefore, 'object')} since ` +
-        `${since}. To get them back, run ${offer(`copyset undo s3://${bucket}/${plain} --since ${since}`)} in ` +
-        `this site. If the deletes were intended, run ${offer(`copyset undo s3://${bucket} --accept`)}.`,
+        `${since}. To get them back, run ${offer(sh`copyset undo s3://${bucket}/${plain} --since ${since}`)} in ` +
+        `this site. If the deletes were intended, run ${offer(sh`copyset undo s3://${bucket} --accept`)}.`,
     ),
   ];
 }

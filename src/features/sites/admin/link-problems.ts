@@ -2,6 +2,7 @@
 
 import { counted } from '../../../base/counted.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
+import { sh } from '../../../base/shell.ts';
 import type { GroupStatus } from '../../../clients/admin/group-service.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import {
@@ -95,7 +96,7 @@ export function listSome(issues: readonly Issue[], describeMore: (count: number)
 
 function describeStopped({ bucket, from, to, problem = '', remedy }: BucketLink): Issue {
   const message = `The replication of s3://${bucket} from site ${from} to ${to} has stopped. ${problem}`.trimEnd();
-  const line = remedy === 'failover' ? `copyset failover ${bucket} --force` : `copyset bucket rejoin ${bucket}`;
+  const line = remedy === 'failover' ? sh`copyset failover ${bucket} --force` : sh`copyset bucket rejoin ${bucket}`;
   const commands = remedy === undefined ? [] : [{ line, site: to }];
   return { ...issue('replication.stopped', { site: to, buckets: [bucket] }, message), commands };
 }

@@ -3,6 +3,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import type { BucketId } from '../../../base/ids.ts';
+import { sh } from '../../../base/shell.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
 import type { BucketReplicationStatus, LinkState, LinkStatus } from '../../../clients/admin/replication-status.ts';
 import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
@@ -84,7 +85,7 @@ function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly L
     const text = (offer: Offer) =>
       `This site has lost changes of bucket ${bucket.name} that other sites have received, so it refuses requests. ` +
       'It was probably restored from an old copy. To keep those changes, run ' +
-      `${offer(`copyset failover --from ${self} --force`, { site })} at site ${site}. To go back to the old copy ` +
+      `${offer(sh`copyset failover --from ${self} --force`, { site })} at site ${site}. To go back to the old copy ` +
       'in all sites instead, force a failover of the bucket here.';
     return issue('replication.home_restored', about, text);
   }
@@ -95,7 +96,7 @@ function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly L
     about,
     (offer) =>
       `Site ${home}, the home of bucket ${bucket.name}, does not answer. ${whyNoFailover(parts, bucket)} ` +
-      `If site ${home} is down, run ${offer(`copyset failover --from ${home} --dry-run`)} here.`,
+      `If site ${home} is down, run ${offer(sh`copyset failover --from ${home} --dry-run`)} here.`,
   );
 }
 

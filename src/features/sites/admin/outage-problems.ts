@@ -4,6 +4,7 @@
  */
 
 import { counted } from '../../../base/counted.ts';
+import { sh } from '../../../base/shell.ts';
 import type { GroupStatus } from '../../../clients/admin/group-service.ts';
 import type { IssueCode } from '../../../clients/admin/issue-codes.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
@@ -104,7 +105,7 @@ function describeOutage(site: string, facts: OutageFacts): Issue {
         ? ''
         : `If those cannot wait, the plan of a failover from site ${site} names a command for each bucket. `;
     if (hasMoved) return `${meanwhile}When it is back, run ${offer('copyset failback', { site })} there.`;
-    const invite = offer(`copyset site invite ${site} --replace`, { site: group.home });
+    const invite = offer(sh`copyset site invite ${site} --replace`, { site: group.home });
     return (
       `${meanwhile}Replication continues by itself when it is back. If its data is lost, let a new store take its ` +
       `place with ${invite}${group.self === group.home ? '' : ` at site ${group.home}`}.`
@@ -128,7 +129,7 @@ function describeLostHome(site: string, buckets: Buckets): Issue {
     (offer) =>
       `Site ${site} is the home of ${nameBuckets(buckets)}, but has lost data that this site has received. It was ` +
       'probably rebuilt, or restored from an old copy. To go on with the copies in the other sites, and give up the ' +
-      `writes that only site ${site} had, run ${offer(`copyset failover --from ${site} --force`)}. If a bucket was ` +
+      `writes that only site ${site} had, run ${offer(sh`copyset failover --from ${site} --force`)}. If a bucket was ` +
       'deleted there on purpose, end its replication here instead, with `copyset bucket replicate --stop`.',
   );
 }
@@ -140,7 +141,7 @@ function adviseFailover(site: string, homed: Buckets, offer: Offer): string {
   const wait = automatic.length === 0 ? '' : `The standby of ${nameBuckets(automatic)} should take over by itself. `;
   return (
     `${wait}If site ${site} is down and will not be back soon, keep clients away from it, and run ` +
-    `${offer(`copyset failover --from ${site} --force`)}. That gives up the writes and the changes of access keys ` +
+    `${offer(sh`copyset failover --from ${site} --force`)}. That gives up the writes and the changes of access keys ` +
     'that have not left that site, and stops waiting for it as a standby. Without --force, it only shows the plan.'
   );
 }
@@ -194,6 +195,6 @@ export function describeDropped({ bucket, home }: { readonly bucket: string; rea
     (offer) =>
       `s3://${bucket} is read-only here and gets no more changes, because it is no longer replicated to this site. ` +
       'Its home can add this site again. To make this copy an independent bucket, whose writes no other site ' +
-      `sees, run ${offer(`copyset bucket replicate ${bucket} --stop`)}.`,
+      `sees, run ${offer(sh`copyset bucket replicate ${bucket} --stop`)}.`,
   );
 }

@@ -1,5 +1,6 @@
 /** The part of `status` about the protected pair to which this site belongs. */
 import type { CallOptions } from '../../../base/async/abort.ts';
+import { sh } from '../../../base/shell.ts';
 import type { GroupStatus } from '../../../clients/admin/group-service.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
 import { nameBuckets } from '../../../clients/admin/replication-status.ts';
@@ -30,7 +31,8 @@ export async function judgePair(
       ? `Site ${site} is unreachable.`
       : await sites.replication.whyUnprotected(first, options);
   const named = nameBuckets(missing.map(({ name }) => ({ bucket: name })));
-  const optOut = `copyset bucket replicate ${first.name} ${isReplicated(first) ? '--failover manual' : '--stop'}`;
+  const how = isReplicated(first) ? ['--failover', 'manual'] : ['--stop'];
+  const optOut = sh`copyset bucket replicate ${first.name} ${how}`;
   const text = (offer: Offer) =>
     `Site ${site} does not protect ${named}, which will not fail over if this site is lost. ` +
     (obstacle === undefined ? '' : `The obstacle for s3://${first.name}: ${obstacle} `) +

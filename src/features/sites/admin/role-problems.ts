@@ -1,6 +1,7 @@
 /** Says what is wrong with the homes and standbys of replicated buckets, and which writes wait for an operator. */
 
 import { counted } from '../../../base/counted.ts';
+import { sh } from '../../../base/shell.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
 import type {
   ArbiterStatus,
@@ -93,7 +94,7 @@ function isWaitingForStandby({ standby, links }: BucketReplicationStatus): boole
 }
 
 function describeBlocked(site: string, buckets: Buckets): Issue {
-  const command = `copyset bucket replicate ${buckets[0]?.bucket} --standby none --force`;
+  const command = sh`copyset bucket replicate ${buckets[0]?.bucket ?? 'BUCKET'} --standby none --force`;
   return issue(
     'replication.standby_unreachable',
     { site, buckets: bucketsOf(buckets) },
@@ -105,7 +106,7 @@ function describeBlocked(site: string, buckets: Buckets): Issue {
 }
 
 function describeUnprotected(site: string, buckets: Buckets): Issue {
-  const command = `copyset bucket replicate ${buckets[0]?.bucket} --standby SITE`;
+  const command = sh`copyset bucket replicate ${buckets[0]?.bucket ?? 'BUCKET'} --standby SITE`;
   return issue(
     'replication.standby_not_ready',
     { site, buckets: bucketsOf(buckets) },
@@ -141,12 +142,12 @@ export function describeUnreplicated(all: readonly UnreplicatedWrites[]): Issue[
     'write',
   );
   const where = buckets.length === 1 ? `s3://${buckets[0]}` : counted(buckets.length, 'bucket');
-  const command = `copyset unreplicated s3://${first.bucket}`;
+  const command = sh`copyset unreplicated s3://${first.bucket}`;
   const text = (offer: Offer, show: Offer) =>
     `This site has set ${all.every(({ isAll }) => isAll) ? '' : 'more than '}${count} aside in ${where}, because the ` +
     `home did not have them. ${show('copyset unreplicated')} lists them. ` +
     `${all.length === 1 ? 'To keep the objects' : 'To begin with the first bucket'}, run ` +
-    `${offer(`copyset bucket create ${first.newBucket}`)} and ` +
+    `${offer(sh`copyset bucket create ${first.newBucket}`)} and ` +
     `${offer(`${command} --copy-to s3://${first.newBucket}/${first.bucket}/`)}. ` +
     'When that has succeeded, delete the writes for good with ' +
     `${offer(`${command} --discard --force`)}.`;

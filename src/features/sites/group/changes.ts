@@ -1,6 +1,7 @@
 /** The changes that an operator makes to a group, apart from invitations and joins. */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, needsForce } from '../../../base/errors.ts';
+import { cmd } from '../../../base/shell.ts';
 import { KiB } from '../../../base/units.ts';
 import type { PairChange } from '../../../clients/admin/group-service.ts';
 import {
@@ -63,7 +64,7 @@ export function withPair(
     if (site.id === group.self && !hasArbiter) throw new CopysetError('request.invalid', needsArbiter);
     const partner = partnerOf(group, site)?.name;
     if (partner === undefined) continue;
-    const advice = `End that first with \`copyset site protect ${site.name} ${partner} --stop\``;
+    const advice = `End that first with ${cmd`copyset site protect ${site.name} ${partner} --stop`}`;
     throw new CopysetError('precondition_failed', `Site ${site.name} is paired with site ${partner}. ${advice}`);
   }
   // The new setting must win a merge even if the earlier one came from a clock that was ahead.

@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { needsForce } from '../../../base/errors.ts';
+import { cmd } from '../../../base/shell.ts';
 import { nameBuckets } from '../../../clients/admin/replication-status.ts';
 import { selfOf } from '../../../store/catalog/records/group.ts';
 import { refuseToAbandon } from './changes.ts';
@@ -49,7 +50,7 @@ export async function refuseReplacement(departures: Departures, name: string, op
   if (homed.length === 0) return;
   refuse([
     `Site ${name} is the home of ${nameBuckets(homed.map((each) => ({ bucket: each.name })))}. A replacement would ` +
-      `lock it out, with the writes that it has not replicated. First run \`copyset failover --from ${name}\`.`,
+      `lock it out, with the writes that it has not replicated. First run ${cmd`copyset failover --from ${name}`}.`,
   ]);
 }
 

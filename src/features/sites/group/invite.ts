@@ -7,6 +7,7 @@ import { agreeOnKey, publicKeyOf } from '../../../base/encryption/key-agreement.
 import { CopysetError } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
 import type { Random } from '../../../base/random.ts';
+import { cmd } from '../../../base/shell.ts';
 import type { GroupService, SiteInvitation } from '../../../clients/admin/group-service.ts';
 import { rootKeyIdOf } from '../../../store/access/data-key.ts';
 import { listAccessKeys } from '../../../store/catalog/access-keys.ts';
@@ -216,7 +217,7 @@ async function findNewKeys(
   for (const { accessKeyId: id, createdAtMs } of offered.map(({ record }) => record))
     if ((ages.get(id) ?? createdAtMs) !== createdAtMs) {
       const [what, command] = isRoleId(id) ? [`a role ${roleName(id)}`, 'role'] : [`an access key ${id}`, 'key'];
-      const advice = `Delete it on one side with \`copyset ${command} rm\``;
+      const advice = `Delete it on one side with ${cmd`copyset ${command} rm`}`;
       throw new CopysetError('site.refused', `Both this site and the group have ${what}. ${advice}`);
     }
   if (colliding.length === 0) return keys;

@@ -17,7 +17,7 @@ import { deriveKey } from '../../../base/encryption/cipher.ts';
 import { publicKeyOf } from '../../../base/encryption/key-agreement.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { idBytes } from '../../../base/ids.ts';
-import { shellWord } from '../../../base/shell-word.ts';
+import { sh } from '../../../base/shell.ts';
 import { nameBuckets } from '../../../clients/admin/replication-status.ts';
 import { rootKeyIdOf } from '../../../store/access/data-key.ts';
 import { listAccessKeys } from '../../../store/catalog/access-keys.ts';
@@ -148,7 +148,7 @@ async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: O
         `${isConfigured ? 'it is in the configuration' : 'it has buckets'}. Write the secret of the root key of site ` +
         `${home} to a file, and run \`copyset key replace-root --root-secret-key-file FILE --keep-admin-keys\` ` +
         'here. Then stop all nodes, start them with ' +
-        `root-access-key-id ${shellWord(terms.accessKeyId)} and root-secret-key-file FILE, and join again`,
+        `${sh`root-access-key-id ${terms.accessKeyId}`} and root-secret-key-file FILE, and join again`,
     );
   const policies = [
     ...buckets.map(({ name, policy }) => ({ subject: `bucket ${name}`, policy })),

@@ -1,6 +1,7 @@
 /** The reasons for which a link stops. Operators read these messages in both sites, so each names its sites. */
 
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { cmd } from '../../../base/shell.ts';
 import { type LinkRemedy, linkRemedies } from '../../../clients/admin/replication-status.ts';
 import { isWriter, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
 import { setAsideBucketName } from './holding-buckets.ts';
@@ -12,8 +13,8 @@ export function notShared(bucket: string, site: string): CopysetError {
     'failover',
     `Site ${site} no longer replicates bucket ${bucket}. The bucket may have been deleted there, or the site was`,
     `rebuilt. To make another site the home, and give up the writes that only site ${site} had, run`,
-    `\`copyset failover ${bucket} --force\` there. To keep a copy as an independent bucket, run`,
-    `\`copyset bucket replicate ${bucket} --stop --force\` in its site`,
+    `${cmd`copyset failover ${bucket} --force`} there. To keep a copy as an independent bucket, run`,
+    `${cmd`copyset bucket replicate ${bucket} --stop --force`} in its site`,
   );
 }
 
@@ -29,7 +30,8 @@ export function homeWasRestored(bucket: string, home: string): CopysetError {
   return stopUntil(
     'failover',
     `Site ${home} has lost changes of bucket ${bucket} that other sites have received, so it refuses requests. It`,
-    `was probably restored from an old copy. Run \`copyset failover ${bucket} --force\` in the site whose copy should`,
+    `was probably restored from an old copy. Run ${cmd`copyset failover ${bucket} --force`} in the site ` +
+      'whose copy should',
     `win: in a replica to keep those changes, or in site ${home} to go back to the old copy`,
   );
 }
@@ -59,7 +61,7 @@ export function wouldBreakRetention(link: LinkEnds, key: string, { sites }: Repl
   return stopUntil(
     'wait-or-rejoin',
     `${lines.join(' ')}.`,
-    `To set the version aside instead, run \`copyset bucket rejoin ${link.bucket}\` in site ${link.replica}`,
+    `To set the version aside instead, run ${cmd`copyset bucket rejoin ${link.bucket}`} in site ${link.replica}`,
   );
 }
 
@@ -86,7 +88,7 @@ export function replicatedElsewhere({ name, sites: { self, home } }: ReplicatedB
   const { message } = stop(
     `Site ${self} has a copy of bucket ${name} from an earlier replication with the home ${home}, and that copy may be`,
     `newer than this one. \`copyset status\` in site ${self} says how to keep it. To give it up instead, first run`,
-    `\`copyset bucket replicate ${name} --stop --force\` there`,
+    `${cmd`copyset bucket replicate ${name} --stop --force`} there`,
   );
   return new CopysetError('already_exists', message);
 }
@@ -106,7 +108,8 @@ export function remedyOf({ remedy }: { readonly remedy?: unknown }): LinkRemedy 
 
 function rejoinAdvice({ bucket, home, replica }: LinkEnds): string {
   return (
-    `Run \`copyset bucket rejoin ${bucket}\` in site ${replica}. It makes the replica equal to the bucket in site ` +
+    `Run ${cmd`copyset bucket rejoin ${bucket}`} in site ${replica}. It makes the replica equal to the ` +
+    'bucket in site ' +
     `${home}, and moves what only the replica has to bucket ${setAsideBucketName(bucket)}`
   );
 }

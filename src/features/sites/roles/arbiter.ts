@@ -20,6 +20,7 @@ import { utf8 } from '../../../base/bytes.ts';
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError, needsForce, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
+import { sh } from '../../../base/shell.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import { flagField, idField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
@@ -253,8 +254,8 @@ export function takenOverBy(bucket: string, site: string): Issue {
     { site, buckets: [bucket] },
     (offer) =>
       `The arbiter says that site ${site} has taken over bucket ${bucket}. Send clients there. If that site is down ` +
-      `too, ${offer(`copyset failover ${bucket} --force`)} here takes the bucket back, without the writes that site ` +
-      `${site} has accepted.`,
+      `too, ${offer(sh`copyset failover ${bucket} --force`)} here takes the bucket back, without the writes that ` +
+      `site ${site} has accepted.`,
   );
 }
 

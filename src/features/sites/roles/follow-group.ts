@@ -8,6 +8,7 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { newId } from '../../../base/ids.ts';
+import { cmd } from '../../../base/shell.ts';
 import { nameBuckets } from '../../../clients/admin/replication-status.ts';
 import { readConfirmed } from '../../../store/catalog/confirm-reads.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
@@ -77,7 +78,7 @@ export async function lossesWithout(parts: SiteParts, group: GroupView, site: st
   const losses = [
     homeOf.length > 0 &&
       `Site ${site} is the home of ${named(homeOf)}, which would accept no writes and lack those that have not been ` +
-        `replicated. To avoid that, first run \`copyset failover --from ${site}\` in another site.`,
+        `replicated. To avoid that, first run ${cmd`copyset failover --from ${site}`} in another site.`,
     standbyOf.length > 0 &&
       `Site ${site} is the standby of ${named(standbyOf)}, whose acknowledged writes could then be lost with the ` +
         'home. To avoid that, first choose another one with `copyset bucket replicate BUCKET --standby SITE`.',

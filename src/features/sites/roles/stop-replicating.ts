@@ -5,6 +5,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, needsForce } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
+import { cmd } from '../../../base/shell.ts';
 import { findBucket, isEmpty } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { isHome, isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
@@ -65,7 +66,7 @@ async function findLosses(parts: SiteParts, bucket: ReplicatedBucket, options: C
   if (hold === 'restored')
     return [
       `This site was restored from an old copy, so the other sites have newer changes of bucket ${name}. To keep ` +
-        `one bucket, run \`copyset failover ${name} --force\` in the site whose copy should win instead.`,
+        `one bucket, run ${cmd`copyset failover ${name} --force`} in the site whose copy should win instead.`,
     ];
   if (home === self && dropped === undefined) {
     const after = independent(sites, '');
@@ -76,7 +77,7 @@ async function findLosses(parts: SiteParts, bucket: ReplicatedBucket, options: C
     // A home that lacks the bucket may have replaced a site that is only cut off, and still accepts writes.
     dropped === undefined &&
       `Bucket ${name} would accept writes here and in its other sites, and neither would see those of the other. If ` +
-        `site ${home} is down or has lost the bucket, run \`copyset failover --from ${home}\` instead.`,
+        `site ${home} is down or has lost the bucket, run ${cmd`copyset failover --from ${home}`} instead.`,
     isIncomplete === true &&
       !(await isEmpty(parts.context.kv, bucket, options)) &&
       `This copy of bucket ${name} is incomplete. A scan copies objects out of order, so it may have a checkpoint's ` +

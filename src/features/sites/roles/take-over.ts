@@ -14,6 +14,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
+import { cmd } from '../../../base/shell.ts';
 import type { TakeOver } from '../../../clients/admin/replication-status.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
@@ -214,7 +215,7 @@ function requireReturningStandby({ bucket: { name, sites }, copies }: Survey): v
     'precondition_failed',
     `Writes to bucket ${name} would fail, because site ${standby} would be its standby again, and is down or cannot ` +
       'store it. ' +
-      `Try again when it is back, or run \`copyset failback --stay\` and then \`copyset failover ${name}\``,
+      `Try again when it is back, or run \`copyset failback --stay\` and then ${cmd`copyset failover ${name}`}`,
   );
 }
 
@@ -263,10 +264,10 @@ function chooseSuccessor({ bucket, copies }: Survey): string {
  * the restored home, whose copy may be complete although other sites cannot see that.
  */
 function incomplete({ name, sites: { home, self } }: ReplicatedBucket, isRestored: boolean): CopysetError {
-  const keep = `keep what this site has with \`copyset bucket replicate ${name} --stop --force\``;
+  const keep = `keep what this site has with ${cmd`copyset bucket replicate ${name} --stop --force`}`;
   const problem = isRestored
     ? `This site's copy of bucket ${name} is in the middle of a scan, which cannot end because site ${home} was ` +
-      `restored from an old copy. Run \`copyset failover ${name} --force\` in ` +
+      `restored from an old copy. Run ${cmd`copyset failover ${name} --force`} in ` +
       `${home === self ? 'another site' : `site ${home}`}. If that site has no complete copy either, ${keep}`
     : `No site that answers has a complete copy of bucket ${name}, because each is in the middle of a scan. Bring ` +
       `site ${home} back, or ${keep}`;

@@ -1,5 +1,6 @@
 /** Decides which node a joining machine is: a new one, or one that the site knows. It does no I/O. */
 import { CopysetError } from '../../../base/errors.ts';
+import { cmd } from '../../../base/shell.ts';
 import { maxNodes } from '../../catalog/nodes.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
 import { hostOf } from '../../kv/members.ts';
@@ -29,7 +30,8 @@ export function nameApplicant(applicant: Applicant, { admitted, live, disks }: K
   const other = [...owners, atAddress?.name ?? name].find((each) => each !== name);
   if (other !== undefined) {
     const problem = `This machine has ${owners.includes(other) ? 'disks' : 'the address'} of node ${other}`;
-    const advice = `Join with \`--node-name ${other}\`, or first run \`copyset node forget ${other}\` in the site`;
+    const forget = cmd`copyset node forget ${other}`;
+    const advice = `Join with ${cmd`--node-name ${other}`}, or first run ${forget} in the site`;
     throw new CopysetError('precondition_failed', `${problem}. ${advice}`);
   }
   if (live.includes(name))

@@ -18,7 +18,7 @@ import { deadline, systemClock } from '../../../base/clock.ts';
 import { throwIfBug } from '../../../base/errors.ts';
 import type { BackgroundJob, Round } from '../../../base/jobs/runner.ts';
 import { shuffled, systemRandom } from '../../../base/random.ts';
-import { shellWord } from '../../../base/shell-word.ts';
+import { cmd } from '../../../base/shell.ts';
 import { readMemberChanges } from '../../catalog/member-changes.ts';
 import { readSiteState } from '../../catalog/nodes.ts';
 import type { SiteNode } from '../../catalog/records/site.ts';
@@ -55,7 +55,7 @@ const fenced =
 const oldCopy = (directory: string) =>
   'This node was started from an old copy of its data directory, so it serves nothing. To add it again, stop it, run ' +
   '`copyset node invite` on a node that serves, and then ' +
-  `\`copyset node join INVITATION --force --dir ${shellWord(directory)}\` here. That gives up any writes that ` +
+  `${cmd`copyset node join INVITATION --force --dir ${directory}`} here. That gives up any writes that ` +
   'the copy has accepted.';
 
 /** Resolves after step 1, so call it before the member starts. Waking the job repeats step 2 at once. */

@@ -13,7 +13,7 @@ import type { VolumeId } from '../../../base/ids.ts';
 import type { JobControl, Jobs } from '../../../base/jobs/jobs.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import type { Random } from '../../../base/random.ts';
-import { shellWord } from '../../../base/shell-word.ts';
+import { sh } from '../../../base/shell.ts';
 import type { CatalogService, VerifyScope } from '../../../clients/admin/catalog-service.ts';
 import type { CatalogStatus, Finding } from '../../../clients/admin/contract.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
@@ -203,7 +203,7 @@ function waitForJournals({
   log,
   signal,
 }: OpenCatalogOptions): (refusal: CopysetError) => Promise<void> {
-  const command = `copyset catalog recover --dir ${shellWord(directory.path)}`;
+  const command = sh`copyset catalog recover --dir ${directory.path}`;
   let isFirst = true;
   let logged: string | undefined;
   return async (refusal) => {

@@ -7,6 +7,7 @@
 import { access, chown, constants, mkdir, readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { CopysetError } from '../../../base/errors.ts';
+import { cmd } from '../../../base/shell.ts';
 import { makeDirectory } from './make-directory.ts';
 
 export type FileOwner = { readonly uid: number; readonly gid: number };
@@ -61,7 +62,7 @@ export async function refuseOtherFileOwner(directory: string): Promise<void> {
     throw new CopysetError(
       'request.invalid',
       `${directory} belongs to user ${owner.uid}, who could not open the files that root would create in it; ` +
-        `start the service, or put \`sudo -u '#${owner.uid}'\` before this command`,
+        `start the service, or put ${cmd`sudo -u '#${owner.uid}'`} before this command`,
     );
   }
   // A failed listing can be ignored, because the loop also checks the catalog directory itself.
@@ -74,7 +75,8 @@ export async function refuseOtherFileOwner(directory: string): Promise<void> {
     throw new CopysetError(
       'request.invalid',
       `${path} belongs to user ${found.uid}, so this user cannot write to it; run the server as that user, or run ` +
-        `\`sudo chown -R ${process.geteuid?.()}:${process.getegid?.()}\` on ${directory} and on the volumes`,
+        `${cmd`sudo chown -R ${process.geteuid?.() ?? 'USER'}:${process.getegid?.() ?? 'GROUP'}`} on ${directory} ` +
+        'and on the volumes',
     );
   }
 }

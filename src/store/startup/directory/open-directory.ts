@@ -13,6 +13,7 @@ import { absoluteLocation, isUrl } from '../../../base/config/volume-location.ts
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { newId, type StoreId } from '../../../base/ids.ts';
 import { type Log, silentLog } from '../../../base/observe/log.ts';
+import { cmd } from '../../../base/shell.ts';
 import { devSiteOf } from '../../../clients/admin/dev-site.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
@@ -76,7 +77,7 @@ function refuseOtherCatalog({ catalog }: StoreDirectory, { path }: DirectoryOpti
     throw new CopysetError('precondition_failed', `${path} belongs to a site, but is not set up as a node. ${advice}`);
   }
   if (catalog.startsWith(socketScheme)) {
-    const advice = `start all its nodes with \`copyset dev --dir ${devSiteOf(path) ?? 'DIRECTORY'}\``;
+    const advice = `start all its nodes with ${cmd`copyset dev --dir ${devSiteOf(path) ?? 'DIRECTORY'}`}`;
     throw new CopysetError('precondition_failed', `${path} is a node of a development site; ${advice}`);
   }
   throw new CopysetError('precondition_failed', `the catalog of ${path} is at ${catalog}; start it with --catalog`);

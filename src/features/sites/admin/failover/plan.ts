@@ -1,4 +1,6 @@
 /** Decides which steps a failover or a failback has, and which site carries out each. It does no I/O. */
+
+import { cmd } from '../../../../base/shell.ts';
 import type { FailoverStep } from '../../../../clients/admin/failover-service.ts';
 import type { GroupStatus } from '../../../../clients/admin/group-service.ts';
 import { sitesOf } from '../../../../store/catalog/replicated.ts';
@@ -68,13 +70,14 @@ function whyWritersStay({ name, roles }: SurveyedBucket, { from, to }: Pick<Fail
   if (roles.home === from)
     return (
       `${start} Until then, ${roles.readsLatest === true ? 'reads, ' : ''}conditional writes, locks and changes of ` +
-      `settings fail. If they cannot wait, run \`copyset failover ${name} --force\` in site ${to}, which sets the ` +
+      `settings fail. If they cannot wait, run ${cmd`copyset failover ${name} --force`} in site ${to}, ` +
+      'which sets the ' +
       `unreplicated writes of site ${from} aside.`
     );
   if (roles.readsLatest !== true) return undefined;
   return (
     `${start} Until then, reads fail, because they must see the latest write. If they may miss writes, run ` +
-    `\`copyset bucket replicate ${name} --reads local --force\` in site ${roles.home}.`
+    `${cmd`copyset bucket replicate ${name} --reads local --force`} in site ${roles.home}.`
   );
 }
 

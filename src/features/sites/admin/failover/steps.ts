@@ -5,6 +5,7 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { throwIfAborted } from '../../../../base/async/abort.ts';
 import type { Clock } from '../../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../../base/errors.ts';
+import { sh } from '../../../../base/shell.ts';
 import type { FailoverStep } from '../../../../clients/admin/failover-service.ts';
 import type { RejoinReport } from '../../../../clients/admin/replication-status.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
@@ -118,9 +119,9 @@ async function run(parts: FailoverParts, task: Task, options: CallOptions): Prom
 function explain({ name, from, to }: FailoverStep) {
   return (error: unknown) => {
     if (!isCopysetError(error) || !Array.isArray(error.details.losses)) throw error;
-    const command = `copyset bucket replicate ${name} --standby none --force`;
+    const command = sh`copyset bucket replicate ${name} --standby none --force`;
     const advice = `If you are sure that site ${from} is down, run \`${command}\` in site ${to}`;
-    const undo = `copyset bucket replicate ${name} --standby ${from} --failover automatic`;
+    const undo = sh`copyset bucket replicate ${name} --standby ${from} --failover automatic`;
     const later = `The bucket then stays unprotected until you run \`${undo}\``;
     throw new CopysetError(error.code, `${error.details.losses.join(' ')} ${advice}. ${later}`);
   };

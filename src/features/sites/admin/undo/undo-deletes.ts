@@ -13,6 +13,7 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { heldBackReason, IncompleteFolders } from '../../../../base/last-files/incomplete-folders.ts';
 import { isLastFile, rankOf } from '../../../../base/last-files/names.ts';
+import { cmd } from '../../../../base/shell.ts';
 import { MiB } from '../../../../base/units.ts';
 import type { UndoneVersion, UndoProgress, UndoRequest, UndoService } from '../../../../clients/admin/undo-service.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
@@ -163,7 +164,7 @@ function catchUpWithHome(parts: UndoParts, name: string, options: CallOptions): 
     const { home } = bucket.sites;
     await catchUpWith({ parts, bucket, site: home }, options).catch((cause: unknown) => {
       if (!isSiteFailure(cause)) throw cause;
-      const advice = `If that site is lost, first run \`copyset failover ${name} --force\` here`;
+      const advice = `If that site is lost, first run ${cmd`copyset failover ${name} --force`} here`;
       const message = `This command needs site ${home}, the home of bucket ${name}. ${cause.message}. ${advice}`;
       throw new CopysetError(cause.code, message, { cause });
     });
