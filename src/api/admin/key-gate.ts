@@ -65,6 +65,11 @@ async function authenticate(
   { head, client, caller }: Request,
   options: CallOptions,
 ): Promise<Authenticated> {
+  if (!client.isSecure && client.otherAddresses !== undefined)
+    throw denied(
+      'Calls through a proxy need TLS',
+      'list the proxy in trusted-proxies, and let it set X-Forwarded-Proto',
+    );
   if (!client.isSecure && !isLoopback(client.address))
     throw denied('Calls from other machines need TLS', 'give the server admin-tls-cert and admin-tls-key');
   if (head.target.includes('?')) throw denied('The admin API accepts no query', 'sign in the Authorization header');

@@ -134,8 +134,8 @@ export function s3Error(code: S3Code, message: string = s3Codes[code].text, deta
 }
 
 /** The error for a permission that the sender lacks. */
-export function accessDenied(action: Action, resource?: Resource): CopysetError {
-  return s3Error('AccessDenied', `Access denied: ${lacking(action, resource)}`);
+export function accessDenied(action: Action, resource?: Resource, advice?: string): CopysetError {
+  return s3Error('AccessDenied', `Access denied: ${lacking(action, resource)}${advice ? `. ${advice}` : ''}`);
 }
 
 /** Describes a missing permission. `resource` is given if it is an object other than the target of the request. */

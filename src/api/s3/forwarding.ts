@@ -186,7 +186,7 @@ export function requireCompleteSources({ sources, policies }: Request): void {
 
 export type Sending = Destination &
   Pick<ForwardOptions, 'team' | 'onTeam' | 'likelyClient' | 'signal'> &
-  Pick<ForwardedRequest, 'requestId' | 'domains' | 'clientAddress' | 'isSecure' | 'tlsVersion'> & {
+  Pick<ForwardedRequest, 'requestId' | 'domains' | 'clientAddress' | 'otherAddresses' | 'isSecure' | 'tlsVersion'> & {
     readonly source: ByteSource;
   };
 

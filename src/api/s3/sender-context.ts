@@ -36,13 +36,19 @@ export function contextOf(sender: Sender, values: ConditionValues, awaitsBody = 
 }
 
 /** Each value is computed once, because decoding a long header costs far more than a condition is charged. */
-const valuesOf = memoize<Sender, Map<SenderKey, { readonly value: string | undefined }>>(() => new Map());
+const valuesOf = memoize<Sender, Map<SenderKey, { readonly value: ReturnType<Reader> }>>(() => new Map());
+
+/** Explains a refusal if a policy has tested the address of a request that was passed on. */
+export function proxyAdvice(sender: Sender): string | undefined {
+  if (sender.client.otherAddresses === undefined || !valuesOf(sender).has('aws:SourceIp')) return undefined;
+  return 'Conditions on aws:SourceIp must admit both an edge and its client, and a proxy must be in trusted-proxies';
+}
 
 function isSenderKey(key: string): key is SenderKey {
   return Object.hasOwn(readers, key);
 }
 
-type Reader = (sender: Sender) => string | undefined;
+type Reader = (sender: Sender) => string | readonly string[] | undefined;
 
 const readers: Readonly<Record<SenderKey, Reader>> = {
   'aws:CurrentTime': ({ nowMs }) => new Date(nowMs).toISOString(),
@@ -57,7 +63,8 @@ const readers: Readonly<Record<SenderKey, Reader>> = {
   'aws:Referer': header('referer'),
   'aws:ResourceAccount': ({ accountId }) => accountId,
   'aws:SecureTransport': ({ client }) => String(client.isSecure),
-  'aws:SourceIp': ({ client }) => plainAddress(client.address),
+  'aws:SourceIp': ({ client: { address, otherAddresses } }) =>
+    otherAddresses === undefined ? plainAddress(address) : [address, ...otherAddresses].map(plainAddress),
   'aws:UserAgent': header('user-agent'),
   'aws:userid': ({ identity, accountId }) => {
     if (identity.kind === 'anonymous') return 'anonymous';

@@ -9,7 +9,29 @@ import { ipRange, plainAddress } from '../../base/ip-range.ts';
 import type { HeaderFields } from './request.ts';
 
 /** The sender of a request, and whether it used TLS. `tlsVersion`, such as `1.3`, is unknown behind a proxy. */
-export type Client = { readonly address: string; readonly isSecure: boolean; readonly tlsVersion?: string | undefined };
+export type Client = {
+  readonly address: string;
+  /**
+   * Set if `address` may only have passed the request on. Nobody vouches for these addresses, so they can only take
+   * rights away: an `Allow` must hold for all addresses, and a `Deny` for any.
+   */
+  readonly otherAddresses?: readonly string[] | undefined;
+  readonly isSecure: boolean;
+  readonly tlsVersion?: string | undefined;
+};
+
+/** A request with one of these headers has passed a proxy. */
+export const proxyHeaders = [
+  'via',
+  'forwarded',
+  'x-forwarded-for',
+  'x-forwarded-proto',
+  'x-forwarded-host',
+  'x-real-ip',
+];
+
+/** Each address costs a policy as much as the first one. */
+export const maxOtherAddresses = 8;
 
 /** Describes the other end of a connection. The address is `unknown` if the socket is already closed. */
 export function peerOf(socket: Socket): Client {
@@ -38,18 +60,30 @@ export class TrustedProxies {
    * proxy reports something that is not an IP address.
    */
   clientOf(peer: Client, headers: HeaderFields): Client {
-    if (this.#ranges.length === 0 || !this.#isTrusted(plainAddress(peer.address))) return peer;
+    if (!headers.hasAny(proxyHeaders)) return peer;
     const hops = listOf(headers, 'x-forwarded-for');
     const scheme = listOf(headers, 'x-forwarded-proto').at(-1);
-    if (hops.length === 0 && scheme === undefined) return peer;
+    const isHttps = scheme?.toLowerCase() === 'https';
+    if (!this.#isTrusted(plainAddress(peer.address))) {
+      // An edge adds one more address.
+      const claimed = [...hops, ...headers.all('x-real-ip')].slice(2 - maxOtherAddresses).map(addressOf);
+      const isSecure = peer.isSecure && (scheme === undefined || isHttps);
+      return { ...peer, otherAddresses: [anywhere(peer), ...claimed], isSecure };
+    }
     const hop = hops.findLast((each) => !this.#isTrusted(addressOf(each))) ?? hops[0];
     // TLS between the proxy and this server says nothing about the connection of the client.
-    return { address: hop === undefined ? peer.address : addressOf(hop), isSecure: scheme?.toLowerCase() === 'https' };
+    if (hop !== undefined) return { address: addressOf(hop), isSecure: isHttps };
+    return { address: peer.address, otherAddresses: [anywhere(peer)], isSecure: isHttps };
   }
 
   #isTrusted(address: string): boolean {
     return this.#ranges.some((contains) => contains(address));
   }
+}
+
+/** The unspecified address stands for a client that nobody vouches for. It is in `0.0.0.0/0`, but in no network. */
+function anywhere({ address }: Client): string {
+  return isIP(plainAddress(address)) === 6 ? '::' : '0.0.0.0';
 }
 
 function listOf(headers: HeaderFields, name: string): readonly string[] {

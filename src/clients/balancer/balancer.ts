@@ -96,4 +96,4 @@ export function nodeTls(pool: Pool, settings: Settings): { readonly name: string
 }
 
 export const trustedProxiesAdvice =
-  'Put the address of this machine into `trusted-proxies` on every node. Otherwise policies see it as the client.';
+  'Put the address of this machine into `trusted-proxies` on every node, so that policies see its clients.';

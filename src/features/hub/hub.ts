@@ -201,8 +201,8 @@ export class Hub implements HubApi {
     request.stopCountingAsLoad();
     outcome.forwardedTo = site;
     const destination = { site, isHome: true, changes: route.isWrite ? name : undefined };
-    const { address: clientAddress, isSecure, tlsVersion } = client;
-    const origin = { requestId, clientAddress, isSecure, tlsVersion, team: outcome.team };
+    const { address: clientAddress, ...connection } = client;
+    const origin = { requestId, clientAddress, ...connection, team: outcome.team };
     return this.#api.forward(head, { ...destination, ...origin, source, signal });
   }
 }

@@ -12,8 +12,11 @@ export type Condition = {
   readonly key: ContextKey;
   /** Whether the operator ends with `IfExists`. */
   readonly isOptional?: boolean;
-  /** Returns undefined if the result depends on the request's body, and that has not been read. */
-  readonly holds: (context: RequestContext) => boolean | undefined;
+  /**
+   * Returns undefined if the result depends on the request's body, and that has not been read. If a request may come
+   * from several addresses, the condition of a `Deny` must hold for one of them, and any other for all.
+   */
+  readonly holds: (context: RequestContext, effect?: 'Allow' | 'Deny') => boolean | undefined;
 };
 
 /** Prepares the comparison with one value of the policy. Undefined if the value is not valid for the operator. */
@@ -143,7 +146,7 @@ export function parseCondition(
   // Without a set operator, a negated operator means that none of several values matches.
   const needsAll = set === 'ForAllValues' || (set === undefined && isNegated);
   const hasVariables = values.some((value) => value.includes('${'));
-  const holds = (context: RequestContext) => {
+  const holds: Condition['holds'] = (context, effect) => {
     const given = lookUp(key, context);
     if (given === unread) return undefined;
     if (given === undefined) return ifMissing;
@@ -151,10 +154,13 @@ export function parseCondition(
       context.steps?.spend(tests.length * (stepsPerCall + value.length));
       return tests.some((matches) => matches(value, context)) !== isNegated;
     };
-    if (typeof given !== 'string') return needsAll ? given.every(passes) : given.some(passes);
+    if (typeof given !== 'string' && key !== 'aws:SourceIp') return needsAll ? given.every(passes) : given.some(passes);
+    const test = () => {
+      if (typeof given === 'string') return passes(given);
+      return effect === 'Deny' ? given.some(passes) : given.every(passes);
+    };
     // A long list of addresses or referers is searched once, however many objects the request names.
-    if (hasVariables || context.steps === undefined) return passes(given);
-    return context.steps.remembered(tests, given, () => passes(given));
+    return hasVariables || context.steps === undefined ? test() : context.steps.remembered(tests, String(given), test);
   };
   return { key, isOptional, holds };
 }

@@ -275,7 +275,9 @@ export function effectOf(policy: Policy, request: AccessRequest): Statement['eff
 /** Whether the statements whose conditions hold allow every action of the admin API on `*`, and deny nothing at all. */
 export function allowsAllAdministration({ statements }: Policy, context: RequestContext): boolean {
   context.steps?.spend(stepsPerStatement * statements.length);
-  const applying = statements.filter(({ conditions }) => conditions.every(({ holds }) => holds(context)));
+  const applying = statements.filter(({ conditions, effect }) =>
+    conditions.every(({ holds }) => holds(context, effect)),
+  );
   if (applying.some(({ effect }) => effect === 'Deny')) return false;
   const general = applying.filter(({ resources, isNotResource }) => !isNotResource && resources.includes('*'));
   return adminActions.every((action) => general.some((statement) => statement.actions.has(action)));
@@ -319,7 +321,7 @@ function applies(statement: Statement, request: AccessRequest, text: string): bo
   const isNamed = statement.resources.some((pattern) => matchesPattern(pattern, text, context));
   if (statement.effect === 'Allow' && statement.isNotResource && hasUnknownVariable(statement, context)) return false;
   // While a condition is undecided, the request is refused only if no body could make it allowed.
-  const isMet = ({ holds }: Condition) => holds(context) ?? statement.effect === 'Allow';
+  const isMet = ({ holds }: Condition) => holds(context, statement.effect) ?? statement.effect === 'Allow';
   return isNamed !== statement.isNotResource && statement.conditions.every(isMet);
 }
 

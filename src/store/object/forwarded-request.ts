@@ -20,6 +20,8 @@ export type ForwardedRequest = {
   /** The domains of the replica's virtual-hosted names. The home may have others. */
   readonly domains: readonly string[];
   readonly clientAddress: string;
+  /** Further addresses from which the request may come. They can only take rights away. */
+  readonly otherAddresses?: readonly string[] | undefined;
   /** Whether the client uses TLS. */
   readonly isSecure: boolean;
   readonly tlsVersion?: string | undefined;

@@ -195,6 +195,14 @@ describe('TLS', () => {
     expect(() => connectAdmin({ url: 'http://192.0.2.1:9003', credentials: server.credentials })).toThrow('https://');
   });
 
+  test('is required through a proxy on this machine that is not trusted', async () => {
+    const url = `http://127.0.0.1:${await freePort()}`;
+    await using server = await startServer({ adminListen: new URL(url).host });
+    const { headers: signed } = await sign(`${url}/v1/status`, '', server.credentials);
+    const headers = { ...signed, 'x-forwarded-for': '192.0.2.1' };
+    expect((await fetch(`${url}/v1/status`, { method: 'POST', headers })).status).toBe(403);
+  });
+
   test('can require a client certificate', async () => {
     await using strict = await startRemoteStore({
       tlsCert: store.files.adminTlsCert,

@@ -243,7 +243,12 @@ test('the address and the domains that an edge reports are not believed', async 
       { Effect: 'Allow', Action: 's3:*', Resource: '*', Condition: { IpAddress: { 'aws:SourceIp': range } } },
     ]);
   expect(await forward('GET /private/key', await from('10.0.0.0/8'), { clientAddress: '10.1.1.1' })).toBe(403);
-  expect(await forward('GET /private/key', await from('127.0.0.1/32'), { clientAddress: '10.1.1.1' })).toBe(200);
+  // The client of an edge does not count as coming from the edge's network either.
+  expect(await forward('GET /private/key', await from('127.0.0.0/8'), { clientAddress: '10.1.1.1' })).toBe(403);
+  const inside = { clientAddress: '127.0.0.2' };
+  expect(await forward('GET /private/key', await from('127.0.0.0/8'), inside)).toBe(200);
+  const behindProxy = { ...inside, otherAddresses: ['0.0.0.0'] };
+  expect(await forward('GET /private/key', await from('127.0.0.0/8'), behindProxy)).toBe(403);
   await expect(forward('PUT /open/key', writer, { domains: ['example'] })).rejects.toThrow('host-domains');
 });
 

@@ -16,11 +16,9 @@ import { proxyNames, RunningProxy, tlsClient, whyNoProxies } from './proxy.ts';
 const [proxy, office, stranger] = ['127.0.0.1', '127.0.0.2', '127.0.0.3'];
 
 const objects = { Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::bucket/*' };
+const inside = { ...objects, Effect: 'Allow', Condition: { IpAddress: { 'aws:SourceIp': [proxy, office] } } };
 const policy = JSON.stringify({
-  Statement: [
-    { ...objects, Effect: 'Allow', Condition: { IpAddress: { 'aws:SourceIp': [proxy, office] } } },
-    { ...objects, Effect: 'Deny', Condition: { Bool: { 'aws:SecureTransport': false } } },
-  ],
+  Statement: [inside, { ...objects, Effect: 'Deny', Condition: { Bool: { 'aws:SecureTransport': false } } }],
 });
 
 const forged = { 'x-forwarded-for': office, 'x-forwarded-proto': 'https' };
@@ -65,5 +63,21 @@ describe.skipIf(missing.length > 0)(['trusted proxies', ...missing].join(', skip
 
     expect(await statusOf(`${dev.ready.endpoint}/bucket/nginx`, stranger, forged)).toBe(403);
     expect(await statusOf(`${dev.ready.endpoint}/bucket/nginx`, office, forged)).toBe(403);
+  });
+
+  test.each(proxyNames)('%s admits no outsider if the nodes do not trust it', async (name) => {
+    const folder = await mkdtemp(join(tmpdir(), 'copyset-trusted-'));
+    onTestFinished(() => rm(folder, { recursive: true, force: true }));
+    await using dev = await startDev(join(folder, 'store'));
+    using direct = new S3Client(dev.ready);
+    await direct.createBucket('bucket');
+    await using running = await RunningProxy.start(name, { folder, servers: [dev.ready] });
+    const root = tlsClient(running.endpoint, dev.ready, 1);
+    await root.send(new PutObjectCommand({ Bucket: 'bucket', Key: 'key', Body: name }));
+    await root.send(new PutBucketPolicyCommand({ Bucket: 'bucket', Policy: JSON.stringify({ Statement: inside }) }));
+    root.destroy();
+    expect(await statusOf(`${dev.ready.endpoint}/bucket/key`, office)).toBe(200);
+    for (const headers of [{}, forged])
+      expect(await statusOf(`${running.endpoint}/bucket/key`, stranger, headers)).toBe(403);
   });
 });

@@ -9,7 +9,7 @@ import { idBytes, type RequestId } from '../../../base/ids.ts';
 import { systemRandom } from '../../../base/random.ts';
 import type { Forward, ForwardedRequest } from '../../../store/object/forwarded-request.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
-import { type Client, validAddress } from '../trusted-proxies.ts';
+import { type Client, maxOtherAddresses, validAddress } from '../trusted-proxies.ts';
 import { newQueues } from './admission.ts';
 import { Exchange } from './exchange.ts';
 import { HttpDate } from './http-date.ts';
@@ -80,6 +80,7 @@ class ForwardedTransport implements Transport {
       site,
       domains,
       clientAddress,
+      otherAddresses,
       isSecure,
       tlsVersion,
       edge,
@@ -88,7 +89,8 @@ class ForwardedTransport implements Transport {
     body: AsyncIterable<PooledBuffer>,
     { call, clientWait }: { readonly call: LinkedAbort; readonly clientWait: ClientWait },
   ) {
-    this.client = { address: validAddress(clientAddress), isSecure, tlsVersion };
+    const others = otherAddresses?.slice(0, maxOtherAddresses).map(validAddress);
+    this.client = { address: validAddress(clientAddress), otherAddresses: others, isSecure, tlsVersion };
     this.head = { method, target, headers: new HeaderFields(headers), forwarded: { site, domains, edge, acceptsPlan } };
     this.remoteAddress = this.client.address;
     this.clientWait = clientWait;

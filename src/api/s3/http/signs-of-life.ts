@@ -11,6 +11,7 @@ import type { Clock } from '../../../base/clock.ts';
 import { type FileSpan, libc } from '../../../base/libc.ts';
 import type { S3Limits } from '../limits.ts';
 import type { RequestHead } from '../request.ts';
+import { proxyHeaders } from '../trusted-proxies.ts';
 import type { BodySink, ReplyHead, SideWriter, Transport } from './transport.ts';
 
 type Timing = { readonly clock: Clock; readonly limits: Pick<S3Limits, 'signOfLifeMs'> };
@@ -28,7 +29,6 @@ const bytesPerSign = 4;
 /** One wait gets no more signs than this, so that the client of a request that hangs can still give up. */
 const maxSigns = 1024;
 const reserveBytes = maxSigns * bytesPerSign;
-const proxyHeaders = ['via', 'forwarded', 'x-forwarded-for', 'x-forwarded-proto', 'x-forwarded-host', 'x-real-ip'];
 const nothing = new Uint8Array(0);
 
 /** Returns undefined unless the request is a read from a client that is known to be impatient. */

@@ -103,7 +103,9 @@ export function serveEdges(edges: Upstream): EdgeMethods {
     const from = { accessKeyId: readerKeyOf(edges.open(edge)).accessKeyId, buckets };
     const origin = { site: `edge ${edge.name}`, clientAddress: options.address ?? 'unknown', edge: from };
     const serve: Forward = async (request, ...rest) => {
-      const reply = await s3({ ...request, ...origin }, ...rest);
+      // The edge is not trusted, but its client must not count as coming from the edge's network either.
+      const otherAddresses = [request.clientAddress, ...(request.otherAddresses ?? [])];
+      const reply = await s3({ ...request, ...origin, otherAddresses }, ...rest);
       return { ...reply, plan: reply.plan && planForEdge(edges.parts, reply.plan) };
     };
     yield* answerForwarded(serve, clock).answer(peer, message, options);

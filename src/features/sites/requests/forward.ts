@@ -44,6 +44,7 @@ const requestCodec = defineRecord('forwarded request', 1, {
   tlsVersion: optional(20, textField),
   acceptsPlan: optional(21, flagField),
   fullTeams: optional(22, listField(textField)),
+  otherAddresses: optional(23, listField(textField)),
 });
 
 const replyCodec = defineRecord('forwarded reply', 1, {

@@ -19,8 +19,8 @@ export function forward(request: RunningRequest, destination: Destination, body:
   const { signal } = request.transport;
   outcome.forwardedTo = destination.site;
   request.admission.stopCountingAsLoad();
-  const { address: clientAddress, isSecure, tlsVersion } = request.client;
-  const origin = { requestId: request.id, clientAddress, isSecure, tlsVersion, team: outcome.team };
+  const { address: clientAddress, ...connection } = request.client;
+  const origin = { requestId: request.id, clientAddress, ...connection, team: outcome.team };
   const asking = outcome.team === undefined ? askForTeam(request) : {};
   return context.s3Api.forward(head, { ...destination, ...origin, ...asking, source, signal });
 }
