@@ -12,3 +12,7 @@ export type CannedAcl = (typeof cannedAcls)[number];
 
 export const objectOwnerships = ['BucketOwnerEnforced', 'BucketOwnerPreferred', 'ObjectWriter'] as const;
 export type ObjectOwnership = (typeof objectOwnerships)[number];
+
+/** The public access block of a new bucket. Applications that send public ACLs out of habit then publish nothing. */
+export const newPublicAccessBlock =
+  '<PublicAccessBlockConfiguration><IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>';

@@ -34,9 +34,10 @@ import { type AnyOperation, actionOf, type Permission, type RequestInput } from 
 import { copySource } from './operations/copies.ts';
 import { formOperation } from './operations/form-uploads.ts';
 import { hubPermissions } from './operations/permissions.ts';
+import { isClosedToAnonymous } from './private-repositories.ts';
 import { type HeaderFields, parseHead, type RequestHead, type SignedRequest, type Target } from './request.ts';
 import { RouteTable } from './routes.ts';
-import { contextOf, type Sender } from './sender-context.ts';
+import { contextOf, proxyAdvice, type Sender } from './sender-context.ts';
 import { type Authenticated, Authenticator, type AuthenticatorOptions } from './signature/authenticate.ts';
 import { isPresigned, isPresignedV2, withLiftedHeaders, withoutSignatureV2 } from './signature/presigned.ts';
 import type { Client } from './trusted-proxies.ts';
@@ -350,6 +351,7 @@ class Rights {
     const expectedTags = this.existingTags.expected;
     let limits = expectedTags === undefined ? unlimited : { ...unlimited, expectedTags };
     for (const permission of permissions) {
+      if (permission.isForAclsOnly && !this.#accessTo(permission).hasObjectAcls) continue;
       if (this.#isAllowed(permission, undefined, awaitsBody)) continue;
       if (this.may(permission)) {
         limits = { ...limits, createsOnly: limits.createsOnly || permission.action === 's3:PutObject' };
@@ -357,7 +359,7 @@ class Rights {
       }
       const hasAcl = this.#accessTo(permission).hasObjectAcls && !permission.needsPolicy;
       const acls = hasAcl ? publicAcls.filter((each) => this.#isAllowed(permission, objectGrants[each])) : [];
-      if (acls.length === 0) throw accessDenied(permission.action, permission.resource);
+      if (acls.length === 0) throw accessDenied(permission.action, permission.resource, proxyAdvice(this.#sender));
       limits = { ...limits, acls, lacking: lacking(permission.action, permission.resource) };
     }
     return limits;
@@ -400,6 +402,7 @@ class Rights {
   #isAllowed(permission: Permission, grants: Policy | undefined, awaitsBody = false): boolean {
     const scoped = { ...this.#defaults, ...permission };
     const { action, resource } = scoped;
+    if (this.#sender.identity.kind === 'anonymous' && isClosedToAnonymous(scoped)) return false;
     const creates = action === 's3:PutObject' ? { 's3:ObjectCreationOperation': 'true' } : undefined;
     const values = { ...creates, ...scoped.values, ...scoped.moreValues, existingTags: this.existingTags.of(scoped) };
     const policy = joinPolicies(this.#accessTo(permission).policy, grants);

@@ -1,5 +1,6 @@
 /** The policies, ACLs and CORS rules of buckets, read from the store for every request that needs them. */
 
+import { newPublicAccessBlock } from '../../base/acl.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
@@ -18,13 +19,17 @@ const maxOrdinaryCorsLength = 4096;
 export function bucketRules(store: ObjectStore): { readonly accessOf: AccessOf; readonly corsOf: CorsOf } {
   const policies = new ParsedDocuments((text, bucket) => parsePolicy(text, bucket, { isStored: true }));
   const blocks = new ParsedDocuments(parsePublicAccessBlock);
+  // Most buckets have the same block. It is parsed once, because they would not all fit into the cache.
+  const usualBlock = parsePublicAccessBlock(newPublicAccessBlock);
+  const blockOf = (bucket: string, text: string) =>
+    text === newPublicAccessBlock ? usualBlock : blocks.of(bucket, text);
   const rules = new ParsedDocuments((text) => parseCors([utf8(text)]));
   return {
     accessOf: async (bucket, options) => {
       const info = await store.headBucket(bucket, options);
       const { documents, acl, ownership, replicaOf, sites, ownSite, writers, isRootOnly } = info;
       const { policy, publicAccessBlock } = documents;
-      const block = publicAccessBlock === undefined ? undefined : blocks.of(bucket, publicAccessBlock);
+      const block = publicAccessBlock === undefined ? undefined : blockOf(bucket, publicAccessBlock);
       const hasObjectAcls = ownership !== 'BucketOwnerEnforced' && block?.IgnorePublicAcls !== true;
       const parsed = policy === undefined ? undefined : policies.of(bucket, policy);
       const isRestricted = parsed !== undefined && block?.RestrictPublicBuckets === true;

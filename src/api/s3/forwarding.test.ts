@@ -73,7 +73,11 @@ async function beginUpload(begins: TestS3Api, getsPart: TestS3Api) {
 
 test('a writer makes ordinary writes without the home, and answers all others with 503', async () => {
   const { b, reachable } = await start(multiPrimary);
-  await changeBucket(b.storage.kv, 'bucket', (bucket) => ({ ...bucket, acl: 'public-read-write' }));
+  await changeBucket(b.storage.kv, 'bucket', (bucket) => ({
+    ...bucket,
+    acl: 'public-read-write',
+    publicAccessBlock: undefined,
+  }));
   reachable.delete('a');
   for (const key of ['one', 'two', 'three']) await b.put(`/bucket/${key}`, 'data');
   const copy = ['x-amz-copy-source', '/bucket/one'] as const;
@@ -206,7 +210,11 @@ test("the record of a forwarded request tells the home's SlowDown from its other
 test('a 404 that precedes the check of permissions does not make the replica hold back the key', async () => {
   const { a, b, reachable } = await start({});
   // Only the replica still has the bucket.
-  await changeBucket(b.storage.kv, 'bucket', (bucket) => ({ ...bucket, acl: 'public-read' }));
+  await changeBucket(b.storage.kv, 'bucket', (bucket) => ({
+    ...bucket,
+    acl: 'public-read',
+    publicAccessBlock: undefined,
+  }));
   await changeBucket(a.storage.kv, 'bucket', (bucket) => ({ ...bucket, sites: undefined }));
   await a.storage.store.deleteBucket('bucket');
   const home = vi.fn(reachable.get('a') as Forward);

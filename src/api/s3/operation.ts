@@ -59,6 +59,8 @@ export type Permission = {
   readonly moreValues?: ConditionValues;
   /** Set if only a policy can grant the permission, because the operation does not keep to the limits of ACLs. */
   readonly needsPolicy?: true;
+  /** Set if the permission is not needed in a bucket that ignores public ACLs. */
+  readonly isForAclsOnly?: true;
 };
 
 /** What is known about a request before it is authorized. */

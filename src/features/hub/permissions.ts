@@ -91,9 +91,7 @@ export class Permissions {
   }
 
   async #findRefused(action: HubAction, keys: readonly string[]): Promise<string | undefined> {
-    const { authorizer, bucket, holder, encryption } = this.#parts;
-    const hidden = holder === undefined ? keys.find((key) => key.startsWith('private/')) : undefined;
-    if (hidden !== undefined) return hidden;
+    const { authorizer, bucket, encryption } = this.#parts;
     // An ACL allows only to create objects, but every change to a repository replaces its document.
     const permissions = keys.map(
       (key): ScopedPermission =>

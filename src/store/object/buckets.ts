@@ -2,6 +2,7 @@
  * Creates and changes buckets, and lists their content page by page: objects, versions and open uploads.
  */
 
+import { newPublicAccessBlock } from '../../base/acl.ts';
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { currentTeam, serverTeam } from '../../base/async/current-team.ts';
@@ -67,6 +68,7 @@ export async function createBucket(
     tags,
     acl,
     ownership,
+    publicAccessBlock: newPublicAccessBlock,
     isFromOption,
     ...options,
   };

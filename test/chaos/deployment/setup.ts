@@ -130,6 +130,7 @@ async function createBucket(deployment: Deployment, bucket: BucketPlan): Promise
       if (answer.status >= 300 && !answer.body.includes('BucketAlreadyOwnedByYou')) throw new S3Refusal(ask, answer);
     });
   await put('', '');
+  await put('?publicAccessBlock=', '<PublicAccessBlockConfiguration></PublicAccessBlockConfiguration>');
   await put('?policy=', bucketPolicyOf(name, (await retry(() => firstNode(site).admin.status({}))).accountId));
   if (versioning !== 'off') await put('?versioning=', documents.versioning('Enabled'));
   if (versioning === 'suspended') await put('?versioning=', documents.versioning('Suspended'));

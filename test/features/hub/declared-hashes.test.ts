@@ -119,6 +119,7 @@ test('an upload that the store cannot decrypt loses its declared hash, so that n
 });
 
 test('the ACL public-read-write allows no client to change a repository', async () => {
+  await root.deletePublicAccessBlock({ Bucket });
   await root.putBucketAcl({ Bucket, ACL: 'public-read-write' });
   await root.putBucketPolicy({ Bucket, Policy: publicPolicy(allow('s3:GetObject', '*')) });
   const reader = await site.admin.createKey({

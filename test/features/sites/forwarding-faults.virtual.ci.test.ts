@@ -175,7 +175,12 @@ test('writes that wait for a silent home fail, and do not count as load against 
 test('only the root key sees and uses a root-only bucket', async () => {
   const { replica, s3 } = await start();
   replica.bucket = {};
-  await changeBucket(replica.storage.context.kv, 'bucket', (bucket) => ({ ...bucket, isRootOnly: true }), {});
+  await changeBucket(
+    replica.storage.context.kv,
+    'bucket',
+    (bucket) => ({ ...bucket, isRootOnly: true, publicAccessBlock: undefined }),
+    {},
+  );
   const key = await s3.createKey('all', [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }]);
   expect((await s3.put('/bucket/key', 'data', [['x-amz-acl', 'public-read']])).status).toBe(200);
   for (const request of [

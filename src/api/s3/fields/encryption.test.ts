@@ -136,6 +136,7 @@ test('nothing is stored under encryption headers that are invalid', async () => 
 
 test('a form can ask for encryption', async () => {
   const { api, s3 } = await start();
+  await s3.deletePublicAccessBlock({ Bucket });
   await s3.putBucketAcl({ Bucket, ACL: 'public-read-write' });
   const body = new FormData();
   body.append('key', 'key');

@@ -4,6 +4,12 @@ import { elementTexts, errorCode, startTestS3Api, type TestS3Api } from '../../.
 type Header = readonly [string, string];
 const acl = (value: string): Header => ['x-amz-acl', value];
 
+async function startWithAcls(): Promise<TestS3Api> {
+  const s3Api = await startTestS3Api();
+  await s3Api.delete('/bucket?publicAccessBlock');
+  return s3Api;
+}
+
 /** The status of a request without a signature. */
 async function anonymous(s3Api: TestS3Api, method: string, target: string, headers: readonly Header[] = []) {
   const url = `http://127.0.0.1:${s3Api.server.address.port}${target}`;
@@ -24,7 +30,7 @@ describe('the ACL of an object', () => {
   };
 
   test('decides whether everybody or all access keys can read it', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     const key = await s3Api.createKey('ann', [{ Effect: 'Allow', Action: 's3:ListAllMyBuckets', Resource: '*' }]);
     for (const [name, statuses] of Object.entries(readers)) {
       expect((await s3Api.put(`/bucket/${name}`, 'x', [acl(name)])).status).toBe(200);
@@ -37,7 +43,7 @@ describe('the ACL of an object', () => {
   });
 
   test('reveals nothing about other objects', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     await s3Api.put('/bucket/closed', 'secret');
     expect(await anonymous(s3Api, 'GET', '/bucket/none')).toBe(403);
     expect(await anonymous(s3Api, 'GET', '/bucket/closed', [['range', 'bytes=100-']])).toBe(403);
@@ -48,7 +54,7 @@ describe('the ACL of an object', () => {
   });
 
   test('does not override a Deny, belongs to one version, and is not copied', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     const deny = { Effect: 'Deny', Action: 's3:GetObject', Resource: 'arn:aws:s3:::bucket/*' };
     const denied = await s3Api.createKey('ann', [deny]);
     const allowed = await s3Api.createKey('bob', [{ Effect: 'Allow', Action: 's3:PutObject', Resource: '*' }]);
@@ -65,7 +71,7 @@ describe('the ACL of an object', () => {
   });
 
   test('is kept by multipart uploads', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     const [id] = elementTexts((await s3Api.post('/bucket/big?uploads', '', [acl('public-read')])).text, 'UploadId');
     const part = await s3Api.put(`/bucket/big?partNumber=1&uploadId=${id}`, 'x');
     const parts = `<Part><PartNumber>1</PartNumber><ETag>${part.headers.get('etag')}</ETag></Part>`;
@@ -75,7 +81,7 @@ describe('the ACL of an object', () => {
   });
 
   test('needs s3:PutObjectAcl if it grants something to others', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     const key = await s3Api.createKey('ann', [{ Effect: 'Allow', Action: 's3:PutObject', Resource: '*' }]);
     const put = (value: string) => s3Api.ask({ method: 'PUT', target: '/bucket/a', headers: [acl(value)], key });
     expect([(await put('private')).status, (await put('public-read')).status]).toEqual([200, 403]);
@@ -84,7 +90,7 @@ describe('the ACL of an object', () => {
 
 describe('the ACL of a bucket', () => {
   test('lets everybody list it, and create objects but not replace them', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     await s3Api.put('/bucket/mine', 'x');
     expect(await anonymous(s3Api, 'GET', '/bucket')).toBe(403);
     await s3Api.put('/bucket?acl', '', [acl('public-read')]);
@@ -99,7 +105,7 @@ describe('the ACL of a bucket', () => {
   });
 
   test('reveals which keys are missing to those who may list them', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     await s3Api.put('/bucket/mine', 'x');
     await s3Api.put('/bucket?acl', '', [acl('public-read')]);
     expect(await anonymous(s3Api, 'GET', '/bucket/none')).toBe(404);
@@ -109,7 +115,7 @@ describe('the ACL of a bucket', () => {
   });
 
   test('does not let others change the multipart uploads of the owner', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     await s3Api.put('/bucket?acl', '', [acl('public-read-write')]);
     const [id] = elementTexts((await s3Api.post('/bucket/big?uploads')).text, 'UploadId');
     const part = `/bucket/big?partNumber=1&uploadId=${id}`;
@@ -123,7 +129,7 @@ describe('the ACL of a bucket', () => {
   });
 
   test('and those of its objects have no effect if BucketOwnerEnforced is set', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     await s3Api.put('/bucket/open', 'x', [acl('public-read')]);
     const rule = '<Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>';
     await s3Api.put('/bucket?ownershipControls', `<OwnershipControls>${rule}</OwnershipControls>`);
@@ -132,9 +138,10 @@ describe('the ACL of a bucket', () => {
   });
 
   test('can be set when the bucket is created', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     const enforced: Header = ['x-amz-object-ownership', 'BucketOwnerEnforced'];
     expect((await s3Api.put('/open', '', [acl('public-read')])).status).toBe(200);
+    await s3Api.delete('/open?publicAccessBlock');
     expect(await anonymous(s3Api, 'GET', '/open')).toBe(200);
     const both = await s3Api.put('/other', '', [acl('public-read'), enforced]);
     expect(errorCode(both)).toBe('InvalidBucketAclWithObjectOwnership');
@@ -145,7 +152,7 @@ describe('the ACL of a bucket', () => {
 
 describe.each(['/bucket', '/bucket/key'])('GET and PUT %s?acl', (target) => {
   test('exchange documents with the grants of canned ACLs, as s3cmd setacl does', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     await s3Api.put('/bucket/key', 'x');
     for (const name of ['private', 'public-read', 'authenticated-read', 'public-read-write']) {
       expect((await s3Api.put(`${target}?acl`, '', [acl(name)])).status).toBe(200);
@@ -159,7 +166,7 @@ describe.each(['/bucket', '/bucket/key'])('GET and PUT %s?acl', (target) => {
   });
 
   test('refuse other grants', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     await s3Api.put('/bucket/key', 'x');
     const { text } = await s3Api.get(`${target}?acl`);
     const put = (document: string, ...headers: Header[]) => s3Api.put(`${target}?acl`, document, headers);
@@ -182,7 +189,7 @@ describe('the settings of the bucket', () => {
     `<PublicAccessBlockConfiguration><${name}>true</${name}></PublicAccessBlockConfiguration>`;
 
   test('BlockPublicAcls refuses public ACLs; IgnorePublicAcls makes existing ones ineffective', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     await s3Api.put('/bucket/open', 'x', [acl('public-read')]);
     await s3Api.put('/bucket?publicAccessBlock', block('BlockPublicAcls'));
     expect(errorCode(await s3Api.put('/bucket/a', 'x', [acl('public-read')]))).toBe('AccessDenied');
@@ -195,7 +202,7 @@ describe('the settings of the bucket', () => {
   });
 
   test('BucketOwnerEnforced disables ACLs', async () => {
-    await using s3Api = await startTestS3Api();
+    await using s3Api = await startWithAcls();
     await s3Api.put('/bucket/open', 'x', [acl('public-read')]);
     const rule = '<Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>';
     await s3Api.put('/bucket?ownershipControls', `<OwnershipControls>${rule}</OwnershipControls>`);

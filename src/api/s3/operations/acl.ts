@@ -130,11 +130,12 @@ export function headerAcl(headers: HeaderFields): CannedAcl | undefined {
 }
 
 /** Returns the requested ACL of a new object. The bucket's settings are read only if the request includes an ACL. */
-export async function newObjectAcl({ target, headers, store, signal }: Call): Promise<CannedAcl | undefined> {
+export async function newObjectAcl({ target, headers, store, may, signal }: Call): Promise<CannedAcl | undefined> {
   const acl = headerAcl(headers);
   if (acl === undefined || target.level === 'service') return undefined;
   checkAcl(acl, await store.headBucket(target.bucket, { signal }));
-  return acl;
+  // The owner may allow public ACLs later, and that must not publish the objects of a sender who may not publish.
+  return aclPermissions(headers).every(may) ? acl : undefined;
 }
 
 /** Throws if the bucket does not allow this ACL, for itself or for its objects. */
@@ -151,7 +152,7 @@ function checkAcl(acl: CannedAcl, { ownership, documents }: Pick<BucketInfo, 'ow
 
 /** Returns the additional permission that a request needs if it gives an object a public ACL. */
 export function aclPermissions(headers: HeaderFields): readonly Permission[] {
-  return isPublicAcl(headerAcl(headers) ?? 'private') ? [{ action: 's3:PutObjectAcl' }] : [];
+  return isPublicAcl(headerAcl(headers) ?? 'private') ? [{ action: 's3:PutObjectAcl', isForAclsOnly: true }] : [];
 }
 
 export function parseOwnership(text: string): ObjectOwnership {

@@ -136,7 +136,7 @@ test('a key may lock the names that it may write, and cannot pose as another hol
 
 test('neither a public ACL nor a URL that was presigned for an object gives access to locks', async () => {
   const held = await acquire();
-  await api.storage.store.changeBucket('bucket', { acl: 'public-read-write' });
+  await api.storage.store.changeBucket('bucket', { acl: 'public-read-write', publicAccessBlock: undefined });
   const expires = Math.floor(systemClock.wallMs() / 1000) + 600;
   const hmac = createHmac('sha1', testKey.secretAccessKey).update(`DELETE\n\n\n${expires}\n/bucket/job`);
   const signature = encodeURIComponent(hmac.digest('base64'));

@@ -10,6 +10,7 @@ import { s3Error } from '../errors.ts';
 import { printFence } from '../fields/fence.ts';
 import { countField, isoTime } from '../fields/values.ts';
 import { type AnyOperation, type Call, emptyReply, jsonReply, type Operation } from '../operation.ts';
+import { requirePublicPrefix } from '../private-repositories.ts';
 import type { BucketTarget, ObjectTarget } from '../request.ts';
 import { createsNoObject } from './permissions.ts';
 
@@ -71,8 +72,9 @@ const listLocks = {
   action: 's3:ListBucket',
   conditionValues: ({ query }) => ({ 's3:prefix': query.get('prefix') }),
   body: 'none',
-  async handle({ target, query, store, requester, signal }) {
+  async handle({ target, query, store, identity, requester, signal }) {
     const page = { prefix: query.get('prefix') ?? '', after: query.get('after') ?? '', limit: locksPerPage };
+    requirePublicPrefix(identity, page.prefix);
     const locks = await store.listLocks(target.bucket, page, { requester, signal });
     const json = objectPieces({ next: locks[locksPerPage - 1]?.name }, 'locks', locks.values().map(describe));
     const bytes = await encodeInSteps(json, { signal });

@@ -12,6 +12,7 @@ import { s3Error } from '../errors.ts';
 import { encryptionHeaderNames, encryptionValues, newEncryption, parseFlag } from '../fields/encryption.ts';
 import { fenceHeader, readFence } from '../fields/fence.ts';
 import { type AnyOperation, type Call, jsonReply, type Operation, type Reply } from '../operation.ts';
+import { requirePublicPrefix } from '../private-repositories.ts';
 import type { BucketTarget } from '../request.ts';
 
 const onRules = { level: 'bucket', when: { query: { 'copyset-checkpoint-rules': true } } } as const;
@@ -61,13 +62,14 @@ const listCheckpoints = {
   additionalPermissions: (_, query) => (query.has('rule') ? [{ action: 's3:GetLifecycleConfiguration' }] : []),
   conditionValues: ({ query }) => ({ 's3:prefix': query.get('prefix') }),
   body: 'none',
-  async handle({ target: { bucket }, query, store, requester, signal }) {
+  async handle({ target: { bucket }, query, store, identity, requester, signal }) {
     const [prefix = '', after, rule, view] = ['prefix', 'after', 'rule', 'view'].map((name) => query.get(name));
     // The position within a run may follow a folder of any length.
     for (const key of [prefix, after?.replace(/\d{1,12}$/, '')]) if (key) checkKey(key);
     if (view === 'latest') return jsonReply(await store.latestCheckpoint(bucket, prefix, { requester, signal }));
     if (view === 'one') return jsonReply(await store.checkpointProgress(bucket, prefix, { requester, signal }));
     if (view !== undefined) throw s3Error('InvalidArgument', 'view must be latest or one');
+    requirePublicPrefix(identity, prefix);
     const page = { prefix, after, rule: rule === undefined ? undefined : parseRule(rule) };
     return jsonReply(await store.listCheckpoints(bucket, page, { requester, signal }));
   },

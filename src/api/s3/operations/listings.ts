@@ -15,6 +15,7 @@ import { uploadChecksumElements } from '../fields/checksums.ts';
 import { quoteEtag } from '../fields/object-headers.ts';
 import { countField, isoTimes, nameEncoding, owner } from '../fields/values.ts';
 import { type AnyOperation, type Call, longXmlReply, type Operation } from '../operation.ts';
+import { listVisible } from '../private-repositories.ts';
 import type { BucketTarget } from '../request.ts';
 import { elements, escapeXml, WrittenXml, type XmlFields } from '../xml.ts';
 
@@ -42,19 +43,15 @@ const maxEmptyPages = 500;
  * then deletes local files. The store remembers how far a request has come, so a client's retry gets further.
  */
 async function skipEmptyPages(
-  {
-    target,
-    store,
-    now,
-    requester,
-    signal,
-  }: Pick<Call<BucketTarget>, 'target' | 'store' | 'now' | 'requester' | 'signal'>,
+  { target, store, identity, now, requester, signal }: Call<BucketTarget>,
   listing: ListQuery,
 ): Promise<ListPage> {
   const endMs = now() + maxSkipMs;
   let { after } = listing;
   for (let pages = 1; ; pages++) {
-    const page = await store.list(target.bucket, { ...listing, after }, { requester, signal });
+    const page = await listVisible(identity, 'objects', after, (from) =>
+      store.list(target.bucket, { ...listing, after: from }, { requester, signal }),
+    );
     if (page.objects.length + page.commonPrefixes.length > 0 || page.next === undefined) return page;
     if (pages === maxEmptyPages || now() >= endMs)
       throw s3Error(
@@ -76,7 +73,8 @@ const listObjectsV2 = {
   action: 's3:ListBucket',
   conditionValues: listingValues,
   body: 'none',
-  async handle({ target, query, store, now, requester, signal }) {
+  async handle(call) {
+    const { target, query } = call;
     const token = query.get('continuation-token');
     const limit = countField(query, 'max-keys', maxKeys);
     const listing = {
@@ -85,7 +83,7 @@ const listObjectsV2 = {
       after: token === undefined ? (query.get('start-after') ?? '') : decodeToken(token),
       limit,
     };
-    const page = await skipEmptyPages({ target, store, now, requester, signal }, listing);
+    const page = await skipEmptyPages(call, listing);
     return await longXmlReply('ListBucketResult', {
       Name: target.bucket,
       ...requestElements(query),
@@ -141,14 +139,15 @@ const listObjects = {
   action: 's3:ListBucket',
   conditionValues: listingValues,
   body: 'none',
-  async handle({ target, query, store, now, requester, signal }) {
+  async handle(call) {
+    const { target, query } = call;
     const listing = {
       prefix: query.get('prefix') ?? '',
       delimiter: query.get('delimiter') ?? '',
       after: query.get('marker') ?? '',
       limit: countField(query, 'max-keys', maxKeys),
     };
-    const page = await skipEmptyPages({ target, store, now, requester, signal }, listing);
+    const page = await skipEmptyPages(call, listing);
     return await longXmlReply('ListBucketResult', {
       Name: target.bucket,
       MaxKeys: listing.limit,
@@ -184,7 +183,7 @@ const listObjectVersions = {
   action: 's3:ListBucketVersions',
   conditionValues: listingValues,
   body: 'none',
-  async handle({ target, query, store, requester, signal }) {
+  async handle({ target, query, store, identity, requester, signal }) {
     const encode = nameEncoding(query);
     const listing: VersionQuery = {
       prefix: query.get('prefix') ?? '',
@@ -193,7 +192,9 @@ const listObjectVersions = {
       limit: countField(query, 'max-keys', maxKeys),
     };
     const time = isoTimes();
-    const page = await store.listVersions(target.bucket, listing, { requester, signal });
+    const page = await listVisible(identity, 'versions', listing.after, (after) =>
+      store.listVersions(target.bucket, { ...listing, after }, { requester, signal }),
+    );
     const versions = page.versions.values().map((version) => elements(versionElements(version, { encode, time })));
     return await longXmlReply('ListVersionsResult', [
       { Name: target.bucket, MaxKeys: listing.limit, ...versionsRequest(query), ...nextElements(page, encode) },

@@ -64,6 +64,7 @@ import {
   type Reply,
   xmlReply,
 } from '../operation.ts';
+import { listVisible } from '../private-repositories.ts';
 import type { BucketTarget, ObjectTarget } from '../request.ts';
 import { readXml, type XmlElement, type XmlFields } from '../xml.ts';
 import { aclPermissions, newObjectAcl } from './acl.ts';
@@ -311,7 +312,7 @@ const listMultipartUploads = {
   action: 's3:ListBucketMultipartUploads',
   conditionValues: groupingValues,
   body: 'none',
-  async handle({ target, query, store, ownSite, requester, signal }) {
+  async handle({ target, query, store, identity, ownSite, requester, signal }) {
     const encode = nameEncoding(query);
     const listing: UploadQuery = {
       prefix: query.get('prefix') ?? '',
@@ -319,7 +320,9 @@ const listMultipartUploads = {
       after: marker(query),
       limit: countField(query, 'max-uploads', { min: 1, max: 1000, default: 1000 }),
     };
-    const page = await store.listUploads(target.bucket, listing, { requester, signal });
+    const page = await listVisible(identity, 'uploads', listing.after, (after) =>
+      store.listUploads(target.bucket, { ...listing, after }, { requester, signal }),
+    );
     return await longXmlReply('ListMultipartUploadsResult', {
       Bucket: target.bucket,
       ...requestElements(query),

@@ -61,3 +61,21 @@ test('ownership controls can be set and deleted', async () => {
   await s3Api.put('/bucket?acl', '', [['x-amz-acl', 'public-read']]);
   expect(errorCode(await put('BucketOwnerEnforced'))).toBe('InvalidBucketAclWithObjectOwnership');
 });
+
+test('a new bucket ignores public ACLs until its owner allows them, and the uploads succeed', async () => {
+  await using s3Api = await startTestS3Api();
+  const headers = [['x-amz-acl', 'public-read']] as const;
+  const key = await s3Api.createKey('app', [{ Effect: 'Allow', Action: 's3:PutObject', Resource: '*' }]);
+  const upload = async () =>
+    (await s3Api.ask({ method: 'PUT', target: '/new/by-app', body: 'x', headers, key })).status;
+  const url = `http://127.0.0.1:${s3Api.server.address.port}/new`;
+  const statuses = () =>
+    Promise.all(['', '/by-owner', '/by-app'].map(async (path) => (await fetch(url + path, { method: 'HEAD' })).status));
+  expect((await s3Api.put('/new', '', headers)).status).toBe(200);
+  expect([(await s3Api.put('/new/by-owner', 'x', headers)).status, await upload()]).toEqual([200, 200]);
+  expect(await statuses()).toEqual([403, 403, 403]);
+  await s3Api.delete('/new?publicAccessBlock');
+  // The application has no right to publish, so its object stays private.
+  expect(await statuses()).toEqual([200, 200, 403]);
+  expect(await upload()).toBe(403);
+});

@@ -49,6 +49,9 @@ export function isFilePath(path: string): boolean {
   return !/\/(?:|\.|\.\.|\.git)\//.test(`/${path}/`);
 }
 
+/** The prefixes of all private and gated repositories. */
+export const privateRoots: readonly string[] = repositoryTypes.map((type) => `private/${type}/`);
+
 /** The folder of names without a namespace. No namespace can have this name. */
 export const noNamespace = '-';
 
@@ -94,6 +97,11 @@ const repositoryKeyStart = new RegExp(`^(?:private/)?(?:${repositoryTypes.join('
 /** Whether the key is below the prefix of some repository. */
 export function isInRepository(key: string): boolean {
   return repositoryKeyStart.test(key);
+}
+
+/** Whether the key is that of a file of some revision, or of one of the hub's own objects. */
+export function isRevisionKey(key: string): boolean {
+  return isInRepository(key) && /^(?:[0-9a-f]{40}|\.hub)\//.test(key.replace(repositoryKeyStart, ''));
 }
 
 /**

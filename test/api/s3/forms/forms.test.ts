@@ -26,6 +26,7 @@ describe.each(['fast', 'portable'] as const)('with the %s HTTP server', (httpSer
     api = await startTestS3Api({ httpServer });
     url = `http://127.0.0.1:${api.server.address.port}/bucket`;
     s3 = clientWith(testKey);
+    await s3.deletePublicAccessBlock({ Bucket });
   });
   afterAll(async () => {
     s3.destroy();

@@ -56,6 +56,8 @@ describeClient('awscli', await pythonTool('awscli'), ({ python }) => {
         const url = `${at.ready.endpoint}/odd/public`;
         const source = join(at.folder, 'odd', 'a+b');
         await aws(at, 's3', 'cp', '--acl', 'public-read', source, 's3://odd/public');
+        expect((await fetch(url)).status).toBe(403);
+        await api(at, 'delete-public-access-block', { bucket: 'odd' });
         expect((await fetch(url)).status).toBe(200);
         await api(at, 'put-object-acl', { bucket: 'odd', key: 'public', acl: 'private' });
         expect((await fetch(url)).status).toBe(403);

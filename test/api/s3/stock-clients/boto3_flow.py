@@ -146,12 +146,12 @@ def ask_for_configurations():
     for ask, code in (
         (s3.get_bucket_encryption, "ServerSideEncryptionConfigurationNotFoundError"),
         (s3.get_bucket_lifecycle_configuration, "NoSuchLifecycleConfiguration"),
-        (s3.get_public_access_block, "NoSuchPublicAccessBlockConfiguration"),
         (s3.get_bucket_policy, "NoSuchBucketPolicy"),
         (s3.get_bucket_cors, "NoSuchCORSConfiguration"),
         (s3.get_bucket_tagging, "NoSuchTagSet"),
     ):
         assert error_of(ask) == code, code
+    assert s3.get_public_access_block(Bucket=BUCKET)["PublicAccessBlockConfiguration"]["IgnorePublicAcls"]
     assert s3.get_bucket_acl(Bucket=BUCKET)["Grants"][0]["Permission"] == "FULL_CONTROL"
     assert s3.get_bucket_request_payment(Bucket=BUCKET)["Payer"] == "BucketOwner"
     for ask in (s3.get_bucket_logging, s3.get_bucket_notification_configuration, s3.get_bucket_accelerate_configuration):

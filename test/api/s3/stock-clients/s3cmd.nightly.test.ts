@@ -1,6 +1,7 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect } from 'vitest';
+import { S3Client } from '../../../support/client.ts';
 import { oddNames } from './support/contents.ts';
 import { type FolderClient, testFolderClient, type Workplace } from './support/folder-client.conformance.ts';
 import { describeClient, findProgram, output } from './support/presence.ts';
@@ -31,6 +32,8 @@ describeClient('s3cmd', findProgram('s3cmd'), ({ path }) => {
     names: oddNames.filter((name) => name !== '\t'), // it stores a tab as ^I
     further: {
       'makes an object public and private again': async (_client, at) => {
+        using owner = new S3Client(at.ready);
+        await owner.ask({ method: 'DELETE', target: '/odd?publicAccessBlock=' });
         const statuses: number[] = [];
         for (const acl of ['--acl-public', '--acl-private']) {
           await s3cmd(at, 'setacl', acl, 's3://odd/a+b');

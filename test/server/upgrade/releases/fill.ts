@@ -99,6 +99,7 @@ const settings: Step = async (all, client) => {
     await client.createBucket('shared');
     const ownership = '<Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule>';
     await send(client, 'PUT /shared?ownershipControls=', `<OwnershipControls>${ownership}</OwnershipControls>`);
+    await send(client, 'DELETE /shared?publicAccessBlock=');
     await send(client, 'PUT /shared?acl=', undefined, { 'x-amz-acl': 'public-read' });
     await send(client, 'PUT /shared/open', bytesOf(14, 20), { 'x-amz-acl': 'public-read' });
     await client.put('shared', 'closed', bytesOf(15, 20));
