@@ -113,6 +113,12 @@ function removeLastFile(last: Upload): Promise<unknown> {
   return last.removal;
 }
 
+/** Returns the last files that replacing these uploads would delete first. The user must agree to that. */
+export function lastFilesAtStake(some: readonly Upload[]): Upload[] {
+  const all = new Set(some.flatMap(({ lastFiles = [] }) => lastFiles));
+  return [...all].filter((last) => isListed(last) && last.removal === undefined);
+}
+
 function isListed(upload: Upload): boolean {
   return uploads.get(idOf(upload)) === upload;
 }

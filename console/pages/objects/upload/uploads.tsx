@@ -3,12 +3,13 @@ import { useState } from 'react';
 import { counted } from '../../../../src/base/counted.ts';
 import { printBytes, printCount, printLine } from '../../../../src/clients/terminal/print.ts';
 import { useSession } from '../../../api/session.ts';
+import { ActionDialog } from '../../../ui/action-dialog.tsx';
 import { Command, sh } from '../../../ui/command.tsx';
 import { Section } from '../../../ui/page.tsx';
 import { sentence } from '../../../ui/prose.tsx';
 import { Badge, Meter } from '../../../ui/state.tsx';
 import { nameOf, s3Url } from '../address.ts';
-import { dismissUpload, resumeUpload, startUpload, type Upload, useUploads } from './queue.ts';
+import { dismissUpload, lastFilesAtStake, resumeUpload, startUpload, type Upload, useUploads } from './queue.ts';
 
 const maxShown = 5;
 /** The uploads that need the user come first. */
@@ -17,13 +18,16 @@ const order = ['failed', 'exists', 'interrupted', 'sending', 'waiting', 'done'] 
 /** Shows the uploads to a bucket, if there are any. */
 export function Uploads({ bucket }: { readonly bucket: string }) {
   const uploads = useUploads(useSession().name).filter((upload) => upload.bucket === bucket);
+  const [toConfirm, setToConfirm] = useState<readonly Upload[]>();
+  const replace = (some: readonly Upload[]) =>
+    lastFilesAtStake(some).length > 0 ? setToConfirm(some) : some.forEach(startUpload);
   const byState = Object.groupBy(uploads, ({ state }) => state);
   const sorted = order.flatMap((state) => byState[state] ?? []);
   const [first] = sorted;
   if (first === undefined) return null;
   const { done = [], failed = [], exists = [] } = byState;
-  const forAll = (label: string, some: readonly Upload[], action: (upload: Upload) => void) => (
-    <Button variant="default" size="xs" onClick={() => some.forEach(action)}>
+  const button = (label: string, onClick: () => void) => (
+    <Button variant="default" size="xs" onClick={onClick}>
       {label}
     </Button>
   );
@@ -35,24 +39,44 @@ export function Uploads({ bucket }: { readonly bucket: string }) {
       }
       actions={
         <>
-          {failed.length > 1 && forAll('Retry all', failed, startUpload)}
-          {exists.length > 1 && forAll(`Replace all ${printCount(exists.length)}`, exists, startUpload)}
+          {failed.length > 1 && button('Retry all', () => failed.forEach(startUpload))}
+          {exists.length > 1 && button(`Replace all ${printCount(exists.length)}`, () => replace(exists))}
           {done.length === uploads.length
-            ? forAll('Clear', done, dismissUpload)
-            : uploads.length > 1 && forAll('Cancel the rest', uploads, dismissUpload)}
+            ? button('Clear', () => done.forEach(dismissUpload))
+            : uploads.length > 1 && button('Cancel the rest', () => uploads.forEach(dismissUpload))}
         </>
       }
     >
       {sorted.slice(0, maxShown).map((upload) => (
-        <UploadRow key={upload.key} upload={upload} />
+        <UploadRow key={upload.key} upload={upload} onReplace={() => replace([upload])} />
       ))}
       {sorted.length > maxShown && <Text c="dimmed">And {printCount(sorted.length - maxShown)} more.</Text>}
       <Command>{sh`copyset cp ${`./${nameOf(first.key)}`} ${s3Url(first)}`}</Command>
+      {toConfirm && <ReplaceDialog uploads={toConfirm} onClose={() => setToConfirm(undefined)} />}
     </Section>
   );
 }
 
-function UploadRow({ upload }: { readonly upload: Upload }) {
+function ReplaceDialog({ uploads, onClose }: { readonly uploads: readonly Upload[]; readonly onClose: () => void }) {
+  const [keys] = useState(() => lastFilesAtStake(uploads).map(({ key }) => printLine(key)));
+  const more = keys.length > maxShown ? ` and ${printCount(keys.length - maxShown)} more` : '';
+  return (
+    <ActionDialog
+      title={`Replace ${counted(uploads.length, 'file')} of a complete folder`}
+      label="Delete and replace"
+      run={async () => uploads.forEach(startUpload)}
+      onClose={onClose}
+    >
+      <Text>
+        This first deletes {keys.slice(0, maxShown).join(', ') + more}, so that no program loads a mix of old and new
+        files. The folder is complete again when all its files are uploaded. If you cancel one of them, it stays
+        incomplete.
+      </Text>
+    </ActionDialog>
+  );
+}
+
+function UploadRow({ upload, onReplace }: { readonly upload: Upload; readonly onReplace: () => void }) {
   const { state, bytes, sentBytes, error } = upload;
   const name = printLine(upload.key);
   const [wrongName, setWrongName] = useState<string>();
@@ -88,7 +112,7 @@ function UploadRow({ upload }: { readonly upload: Upload }) {
       )}
       {state === 'done' && <Badge tone="good">Uploaded</Badge>}
       {(state === 'failed' || state === 'exists') && (
-        <Button variant="default" size="xs" onClick={() => startUpload(upload)}>
+        <Button variant="default" size="xs" onClick={state === 'failed' ? () => startUpload(upload) : onReplace}>
           {state === 'failed' ? 'Retry' : 'Replace'}
         </Button>
       )}

@@ -97,7 +97,7 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     expect(await contents()).toEqual(['new', 'dropped', 'new']);
   });
 
-  test('uploads the last file of a folder last, and deletes it first', async () => {
+  test('uploads the last file of a folder last, and asks before it deletes it first', async () => {
     const prefix = 'run/step-1/';
     await using visit = await open(pathOf(Bucket, { prefix }));
     await put(`${prefix}b`, 'old');
@@ -109,6 +109,10 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     );
     await linkTo(visit, 'a').waitFor();
     await click(visit, 'Replace');
+    await visit.page.getByRole('dialog').getByText(`This first deletes ${prefix}.metadata`).waitFor();
+    expect(requests.filter((line) => line.startsWith('DELETE'))).toEqual([]);
+    await visit.review('replace');
+    await visit.confirm('Delete and replace');
     await visit.page.getByText('3 of 3 files uploaded').waitFor();
     const changes = requests.filter((line) => /^(PUT|DELETE)/.test(line));
     const names = changes.map((line) => `${line.split(' ')[0]} ${line.split(prefix).at(-1)}`);
