@@ -7,10 +7,9 @@ import { backup, backupFolder } from './support.ts';
 
 test('a clone that has made the first backup expires nothing of its original', async () => {
   const { url, path } = await backupFolder();
-  const settings = {
-    ...{ backupUrl: url, backupKeyFile: path('key'), backupSchedule: 'off', drillSchedule: 'off' },
-    ...{ backupKeepAllMs: 0, backupKeepDaily: 0, backupKeepWeekly: 0 },
-  };
+  const retention = { backupKeepAllMs: 0, backupKeepDaily: 0, backupKeepWeekly: 0 };
+  const schedules = { backupSchedule: 'off', drillSchedule: 'off' };
+  const settings = { backupUrl: url, backupKeyFile: path('key'), ...schedules, ...retention };
   await using site = await TestSite.start('a', settings);
   const dir = ['--dir', site.directory];
   const create = async () => (await backup('create', ...dir)).snapshot;
