@@ -35,10 +35,10 @@ function readerOf(bucket: string, signal: AbortSignal): BucketReader {
       }
     },
     readText: (key) => ifReadable(bucket, key, async () => (await s3('GET', { bucket, key, signal })).text()),
-    sitesWith: async (key) =>
-      (await ifReadable(bucket, key, () => headObject({ bucket, key }, signal)))?.headers[
-        'x-copyset-durable-in'
-      ]?.split(',') ?? [],
+    head: async (key) => {
+      const head = await ifReadable(bucket, key, () => headObject({ bucket, key }, signal));
+      return head && { sites: head.headers['x-copyset-durable-in']?.split(',') ?? [], metadata: head.metadata };
+    },
   };
 }
 
@@ -106,8 +106,8 @@ export async function readBeginning(
 
 export function usePresence({ bucket, repository, commit }: Revision) {
   const key = ['presence', repositoryPrefix(repository), commit.id];
-  // Each update lists all files of the commit.
-  const everyMs = commit.files.length <= 1000 && 5000;
+  // Each update lists all files of the commit, and may ask for the hash of each.
+  const everyMs = commit.files.length <= 1000 && Math.max(5000, 100 * commit.files.length);
   return useHub(bucket, key, (reader) => presenceOf(reader, repository, commit), everyMs);
 }
 

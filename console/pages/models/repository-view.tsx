@@ -108,25 +108,30 @@ function RevisionChooser({ bucket, repository, commit, chosen }: Revision & { re
 
 function Summary(revision: Revision) {
   const { bucket, repository, commit } = revision;
-  const { missing = [], sites } = usePresence(revision).data ?? {};
+  const { missing = [], sites, isDamaged } = usePresence(revision).data ?? {};
   const others = useBucket(bucket)?.sites?.filter((site) => !sites?.includes(site)) ?? [];
   const unconfirmed = others.length > 0 ? `Not confirmed for ${others.join(', ')}` : 'Stored durably there';
   const figures = [
     { name: 'Commit', value: commit.id.slice(0, 8), detail: <Ago ms={Date.parse(commit.createdAt)} /> },
     { name: 'Size', value: printBytes(totalBytes(commit.files)), detail: counted(commit.files.length, 'file') },
-    {
-      name: missing.length > 0 ? 'Stored files are safe in' : 'Safe in',
-      value: sites === undefined ? '…' : sites.join(', ') || 'This site',
-      detail: sites && (sites.length === 0 ? 'The bucket is not replicated' : unconfirmed),
-    },
+    isDamaged
+      ? { name: 'State', value: 'Damaged', detail: 'Downloads of this commit fail' }
+      : {
+          name: missing.length > 0 ? 'Stored files are safe in' : 'Safe in',
+          value: sites === undefined ? '…' : sites.join(', ') || 'This site',
+          detail: sites && (sites.length === 0 ? 'The bucket is not replicated' : unconfirmed),
+        },
   ];
   const lack = `${counted(missing.length, 'file')} (${printBytes(totalBytes(missing))})`;
   const pull = sh`copyset hub pull ${`${printName(repository)}@${commit.id}`} --bucket ${bucket}`;
   return (
     <>
       <Figures figures={figures} />
-      {missing.length > 0 && repository.document.upstream === undefined && (
-        <Notice tone="bad">The bucket lacks {lack} of this commit. Restore the objects, or upload a new commit.</Notice>
+      {isDamaged && (
+        <Notice tone="bad">
+          The bucket lacks {lack} of this commit, because objects were deleted or replaced. Restore them, or upload a
+          new commit.
+        </Notice>
       )}
       {missing.length > 0 && repository.document.upstream !== undefined && (
         <Notice tone="accent">

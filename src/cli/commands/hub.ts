@@ -65,13 +65,15 @@ const path = defineCommand({
     using client = await connectS3(call, context);
     const reader = readerOf(client, bucket);
     const { repository, commit } = await requireRevision(reader, call.args[0] ?? '');
-    const { missing } = await presenceOf(reader, repository, commit);
+    const { missing, isDamaged } = await presenceOf(reader, repository, commit);
+    const lack = `the prefix lacks ${missing?.length} of ${counted(commit.files.length, 'file')}`;
+    if (isDamaged) {
+      context.output.note(`${lack}; they were deleted or replaced over S3. Restore them, or upload a new commit`);
+      return exitCodes.notMet;
+    }
     if (missing !== undefined && missing.length > 0) {
       const pull = `${cmd`copyset hub pull ${printName(repository)}@${commit.id} --bucket ${bucket}`} fetches them`;
-      const advice = repository.document.upstream === undefined ? 'they were deleted or replaced over S3' : pull;
-      context.output.note(
-        `warning: the prefix lacks ${missing.length} of ${counted(commit.files.length, 'file')}; ${advice}`,
-      );
+      context.output.note(`warning: ${lack}; ${pull}`);
     }
     const prefix = printS3Location({ bucket, key: revisionPrefix(repository, commit.id) });
     printForShell(prefix, { prefix, commit: commit.id, missingFiles: missing?.length }, call, context);

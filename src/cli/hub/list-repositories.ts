@@ -30,7 +30,9 @@ const parallelReads = 8;
 
 /** `missingFiles` is undefined if the access key may not list the files. */
 async function summarize(reader: BucketReader, repository: StoredRepository, commit: Commit | undefined) {
-  const { missing, sites } = commit ? await presenceOf(reader, repository, commit) : { missing: [], sites: [] };
+  const { missing, isDamaged, sites } = commit
+    ? await presenceOf(reader, repository, commit)
+    : { missing: [], isDamaged: false, sites: [] };
   const { files = [] } = commit ?? {};
   const summary = {
     repository: printName(repository),
@@ -41,6 +43,7 @@ async function summarize(reader: BucketReader, repository: StoredRepository, com
     bytes: totalBytes(files),
     missingFiles: missing?.length,
     missingBytes: missing && totalBytes(missing),
+    isDamaged,
     durableIn: sites,
   };
   return { summary, missing };
@@ -53,7 +56,8 @@ function describePresence({ files, missingFiles }: Summary): string {
   return missingFiles === 0 ? 'all' : `${printCount(files - missingFiles)} of ${printCount(files)}`;
 }
 
-const describeSites = ({ durableIn }: Summary) => durableIn.join(', ') || 'this site';
+const describeSites = ({ durableIn, isDamaged }: Summary) =>
+  isDamaged ? 'DAMAGED' : durableIn.join(', ') || 'this site';
 
 const columns: readonly Column<Summary>[] = [
   { head: 'REPOSITORY', cell: ({ repository }) => repository },
@@ -111,12 +115,15 @@ export async function listRevision(reader: BucketReader, name: string, output: O
     { head: '', cell: ({ isHere }) => (isHere === false ? (upstream ? 'not fetched' : 'MISSING') : '') },
   ];
   const size = `${counted(files.length, 'file')}, ${printBytes(summary.bytes)}`;
+  const state = summary.isDamaged
+    ? 'DAMAGED: objects were deleted or replaced over S3. Restore them, or upload a new commit'
+    : `Safe in: ${describeSites(summary)}`;
   output.value({ ...summary, title: commit.title, branches, tags, entries: files }, () =>
     [
       `${summary.repository} (${summary.traits.join(', ')})\n`,
       printTable(refColumns, refs),
       `Commit ${commit.id}: ${printLine(commit.title)}\n` +
-        `${size}. Files here: ${describePresence(summary)}. Safe in: ${describeSites(summary)}.\n`,
+        `${size}. Files here: ${describePresence(summary)}. ${state}.\n`,
       printTable(fileColumns, files),
     ].join('\n'),
   );

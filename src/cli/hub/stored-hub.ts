@@ -24,7 +24,10 @@ export function readerOf(client: S3Client, bucket: string): BucketReader {
       const bytes = await client.getBytes({ bucket, key }, { maxBytes: maxDocumentBytes }).catch(unlessUnreadable);
       return bytes && Buffer.from(bytes).toString();
     },
-    sitesWith: async (key) => (await client.head({ bucket, key }).catch(unlessUnreadable))?.durableIn ?? [],
+    head: async (key) => {
+      const info = await client.head({ bucket, key }).catch(unlessUnreadable);
+      return info && { sites: info.durableIn ?? [], metadata: info.headers.metadata ?? {} };
+    },
   };
 }
 

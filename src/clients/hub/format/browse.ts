@@ -2,10 +2,12 @@
  * Reads repositories as an S3 client, for the commands and the console. Nothing here makes a mirror fetch anything, so
  * the results describe what the bucket holds. An access key sees only the repositories that it may read.
  */
+import { mapBounded } from '../../../base/async/promises.ts';
 import {
   type Commit,
   commitOfRevision,
   type HubFile,
+  hashOf,
   parseCommit,
   parseRepository,
   type RepositoryDocument,
@@ -14,6 +16,7 @@ import {
 import {
   commitKey,
   commitsPrefix,
+  hashMetadata,
   isRepositoryId,
   noNamespace,
   type RepositoryName,
@@ -31,8 +34,14 @@ export type BucketReader = {
   list(prefix: string, isDeep: boolean): AsyncIterable<ListedPage>;
   /** Resolves with undefined if the object is missing or the key may not read it. */
   readText(key: string): Promise<string | undefined>;
+  /** Resolves with undefined if the object is missing or the key may not read it. */
+  head(key: string): Promise<Head | undefined>;
+};
+
+type Head = {
   /** The sites that are known to have the object. There are none if the bucket is not replicated. */
-  sitesWith(key: string): Promise<readonly string[]>;
+  readonly sites: readonly string[];
+  readonly metadata: Readonly<Record<string, string>>;
 };
 
 export type StoredRepository = RepositoryPlace & { readonly document: RepositoryDocument };
@@ -127,25 +136,46 @@ export function totalBytes(files: readonly HubFile[]): number {
 }
 
 export type Presence = {
-  /** The files that the bucket lacks. It is undefined if the access key may not list them. */
+  /** The files that the bucket lacks, or that were replaced over S3. It is undefined if the access key may not list them. */
   readonly missing: readonly HubFile[] | undefined;
+  /** Whether files are missing that no mirror will fetch. A damaged revision is safe in no site. */
+  readonly isDamaged: boolean;
   /** The sites that have the commit and all its stored files. There are none if the bucket is not replicated. */
   readonly sites: readonly string[];
 };
 
 /** Changes reach other sites in order, so the last write decides. Several are checked, because times can be equal. */
 const checkedWrites = 4;
+/** A listing has no hashes, so each of these files costs a request. A file that was replaced is among the newest. */
+const maxCheckedHashes = 256;
 
-export async function presenceOf(reader: BucketReader, place: RepositoryPlace, commit: Commit): Promise<Presence> {
-  const prefix = revisionPrefix(place, commit.id);
+export async function presenceOf(
+  reader: BucketReader,
+  repository: StoredRepository,
+  commit: Commit,
+): Promise<Presence> {
+  const prefix = revisionPrefix(repository, commit.id);
+  const isMirror = repository.document.upstream !== undefined;
   const pages = await Array.fromAsync(reader.list(prefix, true));
   const objects = newestFirst(pages.flatMap((page) => page.objects));
   const sizes = new Map(objects.map(({ key, bytes }) => [key, bytes]));
-  const missing = commit.files.filter(({ path, size }) => sizes.get(prefix + path) !== size);
-  const keys = [commitKey(place, commit.id), ...objects.slice(0, checkedWrites).map(({ key }) => key)];
-  const answers = await Promise.all(keys.map((key) => reader.sitesWith(key)));
+  // The hub writes a commit after its files. Only a mirror writes them later, and it fetches a replaced one again.
+  const later = isMirror ? [] : objects.filter(({ modifiedAtMs }) => modifiedAtMs >= Date.parse(commit.createdAt));
+  const checked = objects.slice(0, Math.min(maxCheckedHashes, Math.max(checkedWrites, later.length)));
+  const keys = [commitKey(repository, commit.id), ...checked.map(({ key }) => key)];
+  const heads = new Map(await mapBounded(keys, 8, async (key) => [key, await reader.head(key)] as const));
+  const isLost = (file: HubFile) => {
+    const head = heads.get(prefix + file.path);
+    return (
+      sizes.get(prefix + file.path) !== file.size ||
+      (head !== undefined && head.metadata[hashMetadata] !== hashOf(file))
+    );
+  };
+  const missing = pages.length === 0 ? undefined : commit.files.filter(isLost);
+  const isDamaged = !isMirror && missing !== undefined && missing.length > 0;
+  const answers = keys.slice(0, 1 + checkedWrites).map((key) => heads.get(key)?.sites ?? []);
   const sites = answers.reduce((common, each) => common.filter((site) => each.includes(site)));
-  return { missing: pages.length === 0 ? undefined : missing, sites };
+  return { missing, isDamaged, sites: isDamaged ? [] : sites };
 }
 
 function newestFirst(objects: readonly Listed[]): Listed[] {
