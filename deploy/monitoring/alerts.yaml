@@ -1105,6 +1105,15 @@ groups:
           description: "Decide with `copyset hub namespaces`."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#mirrormixed_namespace
 
+      - alert: CopysetMirrorTokenUnused
+        expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="mirror.token_unused"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The mirror has a token, but no namespace for which to use it."
+          description: "List the namespaces in `hub-token-namespaces`."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#mirrortoken_unused
+
       - alert: CopysetMirrorUpstreamFailed
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="mirror.upstream_failed"}) > 0
         for: 15m

@@ -8,6 +8,7 @@ import { defaultS3Limits } from '../api/s3/limits.ts';
 import { BlockMemory, trimPauseMs } from '../base/block-memory.ts';
 import { fromUtf8, utf8 } from '../base/bytes.ts';
 import { steadyClock, systemClock } from '../base/clock.ts';
+import { edgeOptions } from '../base/config/edge-options.ts';
 import type { Address } from '../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { lowestFormatLevel, requireReleasedLevel } from '../base/format-level.ts';
@@ -22,7 +23,7 @@ import { openEdge } from '../features/edge/edge.ts';
 import type { MemberSettings } from '../features/edge/fleet/membership.ts';
 import { defineAtEdge } from '../features/edge/metrics.ts';
 import type { ServedView } from '../features/edge/served-view.ts';
-import { type EdgeToken, parseToken } from '../features/edge/site/token.ts';
+import { parseToken } from '../features/edge/site/token.ts';
 import { viewLimits } from '../features/edge/view.ts';
 import { hubBucketsOf } from '../features/hub/settings.ts';
 import { MemoryCache } from '../store/cache/memory-cache.ts';
@@ -40,6 +41,7 @@ import { lentCounter, memoryMetrics } from './monitoring/data-path-metrics.ts';
 import { type Monitoring, startMonitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
 import { serveClients } from './serve-s3.ts';
+import type { S3Settings } from './start-on-store.ts';
 import { urlOf } from './url.ts';
 import { version } from './version.ts';
 
@@ -51,6 +53,7 @@ export type EdgeServerOptions = Pick<ServerOptions, Shared | Operating> & {
   readonly token?: string | undefined;
   readonly budgetBytes?: number | undefined;
   readonly upstream?: readonly string[] | undefined;
+  readonly publicMaxAgeMs?: number | undefined;
   /** Either address makes the edge a member of a fleet, under the name `machine`. */
   readonly memberListen?: Address | undefined;
   readonly memberAddress?: Address | undefined;
@@ -98,9 +101,11 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   const blockThreads = new BlockThreads();
   const asMember = memberOf(options);
   const member = asMember && { ...asMember, threads: blockThreads };
+  const { publicMaxAgeMs = edgeOptions.publicMaxAgeMs.default } = options;
   const link = { token, addresses, blockThreads };
   const edge = await openEdge(stack, {
     memoryBytes: options.memoryBytes,
+    publicMaxAgeMs,
     ...disks,
     ...link,
     context,
@@ -111,7 +116,7 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
   });
   const { store, view } = edge;
   const parts = { store, context, monitoring, blockThreads, limits: shares.s3Api, options };
-  const s3 = await serveClients(parts, s3SettingsOf(options, token, view.served));
+  const s3 = await serveClients(parts, s3SettingsOf(options, { ...token, publicMaxAgeMs }, view.served));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
   view.onServed = (served) => s3.setAccount({ accountId: served.accountId, view: served });
   view.onServed(view.served);
@@ -205,7 +210,7 @@ async function openContext(
   return { context, failed: kv.failed };
 }
 
-function s3SettingsOf(options: EdgeServerOptions, edge: EdgeToken, view: ServedView) {
+function s3SettingsOf(options: EdgeServerOptions, edge: S3Settings['edge'], view: ServedView) {
   const { region, trustedProxies, hostDomains: domains } = options;
   const front = { httpServer: 'auto', signatureV2: 'on', region, trustedProxies, domains } as const;
   return { ...front, hubBuckets: hubBucketsOf(options), edge, view, accountId: view.accountId, dataKey: undefined };

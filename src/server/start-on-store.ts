@@ -33,7 +33,7 @@ export type ServedAccount = {
 /** The settings that are the same in all threads. */
 export type S3Settings = ServedAccount & {
   /** Set if this server is an edge, which knows only its own access key. */
-  readonly edge?: EdgeSecret | undefined;
+  readonly edge?: (EdgeSecret & { readonly publicMaxAgeMs: number }) | undefined;
   readonly dataKey: Uint8Array | undefined;
   readonly httpServer: HttpServerChoice;
   readonly domains: readonly string[];
@@ -89,6 +89,7 @@ export function apiOnStore(
     accountId: () => current.accountId,
     edge: edge && {
       accessKeyId: readerKeyOf(edge).accessKeyId,
+      publicMaxAgeMs: edge.publicMaxAgeMs,
       ageMsOf: (bucket) => current.view && servedAgeMs(current.view, bucket, systemClock),
     },
     clock: systemClock,

@@ -23,7 +23,7 @@ import { StepBudget } from '../../store/access/step-budget.ts';
 import type { ObjectStore, Tags } from '../../store/object/store.ts';
 import type { KnownIssuers } from '../openid/known-issuers.ts';
 import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
-import { limitToEdge, needsOwnCopy, requireGranted } from './edge-requests.ts';
+import { type EdgeView, limitToEdge, needsOwnCopy, requireGranted, requireRecentView } from './edge-requests.ts';
 import { accessDenied, lacking, s3Error } from './errors.ts';
 import { ExistingTags, type ScopedPermission } from './existing-tags.ts';
 import { versionIdField } from './fields/values.ts';
@@ -49,6 +49,8 @@ export type AuthorizerOptions = AuthenticatorOptions & {
   /** Reads the policy and ACL of a bucket. If this option is missing, bucket policies and ACLs have no effect. */
   readonly accessOf?: AccessOf | undefined;
   readonly issuers?: KnownIssuers | undefined;
+  /** Set if this server is an edge. */
+  readonly edge?: EdgeView | undefined;
 };
 
 /**
@@ -112,6 +114,7 @@ export class Authorizer {
   readonly #domains: readonly string[];
   readonly #accessOf: AccessOf;
   readonly #store: ObjectStore;
+  readonly #edge: EdgeView | undefined;
 
   constructor(options: AuthorizerOptions, operations: readonly AnyOperation[]) {
     this.#authenticator = new Authenticator(options);
@@ -121,6 +124,7 @@ export class Authorizer {
     this.#domains = options.domains ?? [];
     this.#accessOf = options.accessOf ?? (async () => ownerOnly);
     this.#store = options.store;
+    this.#edge = options.edge;
   }
 
   /** Returns the bucket if the request is a form upload. Its fields must be read before it can be authorized. */
@@ -144,7 +148,8 @@ export class Authorizer {
     const { headers } = request.head;
     const isEdgesOwn = limitToEdge(head, target, identity);
     const policies = new Policies(this.#accessOf);
-    if (identity.kind === 'anonymous') await refuseUnlessPublic({ request, target, policies }, options);
+    if (identity.kind === 'anonymous')
+      await refuseUnlessPublic({ request, target, policies, edge: this.#edge }, options);
     const operation =
       form === undefined ? this.#routes.match(request.head, { target, query: request.query }) : formOperation(form);
     const permissions = requiredPermissions(operation, request, target);
@@ -278,6 +283,7 @@ type AnonymousRequest = {
   readonly request: Authenticated;
   readonly target: Target;
   readonly policies: Policies;
+  readonly edge: EdgeView | undefined;
 };
 
 /**
@@ -285,13 +291,16 @@ type AnonymousRequest = {
  * not even reveal which operations are supported.
  */
 async function refuseUnlessPublic(
-  { request: { head, query }, target, policies }: AnonymousRequest,
+  { request: { head, query }, target, policies, edge }: AnonymousRequest,
   options: CallOptions,
 ): Promise<void> {
   const creates = target.level === 'bucket' && head.method === 'PUT' && query.size === 0;
   if (creates) throw s3Error('AccessDenied', 'Anonymous requests cannot create buckets');
   const bucket = target.level === 'service' ? undefined : target.bucket;
-  if (bucket !== undefined) await policies.read(bucket, options);
+  if (bucket !== undefined) {
+    requireRecentView(edge, bucket);
+    await policies.read(bucket, options);
+  }
   const { policy, acl, hasObjectAcls } = policies.get(bucket);
   const readsObject = target.level === 'object' && ['GET', 'HEAD'].includes(head.method);
   if (policy !== undefined || isPublicAcl(acl) || (hasObjectAcls && readsObject)) return;

@@ -26,6 +26,8 @@ export type EdgeView = {
   readonly accessKeyId: string;
   /** Returns how old the edge's list of the bucket is, or undefined if the edge does not serve the bucket. */
   ageMsOf(bucket: string): number | undefined;
+  /** An older list serves no anonymous request, because the bucket may have been closed since. */
+  readonly publicMaxAgeMs: number;
 };
 
 export type EdgeRoute = {
@@ -61,6 +63,12 @@ export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly
   const isLocal = isHub || (isRead(head) && (isOwnKey || unverified === undefined) && !isUpload && !isUnknownSetting);
   if (!isLocal || ageMs === undefined || head.headers.has('x-copyset-read')) return { headers: undefined, destination };
   return { headers: { 'x-copyset-view-age': String(Math.ceil(ageMs / 1000)) }, destination };
+}
+
+/** Runs at an edge, for an anonymous request. Throws `site.not_home` if the upstream must judge it. */
+export function requireRecentView(edge: EdgeView | undefined, bucket: string): void {
+  if (edge === undefined || (edge.ageMsOf(bucket) ?? Number.POSITIVE_INFINITY) <= edge.publicMaxAgeMs) return;
+  throw new CopysetError('site.not_home', `Only the edge's upstream knows whether bucket ${bucket} is still public`);
 }
 
 /** The settings that an edge's record of a bucket lacks; see store/catalog/bucket-travel.ts. */

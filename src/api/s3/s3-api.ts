@@ -13,7 +13,7 @@ import type { ObjectStore } from '../../store/object/store.ts';
 import { type AuthorizedRequest, Authorizer, type AuthorizerOptions } from './authorizer.ts';
 import { expectEmpty, isPlain, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
-import { type EdgeRoute, type EdgeView, routeAtEdge } from './edge-requests.ts';
+import { type EdgeRoute, routeAtEdge } from './edge-requests.ts';
 import { s3Error, toFailure } from './errors.ts';
 import { refuseChecksumWithoutBody } from './fields/checksums.ts';
 import { refuseExposedKey } from './fields/encryption.ts';
@@ -37,8 +37,6 @@ export type S3ApiOptions = AuthorizerOptions &
     readonly region?: string;
     /** Addresses or ranges of the proxies whose X-Forwarded-For and X-Forwarded-Proto headers are trusted. */
     readonly trustedProxies?: readonly string[] | undefined;
-    /** Set if this server is an edge. */
-    readonly edge?: EdgeView | undefined;
     /** The only buckets for which the Hub API is served. It is served for all if this is undefined. */
     readonly hubBuckets?: readonly string[] | undefined;
     /** Creates the Hugging Face Hub API. It is called for the first request to that API. */

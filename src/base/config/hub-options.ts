@@ -18,6 +18,13 @@ const repositoryPattern: ValueType<string> = {
   print: String,
 };
 
+const namespacePattern: ValueType<string> = {
+  form: 'NAMESPACE',
+  advice: 'write a namespace such as meta-llama, without a slash; it may have one *',
+  read: (text) => (/^(?!.*\*.*\*)[\w.*-]{1,96}$/.test(text) ? text.toLowerCase() : undefined),
+  print: String,
+};
+
 export const hubOptions = {
   hubApi: option(oneOf('on', 'off'), 'on', 'serve the Hugging Face Hub API at `/_hf/BUCKET` on the S3 port'),
   hubApiBuckets: option(
@@ -27,6 +34,11 @@ export const hubOptions = {
   ),
   hubUpstream: optional(hubUrl, 'hub from which missing models and data sets are fetched: `https://huggingface.co`'),
   hubTokenFile: optional(path, 'file with the token for `hub-upstream`; private and gated repositories need one'),
+  hubTokenNamespaces: option(
+    list(namespacePattern),
+    [],
+    'the only namespaces for which the token is sent to `hub-upstream`, such as `meta-llama` or `lab-*`',
+  ),
   hubBucket: option(anyText('BUCKET'), 'hub', 'the bucket that mirrors `hub-upstream`'),
   hubRepositories: option(
     list(repositoryPattern),

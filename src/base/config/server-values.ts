@@ -87,6 +87,7 @@ export const serverOptionNames = [
   'maxWaitingEvents',
   'hubUpstream',
   'hubTokenFile',
+  'hubTokenNamespaces',
   'hubApi',
   'hubApiBuckets',
   'hubBucket',

@@ -98,6 +98,7 @@ export const scopes: Readonly<Record<keyof ServerValues, Scope>> = {
   maxWaitingEvents: 'site',
   hubUpstream: 'site',
   hubTokenFile: 'file',
+  hubTokenNamespaces: 'site',
   hubApi: 'site',
   hubApiBuckets: 'site',
   hubBucket: 'site',

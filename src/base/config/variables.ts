@@ -6,7 +6,7 @@ import { flagOf, type OptionName } from './options.ts';
 import { serverOptionNames } from './server-values.ts';
 
 const connectionNames = ['dir', 'config', 'adminUrl', 'endpoint', 'region', 'clientCert', 'clientKey'] as const;
-const edgeNames = ['token', 'budget', 'upstream', 'memberListen', 'memberAddress'] as const;
+const edgeNames = ['token', 'budget', 'upstream', 'publicMaxAgeMs', 'memberListen', 'memberAddress'] as const;
 const extenderNames = ['extenderListen', 'zoneLabel'] as const;
 
 const withVariable = new Set<OptionName>([...connectionNames, ...serverOptionNames, ...edgeNames, ...extenderNames]);

@@ -58,7 +58,7 @@ const add = defineCommand({
 const serverNames = [
   ...(['dir', 'token', 'budget', 'upstream', 'listen', 'metricsListen', 'tlsCert', 'tlsKey', 'tlsClientCa'] as const),
   ...(['hostDomains', 'trustedProxies', 'region', 'memoryBytes', 'drainTimeoutMs', 'logLevel'] as const),
-  ...(['threads', 'hubApi', 'hubApiBuckets'] as const),
+  ...(['threads', 'hubApi', 'hubApiBuckets', 'publicMaxAgeMs'] as const),
   ...(['memberListen', 'memberAddress', 'machine', 'encryptBlocks'] as const),
 ];
 

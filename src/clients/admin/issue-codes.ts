@@ -490,6 +490,10 @@ export const issueCodes = {
     'A namespace has uploaded repositories, but its missing names are fetched from the upstream hub.',
     'Decide with `copyset hub namespaces`.',
   ),
+  'mirror.token_unused': warning(
+    'The mirror has a token, but no namespace for which to use it.',
+    'List the namespaces in `hub-token-namespaces`.',
+  ),
   'mirror.upstream_failed': warning('The last request to the upstream hub failed.', 'Restore the access to that hub.', {
     alert: 'info',
     see: 'hub.md#mirror-huggingfaceco',

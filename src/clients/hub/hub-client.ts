@@ -15,12 +15,15 @@ import { parseBranches, parseIsTrusted, parseRevision, parseTree, type RevisionI
 import { headerOf, isTransient, refusal, type Subject, unreachable } from './failure.ts';
 import { type HubFile, maxDocumentBytes, maxFiles } from './format/documents.ts';
 import { isCommitId, type RepositoryName, repositoryTypes } from './format/layout.ts';
+import { matches } from './format/namespaces.ts';
 import { nextUrl, Requests } from './requests.ts';
 
 export type HubClientOptions = {
   /** The value of `HF_ENDPOINT`, such as `https://huggingface.co`. */
   readonly endpoint: string;
   readonly token?: string | undefined;
+  /** If set, only the URLs that name one of these namespaces get the token. Each is in lower case, and may have a `*`. */
+  readonly tokenNamespaces?: readonly string[] | undefined;
   readonly clock: Clock;
   readonly random: Random;
   readonly retries?: RetryPolicy | undefined;
@@ -64,7 +67,7 @@ export class HubClient {
   readonly #requests: Requests;
 
   constructor(options: HubClientOptions) {
-    const { endpoint, token, silenceMs = 30_000 } = options;
+    const { endpoint, token, tokenNamespaces, silenceMs = 30_000 } = options;
     const url = URL.parse(endpoint);
     if (url === null || !/^https?:$/.test(url.protocol))
       throw new CopysetError('request.invalid', `${endpoint} is not the URL of a hub, such as https://huggingface.co`);
@@ -74,7 +77,12 @@ export class HubClient {
       const namespace = namespaceInUrl(target, this.endpoint);
       if (namespace !== undefined) await options.checkNamespace?.(namespace, call);
     };
-    this.#requests = new Requests({ origin: url.origin, token: token || undefined, silenceMs, check }, options.agent);
+    const tokenFor = (target: URL) => {
+      const namespace = namespaceInUrl(target, this.endpoint);
+      const isListed = tokenNamespaces?.some((pattern) => namespace !== undefined && matches(pattern, namespace));
+      return isListed === false ? undefined : token || undefined;
+    };
+    this.#requests = new Requests({ origin: url.origin, tokenFor, silenceMs, check }, options.agent);
   }
 
   /** Resolves a branch, a tag or a commit id. */

@@ -16,7 +16,8 @@ type Request = Subject & CallOptions & { readonly headers?: Readonly<Record<stri
 
 type Settings = {
   readonly origin: string;
-  readonly token: string | undefined;
+  /** Returns the token for a URL of the hub, if it is to get one. */
+  readonly tokenFor: (url: URL) => string | undefined;
   readonly silenceMs: number;
   /** Rejects if the URL must not be requested. */
   readonly check: (url: URL, options: CallOptions) => Promise<void>;
@@ -57,7 +58,8 @@ export class Requests {
   }
 
   async #send(url: URL, request: Request): Promise<Dispatcher.ResponseData> {
-    const { origin, token, silenceMs } = this.#settings;
+    const { origin, tokenFor, silenceMs } = this.#settings;
+    const token = url.origin === origin ? tokenFor(url) : undefined;
     this.#agent ??= import('undici').then(
       ({ EnvHttpProxyAgent }) => new EnvHttpProxyAgent({ connectTimeout: silenceMs, allowH2: false }),
     );
@@ -65,7 +67,7 @@ export class Requests {
       'user-agent': 'Copyset',
       'accept-encoding': 'identity',
       ...request.headers,
-      ...(token !== undefined && url.origin === origin && { authorization: `Bearer ${token}` }),
+      ...(token !== undefined && { authorization: `Bearer ${token}` }),
     };
     const target = { origin: url.origin, path: url.pathname + url.search, method: 'GET' } as const;
     const limits = { headersTimeout: silenceMs, bodyTimeout: silenceMs, signal: request.signal ?? null };

@@ -40,6 +40,8 @@ export type EdgeOptions = UpstreamOptions & {
   readonly memoryBytes: number;
   /** How long verified data is sent without another check. */
   readonly verifiedForMs: number;
+  /** An older view serves no anonymous request. */
+  readonly publicMaxAgeMs: number;
   /** With these settings, the edge is a member of a fleet. */
   readonly member?: MemberSettings | undefined;
 };
@@ -57,7 +59,7 @@ const saveOrderEveryMs = 5 * 60_000;
 /** `status` reports a view that is older than this, although the upstream answers. */
 const oldViewMs = 5 * 60_000;
 
-type Parts = Pick<EdgeOptions, 'token' | 'runner'> & {
+type Parts = Pick<EdgeOptions, 'token' | 'runner' | 'publicMaxAgeMs'> & {
   readonly fetcher: Fetcher;
   readonly view: View;
   readonly pins: Pins;
@@ -96,7 +98,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const pins = await Pins.open({ ...options, kv, fetcher, view, edgeName: token.name });
   stack.defer(() => pins.stop());
   membership?.serve(memberHandlers(fetcher));
-  const parts = { token, runner, fetcher, view, pins, membership };
+  const parts = { token, runner, fetcher, view, pins, membership, publicMaxAgeMs: options.publicMaxAgeMs };
   const onRemoved = () => pins.planLocally().then(() => cache.evict());
   view.start({
     report: () => reportOf(parts),
@@ -204,16 +206,18 @@ function statusOf(parts: Parts): ReturnType<Edge['status']> {
   return { ...facts, ...sharing, ...usageOf(parts, list), issues, problems: messagesOf(issues, 'problem') };
 }
 
-function problemsOf({ fetcher: { upstream, cache }, view, pins }: Parts): Issue[] {
+function problemsOf({ fetcher: { upstream, cache }, view, pins, publicMaxAgeMs }: Parts): Issue[] {
   if (view.isRemoved)
     return [issue('edge.removed', {}, 'To use this machine again, start it with a new token from `copyset edge add`.')];
   const old = view.buckets().filter(({ viewAgeMs = 0 }) => viewAgeMs > oldViewMs && upstream.failure === undefined);
   const refused =
     'The upstream does not accept the token. If it has forgotten this edge, run `copyset edge add` there.';
+  const closed = 'Anonymous requests get 503, because the view is older than --public-max-age.';
+  const isClosed = view.buckets().some(({ viewAgeMs = 0 }) => viewAgeMs > publicMaxAgeMs);
   const { failure } = upstream;
+  const sentences = [`${failure?.message}.`, failure?.code === 'site.refused' && refused, isClosed && closed];
   return [
-    failure &&
-      issue('edge.upstream_failed', {}, `${failure.message}.${failure.code === 'site.refused' ? ` ${refused}` : ''}`),
+    failure && issue('edge.upstream_failed', {}, sentences.filter(Boolean).join(' ')),
     view.failure && issue('edge.disk_failed', {}, `The list of objects cannot be stored: ${view.failure.message}.`),
     cache.failure &&
       issue(

@@ -16,5 +16,6 @@ export function servedAgeMs({ viewAtMs, answeredAtMs }: ServedView, bucket: stri
 
 export function ageOfView(viewAtMs: number | undefined, answeredAtMs: number, clock: Clock): number | undefined {
   if (viewAtMs === undefined) return undefined;
-  return Math.ceil(Math.max(clock.wallMs() - viewAtMs, clock.monotonicMs() - answeredAtMs));
+  // A machine without a battery may start with a clock that is years behind, and its view must not look new then.
+  return Math.ceil(Math.max(Math.abs(clock.wallMs() - viewAtMs), clock.monotonicMs() - answeredAtMs));
 }

@@ -4,7 +4,7 @@
  */
 
 import { unlimited } from '../../api/s3/authorizer.ts';
-import { limitToEdge, needsOwnCopy, requireGranted } from '../../api/s3/edge-requests.ts';
+import { limitToEdge, needsOwnCopy, requireGranted, requireRecentView } from '../../api/s3/edge-requests.ts';
 import { hasMoved } from '../../api/s3/forwarding.ts';
 import { type HubApi, parseHubTarget, type SideCall } from '../../api/s3/hub-api.ts';
 import type { Reply } from '../../api/s3/operation.ts';
@@ -165,7 +165,8 @@ export class Hub implements HubApi {
     if (edge !== undefined && (route.isWrite || isForeignKey)) throw needsUpstream();
     const holder = await authenticate(this.#credentials, presented, { signal });
     const identity = holder?.credential.identity ?? anonymous;
-    if (identity.kind !== 'anonymous') outcome.accessKeyId = identity.accessKeyId;
+    if (identity.kind === 'anonymous') requireRecentView(edge, name);
+    else outcome.accessKeyId = identity.accessKeyId;
     // In this API, the method does not say whether a request is a read.
     const asS3 = { ...head, method: route.isWrite ? 'PUT' : 'GET' };
     const isEdgesOwn = limitToEdge(asS3, { level: 'bucket', bucket: name }, identity);

@@ -9,6 +9,7 @@ export type HubSettings = {
   /** The hub that `hubBucket` mirrors. config/hub-options.ts explains these options. */
   readonly hubUpstream?: string | undefined;
   readonly hubTokenFile?: string | undefined;
+  readonly hubTokenNamespaces?: readonly string[] | undefined;
   readonly hubBucket?: string | undefined;
   readonly hubRepositories?: readonly string[] | undefined;
   readonly hubRefreshMs?: number | undefined;

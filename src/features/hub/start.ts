@@ -12,7 +12,7 @@ import { checkBucketName } from '../../store/object/names.ts';
 import type { ObjectStore } from '../../store/object/store.ts';
 import { mirrorMetrics } from './mirror/metrics.ts';
 import type { Mirror } from './mirror/mirror.ts';
-import { mirrorWarnings, upstreamWarnings } from './mirror/warnings.ts';
+import { mirrorWarnings, tokenWarnings, upstreamWarnings } from './mirror/warnings.ts';
 import { type HubSettings, hubBucketsOf, readHubToken } from './settings.ts';
 
 /** The S3 API serves the requests of the Hub API, and needs the mirror for them. */
@@ -26,7 +26,7 @@ export async function startHub(host: Host<HubSettings>, store: ObjectStore): Pro
     service: {},
     report: async (buckets) => {
       const status = mirror?.status();
-      const issues = status === undefined ? [] : mirrorWarnings(status, buckets);
+      const issues = status === undefined ? [] : [...mirrorWarnings(status, buckets), ...tokenWarnings(host.options)];
       return { fields: { mirror: status, hubBuckets }, issues };
     },
     ownReport: async () => ({ fields: {}, issues: mirror === undefined ? [] : upstreamWarnings(mirror.status()) }),
@@ -35,7 +35,12 @@ export async function startHub(host: Host<HubSettings>, store: ObjectStore): Pro
 
 /** The upstream is not asked, so that its outage cannot delay the start. */
 async function startMirror({ options, stack, log, audit, metrics, storage }: Host<HubSettings>, store: ObjectStore) {
-  const { hubUpstream: url, hubTokenFile, hubRepositories: repositories = [] } = options;
+  const {
+    hubUpstream: url,
+    hubTokenFile,
+    hubTokenNamespaces: tokenNamespaces = [],
+    hubRepositories: repositories = [],
+  } = options;
   const { hubBucket: bucket = hubOptions.hubBucket.default } = options;
   const { hubRefreshMs: refreshMs = hubOptions.hubRefreshMs.default } = options;
   const counters = mirrorMetrics(metrics);
@@ -52,6 +57,12 @@ async function startMirror({ options, stack, log, audit, metrics, storage }: Hos
   };
   const services = { store, requireRoom, log, audit, counters, clock: systemClock, random: systemRandom };
   const { Mirror } = await import('./mirror/mirror.ts');
-  const mirror = new Mirror({ url, token, settings: { bucket, repositories, refreshMs }, ...services });
+  const mirror = new Mirror({
+    url,
+    token,
+    tokenNamespaces,
+    settings: { bucket, repositories, refreshMs },
+    ...services,
+  });
   return stack.adopt(mirror, () => mirror.stop());
 }

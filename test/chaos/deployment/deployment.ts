@@ -177,6 +177,7 @@ export class Deployment {
     return {
       'hub-upstream': `http://${upstream.address}:9000/_hf/${hubBucket}`,
       'hub-token-file': this.shared('hub-token'),
+      'hub-token-namespaces': '*',
       'hub-bucket': mirrorBucket,
       'hub-refresh': '1s',
     };

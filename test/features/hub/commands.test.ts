@@ -78,6 +78,24 @@ test('hub ls and hub path describe what the bucket holds and the key may read', 
   expect((await path('datasets/texts')).code).toBe(2);
 });
 
+test('a revision whose files were overwritten or deleted over S3 is shown as damaged', async () => {
+  await using sandbox = await CommandSandbox.start();
+  const uploader = Uploader.of(sandbox.api);
+  await uploader.create();
+  const names = [...'abcdefgh'];
+  const { commitOid } = (await uploader.commit(names.map((name) => lines.file(name, 'good')))).body;
+  const at = (name: string) => ({ bucket: 'bucket', key: `models/team/model/${commitOid}/${name}` });
+  const run = (...args: string[]) => runWithText(['hub', ...args, '--bucket', 'bucket'], sandbox.environment, true);
+  expect((await run('ls', 'team/model')).out).toContain('Safe in: this site');
+
+  for (const name of names.slice(2)) await sandbox.client.put(at(name), Buffer.from('evil'));
+  expect((await run('ls', 'team/model')).out).toContain('Files here: 2 of 8. DAMAGED');
+  await sandbox.client.delete(at('b'));
+  expect((await run('ls')).out).toMatch(/1 of 8 +DAMAGED/);
+  expect((await sandbox.run('hub', 'ls', '--bucket', 'bucket')).last).toMatchObject({ isDamaged: true, durableIn: [] });
+  expect(await run('path', 'team/model')).toMatchObject({ code: 3, out: '', err: expect.stringContaining('7 of 8') });
+});
+
 test.each(['prune team/model --keep 0', 'rm team/model'])('hub %s deletes only what was confirmed', async (line) => {
   await using sandbox = await CommandSandbox.start();
   const args = ['hub', ...line.split(' '), '--bucket', 'bucket'];
@@ -123,7 +141,11 @@ test('hub pull fetches the chosen files that a mirror lacks', async () => {
   await storeRepository(upstream.api.storage.store, { ...model, isPrivate: false }, contents);
   await upstream.writeFiles({ token: Uploader.of(upstream.api).token });
   const hubUpstream = `${upstream.proxy.endpoint}/_hf/bucket`;
-  await using site = await TestSite.start('mirror', { hubUpstream, hubTokenFile: upstream.path('token') });
+  await using site = await TestSite.start('mirror', {
+    hubUpstream,
+    hubTokenFile: upstream.path('token'),
+    hubTokenNamespaces: 'team',
+  });
   await site.admin.createBucket({ bucket: 'hub' });
   const hub = (...args: string[]) => runCommand(['hub', ...args, '--dir', site.directory]);
 

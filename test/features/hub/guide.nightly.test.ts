@@ -141,7 +141,7 @@ describeClient('huggingface_hub', await installTools(), (tools) => {
     const { endpoint: hubUpstream, token } = Uploader.of(upstream);
     const hubTokenFile = join(folder, 'token');
     await writeFile(hubTokenFile, token);
-    await using sites = await startJoinedSites(['a', 'b'], { hubUpstream, hubTokenFile });
+    await using sites = await startJoinedSites(['a', 'b'], { hubUpstream, hubTokenFile, hubTokenNamespaces: '*' });
     await sites.a.admin.createBucket({ bucket: 'models' }); // `npm start -- --sites 2` creates it
 
     const steps = examples.map(({ language, code }) => (language === 'sh' ? code : pythonCommand(code, tools)));

@@ -13,7 +13,14 @@ test('clients of other nodes finish their downloads when the node that fetches i
   await using upstream = await startUpstream();
   const { relay, settings } = upstream;
   await upstream.add('acme/model', { paused: weights, killed: weights.toReversed() });
-  const flags = ['--hub-upstream', settings.hubUpstream, '--hub-token-file', settings.hubTokenFile];
+  const flags = [
+    '--hub-upstream',
+    settings.hubUpstream,
+    '--hub-token-file',
+    settings.hubTokenFile,
+    '--hub-token-namespaces',
+    settings.hubTokenNamespaces,
+  ];
   await using site = await startVirtualNodes(3, ...flags);
   const [fetcher, ...others] = site.nodes;
   await fetcher.s3.createBucket('hub');

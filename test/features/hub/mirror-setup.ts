@@ -29,7 +29,7 @@ export async function startUpstream() {
     /** It changes the model `team/model`. */
     uploader,
     /** The settings of a mirror of this upstream. */
-    settings: { hubUpstream: relay.url, hubTokenFile },
+    settings: { hubUpstream: relay.url, hubTokenFile, hubTokenNamespaces: '*' },
     /** Creates a repository such as `acme/model` or `kernels/acme/fast@BRANCH`. Resolves with its commit's id. */
     add: async (name: string, files: Readonly<Record<string, string | Uint8Array>>, isPrivate = false) => {
       const { revision, ...place } = { ...parseRevisionName(name), isPrivate };

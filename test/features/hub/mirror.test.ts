@@ -116,6 +116,30 @@ test('status says how to create the bucket', async () => {
   await followAdvice('mirror.no_bucket', site.directory);
 });
 
+test('the token is sent only for the listed namespaces, also after a redirect', async () => {
+  for (const name of ['Listed-1/secret', 'unlisted/secret']) await upstream.add(name, { a: name }, true);
+  relay.renamed.set('listed-2/moved', 'unlisted/secret');
+  await using site = await startMirror(upstream, { hubTokenNamespaces: 'LISTED-*' });
+  const read = (name: string) => readerOf(site).text(`${name}/resolve/main/a`);
+  expect(await read('Listed-1/secret')).toBe('Listed-1/secret');
+  expect([await read('unlisted/secret'), await read('listed-2/moved')]).toEqual(Array(2).fill('404 RepoNotFound'));
+  const unlisted = relay.requests.filter(({ path }) => path.includes('unlisted'));
+  expect(unlisted.map(({ token }) => token)).toEqual([undefined, undefined]);
+});
+
+test('a token without namespaces is never sent, and status says so', async () => {
+  await upstream.add('acme/unnamed', { a: '1' }, true);
+  const { hubTokenNamespaces: _, ...settings } = upstream.settings;
+  await using site = await TestSite.start('mirror', settings);
+  await site.client().createBucket({ Bucket });
+  expect(await readerOf(site).text('acme/unnamed/resolve/main/a')).toBe('404 RepoNotFound');
+  await remedyByHand('mirror.token_unused', site.directory, async () => {
+    await site.stop();
+    await site.start({ hubTokenNamespaces: 'acme' });
+  });
+  expect(await readerOf(site).text('acme/unnamed/resolve/main/a')).toBe('1');
+});
+
 test('unknown names get the errors of the Hub, and only allowed repositories are asked for', async () => {
   await upstream.add('acme/known', { a: '1' });
   await upstream.add('other/known', { a: '1' });

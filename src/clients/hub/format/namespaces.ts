@@ -53,7 +53,8 @@ export function namespaceOf({ id }: Pick<RepositoryName, 'id'>): string {
   return (id.split('/')[0] ?? '').toLowerCase();
 }
 
-function matches(pattern: string, namespace: string): boolean {
+/** Both arguments must be in lower case. The pattern may have one `*`. */
+export function matches(pattern: string, namespace: string): boolean {
   const [start = '', end] = pattern.split('*');
   return end === undefined
     ? namespace === start

@@ -12,6 +12,8 @@ export type MirrorCounters = Readonly<Record<'requests' | 'fetchedBytes' | 'mism
 export type UpstreamOptions = {
   readonly url: string;
   readonly token: string | undefined;
+  /** Every reader of the mirror can make it fetch, so the token is used only for these namespaces. */
+  readonly tokenNamespaces: readonly string[];
   readonly clock: Clock;
   readonly random: Random;
   readonly counters: MirrorCounters;
@@ -32,13 +34,14 @@ export class Upstream {
   #pause: { readonly untilMs: number; readonly error: CopysetError } | undefined;
 
   constructor(
-    { url: endpoint, token, clock, random, counters }: UpstreamOptions,
+    { url: endpoint, token, tokenNamespaces, clock, random, counters }: UpstreamOptions,
     checkNamespace: HubClientOptions['checkNamespace'],
   ) {
     this.#clock = clock;
     const common = {
       endpoint,
       token,
+      tokenNamespaces,
       clock,
       random,
       checkNamespace,

@@ -4,6 +4,7 @@ import { sh } from '../../../base/shell.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
 import type { MirrorStatus } from '../../../clients/admin/mirror-status.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import type { HubSettings } from '../settings.ts';
 
 export function mirrorWarnings(mirror: MirrorStatus, buckets: readonly BucketRecord[]): Issue[] {
   const mirrored = buckets.filter(({ name }) => name === mirror.bucket);
@@ -20,6 +21,14 @@ function outageWarnings(mirror: MirrorStatus, buckets: readonly BucketRecord[]):
     ];
   }
   return upstreamWarnings(mirror);
+}
+
+export function tokenWarnings({ hubTokenFile, hubTokenNamespaces = [] }: HubSettings): Issue[] {
+  if (hubTokenFile === undefined || hubTokenNamespaces.length > 0) return [];
+  const message =
+    'The mirror does not use its token, so it fetches no private or gated repositories. ' +
+    'List their namespaces in hub-token-namespaces, or remove hub-token-file.';
+  return [issue('mirror.token_unused', {}, message)];
 }
 
 /** Each node knows only its own requests to the upstream. */

@@ -204,7 +204,9 @@ export const models: Topic = {
         const tokenFile = desk.newPath();
         await writeFile(tokenFile, rootToken(bucket));
         const url = `http://${upstream.node.host.address}:9000/_hf/${bucket}`;
-        const mirror = await startGuest(desk, { options: { 'hub-upstream': url, 'hub-token-file': tokenFile } });
+        const mirror = await startGuest(desk, {
+          options: { 'hub-upstream': url, 'hub-token-file': tokenFile, 'hub-token-namespaces': 'team' },
+        });
         await mirror.run('mb s3://hub');
         await mirror.change('hub pull team/model');
         await upstream.stop();

@@ -1,0 +1,68 @@
+/** An edge that cannot learn whether a bucket is still public stops serving it to strangers. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { TestSite } from '../../support/joined-sites.ts';
+import { download, TestEdge } from '../../support/test-edge.ts';
+import { leap } from '../../virtual/scheduler.ts';
+import { allow, configPath, model, publicPolicy, secretModel, tokenOf } from '../hub/read-requests.ts';
+import { storeRepository } from '../hub/stored-repository.ts';
+
+const [Bucket, hourMs] = ['bucket', 3_600_000];
+const listing = { Effect: 'Allow', Action: 's3:ListBucket', Resource: 'arn:aws:s3:::bucket' };
+
+async function publish(site: TestSite): Promise<void> {
+  const s3 = site.client();
+  await s3.createBucket({ Bucket });
+  await s3.putObject({ Bucket, Key: 'key', Body: 'public' });
+  await storeRepository(s3, model, { 'config.json': '{}' });
+  await storeRepository(s3, secretModel, { file: 'secret' });
+  await s3.putBucketPolicy({ Bucket, Policy: publicPolicy(allow('s3:GetObject', '*'), listing) });
+}
+
+async function statusesOfStranger(edge: TestEdge): Promise<number[]> {
+  const paths = ['/bucket/key', '/bucket', `/_hf/bucket${configPath}`];
+  return await Promise.all(paths.map(async (path) => (await fetch(edge.status.endpoint + path)).status));
+}
+
+test('after a day it serves only its own key, also after a restart, unless its option allows more', async () => {
+  await using site = await TestSite.start('main');
+  await publish(site);
+  await using edge = await TestEdge.start(site.admin, 'near', [Bucket]);
+  expect(await edge.run('warmup', 's3://bucket/')).toMatchObject({ code: 0 });
+  const restartAfter = async (ms: number) => {
+    await edge.stop();
+    leap(ms);
+    await edge.restart();
+  };
+  await site.stop();
+
+  await restartAfter(23 * hourMs);
+  expect(await statusesOfStranger(edge)).toEqual([200, 200, 200]);
+  expect(await (await fetch(`${edge.status.endpoint}/bucket`)).text()).not.toContain('secret');
+  expect((await fetch(`${edge.status.endpoint}/bucket/private/models/team/secret/.hub/repository.json`)).status).toBe(
+    403,
+  );
+  await restartAfter(2 * hourMs);
+  expect(await statusesOfStranger(edge)).toEqual([503, 503, 503]);
+  expect(edge.status.problems.join()).toContain('--public-max-age');
+  expect(String(await download(edge.client(), Bucket, 'key'))).toBe('public');
+  const headers = {
+    authorization: `Bearer ${tokenOf({ accessKeyId: edge.grant.accessKeyId, secretAccessKey: edge.grant.secretAccessKey })}`,
+  };
+  expect((await fetch(`${edge.status.endpoint}/_hf/bucket${configPath}`, { headers })).status).toBe(200);
+
+  await edge.restart({ publicMaxAgeMs: 48 * hourMs });
+  expect(await statusesOfStranger(edge)).toEqual([200, 200, 200]);
+});
+
+test('a running edge stops serving strangers, and serves them again when the link returns', async () => {
+  await using site = await TestSite.start('main');
+  await publish(site);
+  await using edge = await TestEdge.start(site.admin, 'near', [Bucket], { publicMaxAgeMs: 60_000 });
+  expect(await statusesOfStranger(edge)).toEqual([200, 200, 200]);
+  edge.link.cut('reset');
+  await sleep(61_000);
+  expect(await statusesOfStranger(edge)).toEqual([503, 503, 503]);
+  edge.link.heal();
+  await expect.poll(() => statusesOfStranger(edge), { timeout: 60_000 }).toEqual([200, 200, 200]);
+});
