@@ -43,7 +43,7 @@ function isRead({ method }: RequestHead): boolean {
 export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly string[]): EdgeRoute {
   const isHub = isHubRequest(head, domains);
   // Every PUT of the Hub API belongs to an upload that is not committed yet.
-  const { bucket, isUpload, isUnknownSetting }: Subject = isHub
+  const { bucket, isUpload, isUnknownSetting, isLock }: Subject = isHub
     ? { ...parseHubTarget(head.target), isUpload: true }
     : describe(head, domains);
   const ageMs = bucket === undefined ? undefined : edge.ageMsOf(bucket);
@@ -54,6 +54,7 @@ export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly
     isHome: true,
     isUpstream: true,
     changes: isVisibleChange ? bucket : undefined,
+    asksForLock: isLock && head.method === 'POST',
   };
   const unverified = unverifiedAccessKeyId(head);
   const isOwnKey = unverified === edge.accessKeyId;
@@ -78,13 +79,15 @@ type Subject = {
   readonly bucket?: string | undefined;
   readonly isUpload: boolean;
   readonly isUnknownSetting?: boolean;
+  readonly isLock?: boolean;
 };
 
 function describe(head: RequestHead, domains: readonly string[]): Subject {
   try {
     const { target, query } = parseHead(head, domains);
     const isUnknownSetting = target.level === 'bucket' && unknownSettings.some((name) => query.has(name));
-    return { bucket: bucketOf(target), isUpload: query.has('uploadId') || query.has('uploads'), isUnknownSetting };
+    const isUpload = query.has('uploadId') || query.has('uploads');
+    return { bucket: bucketOf(target), isUpload, isUnknownSetting, isLock: query.has('copyset-lock') };
   } catch (error) {
     throwIfBug(error); // The request gets this error when it is served.
     return { isUpload: false };

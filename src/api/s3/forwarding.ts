@@ -38,6 +38,7 @@ export type Destination = {
   readonly changes: string | undefined;
   /** The object that the request may change, unless only its body names it. */
   readonly changedKey?: string | undefined;
+  readonly asksForLock?: boolean | undefined;
 };
 
 type Request = {
@@ -106,6 +107,7 @@ export function chooseDestination(request: Request): Destination | CopysetError 
     isHome,
     changes: bucket,
     changedKey: operation.name.endsWith('CopysetLock') ? undefined : request.key,
+    asksForLock: operation.name === 'AcquireCopysetLock',
   };
 }
 
@@ -195,7 +197,8 @@ const smallBodyBytes = 256 * KiB;
 
 /** Resolves with the other site's reply. Rejects with a message that names the site if there is no reply. */
 export async function forward(store: ObjectStore, head: RequestHead, sending: Sending): Promise<Reply> {
-  const { isHome, isUpstream, changes, changedKey, team, onTeam, likelyClient, signal, source, ...origin } = sending;
+  const { isHome, isUpstream, changes, changedKey, asksForLock, ...rest } = sending;
+  const { team, onTeam, likelyClient, signal, source, ...origin } = rest;
   const openPlan = isUpstream ? store.openPlan : undefined;
   const acceptsPlan = (openPlan !== undefined && head.method === 'GET') || undefined;
   const request = { ...origin, method: head.method, target: head.target, headers: head.headers.raw(), acceptsPlan };
@@ -205,7 +208,7 @@ export async function forward(store: ObjectStore, head: RequestHead, sending: Se
     // A stranger's request must not occupy the link while the other site waits for what its decision needs.
     const readsAhead = team === undefined && (when === 'at once' || (when === 'on request' && hasFormBody(head)));
     const sent = readsAhead ? await readAhead(source, maxFieldBytes) : copiesOf(source);
-    const options = { changes, changedKey, team, onTeam, likelyClient, signal, body: when };
+    const options = { changes, changedKey, asksForLock, team, onTeam, likelyClient, signal, body: when };
     const { status, headers, body, plan } = await store.forward(request, sent, options);
     // An invalid header from the other site could split the response.
     const valid = Object.entries(headers).filter(([name, value]) => isHeaderName(name) && isHeaderValue(value));

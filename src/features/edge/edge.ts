@@ -138,7 +138,8 @@ function forwardFrom({ fetcher: { upstream }, view }: Parts, options: EdgeOption
   const awaitForwarded = async ({ bucket }: { readonly bucket: string }, call: CallOptions = {}) => {
     using limit = deadline(options.clock, catchUpMs, 'catching up with the upstream', call);
     // The write is durable at the upstream, so the client must learn that it has succeeded even if the view stays old.
-    await view.catchUp({ signal: limit.signal, bucket }).catch(throwIfBug);
+    const caughtUp = view.catchUp({ signal: limit.signal, bucket }).then(() => true);
+    return (await caughtUp.catch(throwIfBug)) === true;
   };
   const forward = forwardToHomes({ peers: upstream.peers, awaitForwarded, flush: async () => undefined });
   const unlessDown: Forward = async (...request) => {

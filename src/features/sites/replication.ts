@@ -201,9 +201,10 @@ export type Replication = {
   verify(request: VerifyRequest, options?: CallOptions): AsyncIterable<Verification>;
   /**
    * Call this when another site has answered a forwarded write. Afterwards, a request for one of its keys through
-   * `guard` sees the result or fails. The call waits up to ten seconds for the write itself.
+   * `guard` sees the result or fails. The call waits up to ten seconds for the write itself, and resolves with whether
+   * this site now has everything that the other one had.
    */
-  readonly awaitForwarded: (write: ForwardedWrite, options?: CallOptions) => Promise<void>;
+  readonly awaitForwarded: (write: ForwardedWrite, options?: CallOptions) => Promise<boolean>;
   /** In a writer, resolves when the home has every change that this site committed before the call. */
   readonly flush: (bucket: string, options?: PartnerOptions) => Promise<void>;
   /**

@@ -202,7 +202,10 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   completeUpload: { args: 2, options: { requester: true, origin: true, condition: true, isInternal: true } },
   abortUpload: { args: 1, options: {} },
   listParts: { args: 2, options: { limit: true, orFinished: true, requester: true } },
-  forward: { args: 2, options: { team: true, likelyClient: true, changes: true, changedKey: true, body: true } },
+  forward: {
+    args: 2,
+    options: { team: true, likelyClient: true, changes: true, changedKey: true, asksForLock: true, body: true },
+  },
   openPlan: { args: 1, options: { requester: true } },
   askMirror: { args: 1, options: {} },
   listUploads: { args: 2, options: { requester: true } },

@@ -47,6 +47,8 @@ export type ForwardOptions = CallOptions & {
   readonly changes?: string | undefined;
   /** The object in that bucket that the request names in its path or form. */
   readonly changedKey?: string | undefined;
+  /** The request asks for a lock in that bucket. It fails unless this site has caught up with the grant. */
+  readonly asksForLock?: boolean | undefined;
   /** With `on request`, the body is read only when the home asks for it. The default is `none`. */
   readonly body?: 'none' | 'at once' | 'on request' | undefined;
 };

@@ -32,7 +32,7 @@ export async function askForPlan(
       yield bytes;
     }
   };
-  const send = forwardToHomes({ peers: { call }, awaitForwarded: async () => undefined, flush: async () => undefined });
+  const send = forwardToHomes({ peers: { call }, awaitForwarded: async () => true, flush: async () => undefined });
   const origin = { site: upstreamName, requestId: 'A', domains: [], clientAddress: '::1', isSecure: true };
   const request = { ...origin, method: 'GET', target: pathname + search, headers: ['host', host], ...flags };
   const { plan, body } = await send(request, (async function* () {})());

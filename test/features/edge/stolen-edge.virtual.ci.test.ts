@@ -97,7 +97,7 @@ async function forward(
   };
   const { headers } = key ? sign(key, { ...unsigned, payload: sha256Hex(''), amzDate: amzDate(Date.now()) }) : unsigned;
   const own: Peers = { ...peers, call: (to, name, ...rest) => peers.call(to, `edge-${name}`, ...rest) };
-  const send = forwardToHomes({ peers: own, awaitForwarded: async () => undefined, flush: async () => undefined });
+  const send = forwardToHomes({ peers: own, awaitForwarded: async () => true, flush: async () => undefined });
   const request = { site: 'a', requestId: 'A', method, target, domains: [], clientAddress: '::1', isSecure: true };
   const reply = await send({ ...request, headers: headers.flat(), ...overrides }, (async function* () {})());
   await Array.fromAsync(reply.body);

@@ -77,7 +77,7 @@ async function start() {
     flush: async () => undefined,
     awaitForwarded: (_, options) => {
       progress.catchUps += 1;
-      return raceAbort(progress.caughtUp, options?.signal);
+      return raceAbort(progress.caughtUp, options?.signal).then(() => true);
     },
   });
   const server = await startS3({

@@ -62,8 +62,8 @@ export class StolenEdge {
 
   /** Forwards a request that has no body. */
   async forward(head: ReturnType<Tenant['headOf']>, requestId: string) {
-    const nothing = async () => undefined;
-    const send = forwardToHomes({ peers: this.#upstream.peers, awaitForwarded: nothing, flush: nothing });
+    const { peers } = this.#upstream;
+    const send = forwardToHomes({ peers, awaitForwarded: async () => true, flush: async () => undefined });
     const origin = { site: upstreamName, requestId, domains: [], clientAddress: '::1', isSecure: true };
     const { status, plan, body } = await send({ ...origin, ...head, acceptsPlan: true }, (async function* () {})());
     await Array.fromAsync(body);

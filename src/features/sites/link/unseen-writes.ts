@@ -50,8 +50,9 @@ export class UnseenWrites {
   }
 
   /** Runs steps 1 and 2. See `Replication.awaitForwarded`. */
-  async awaitOrRecord(write: ForwardedWrite, options: CallOptions): Promise<void> {
-    if ((await this.#arrivesSoon(write, options)) || write.keys.length === 0) return;
+  async awaitOrRecord(write: ForwardedWrite, options: CallOptions): Promise<boolean> {
+    const hasArrived = await this.#arrivesSoon(write, options);
+    if (hasArrived || write.keys.length === 0) return hasArrived;
     const name = `${write.bucket} ${write.site}`;
     const batch = getOrCreate(this.#waiting, name, (): Batch => ({ keys: new Set() }));
     for (const key of write.keys) batch.keys.add(key);
@@ -60,6 +61,7 @@ export class UnseenWrites {
       return this.#record({ ...write, keys: [...batch.keys] });
     });
     await batch.stored;
+    return false;
   }
 
   async #arrivesSoon({ bucket: name, site }: ForwardedWrite, options: CallOptions): Promise<boolean> {

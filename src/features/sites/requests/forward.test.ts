@@ -23,7 +23,7 @@ const serve: Forward = async ({ requestId }, _, { onTeam, signal } = {}) => {
 const home = answerForwarded(serve, clock);
 
 function senderTo(peers: Pick<Peers, 'call'>) {
-  const forward = forwardToHomes({ peers, awaitForwarded: async () => undefined, flush: async () => undefined });
+  const forward = forwardToHomes({ peers, awaitForwarded: async () => true, flush: async () => undefined });
   const head = { site: 'a', method: 'GET', target: '/', headers: [], domains: [], isSecure: false };
   return (team: string | undefined, clientAddress = '192.0.2.1') =>
     forward({ ...head, requestId: team ?? 'anonymous', clientAddress }, Readable.from([]), { team });

@@ -7,12 +7,14 @@
  *    the sender does not know the client's team and the reply takes a while, an interim head names the team.
  * 3. The home sends the head of its reply, and then the body. An edge may get a plan instead (read-plans.ts).
  * 4. If the request may have changed the bucket, the replica makes sure that its clients will see the result
- *    (unseen-writes.ts). Only then does it complete its own reply.
+ *    (unseen-writes.ts). Only then does it complete its own reply. The holder of a lock may read any key, so a grant is
+ *    passed on only if the replica has caught up.
  */
 
 import { type CallOptions, LinkedAbort } from '../../../base/async/abort.ts';
 import { shareOf } from '../../../base/async/fair-shares.ts';
 import { TeamPlaces } from '../../../base/async/team-places.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { type PooledBuffer, unpooled } from '../../../base/byte-source.ts';
 import { concatBytes } from '../../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../../base/clock.ts';
@@ -75,6 +77,7 @@ const reachMs = 5000;
  * client address can use only half of them.
  */
 const maxRequests = 1024;
+const maxLaggingBuckets = 1024;
 
 export type ForwarderOptions = {
   readonly peers: Pick<Peers, 'call'>;
@@ -88,6 +91,12 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
     ofTeams: new TeamPlaces('forwarded requests', maxRequests),
     ofStrangers: new TeamPlaces('anonymous forwarded requests', maxRequests),
   };
+  const lagging = new BoundedMap<string, true>(maxLaggingBuckets);
+  const requireCurrent = async (bucket: string, site: string, call: CallOptions) => {
+    if (await parts.awaitForwarded({ bucket, site, keys: [] }, call)) return lagging.delete(bucket);
+    lagging.set(bucket, true);
+    throw laggingError(bucket);
+  };
   return async (request, body, options = {}) => {
     using held = new DisposableStack();
     const { fullTeams, onTeam } = held.use(takePlace(places, request, options));
@@ -96,6 +105,9 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
     // The home must know this site's earlier writes, such as the data files that a conditional commit names.
     const { site } = request;
     if (options.changes !== undefined) await parts.flush(options.changes, { site, signal: call.signal });
+    const locked = options.asksForLock === true ? options.changes : undefined;
+    // A client that retries would otherwise keep a lock that it cannot get from the clients of other sites.
+    if (locked !== undefined && lagging.has(locked)) await requireCurrent(locked, site, { signal: call.signal });
     const wanted = Promise.withResolvers<void>();
     if (options.body === 'at once') wanted.resolve();
     const upload = (options.body ?? 'none') === 'none' ? undefined : bytesOf(body, wanted.promise);
@@ -110,7 +122,8 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
     const { status, headers, plan, isDeferred } = head;
     // A slow operation begins its reply before it has ended. Such a reply has no length.
     const isLate = status === 200 && headers['content-length'] === undefined;
-    if (!isLate) await awaitResult(parts, { ...head, site }, options);
+    if (locked !== undefined && status === 200) await requireCurrent(locked, site, { signal: call.signal });
+    else if (!isLate) await awaitResult(parts, { ...head, site }, options);
     const pieces = async function* () {
       yield rest;
       yield* { [Symbol.asyncIterator]: () => answer };
@@ -118,6 +131,12 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
     };
     return { status, headers, plan, isDeferred, body: replyBody(pieces(), held.move()) };
   };
+}
+
+function laggingError(bucket: string): CopysetError {
+  const problem = `This site has yet to catch up with bucket ${bucket}, so a holder of the lock would read old data`;
+  const details = { s3: 'ServiceUnavailable' };
+  return new CopysetError('busy', `${problem}; try again, or use the bucket's home`, { details });
 }
 
 /** Anonymous clients have their own places, because they get a share for each of their addresses. */
