@@ -79,14 +79,14 @@ function actionsOn(role: RoleStatus, isAtHome: boolean): Action[] {
       applies: state === 'active',
       command: sh`copyset role set ${name} --disable`,
       run: () => callAdmin('setRole', { name, enabled: false }),
-      text: 'The store rejects all requests of this role until you enable it.',
+      text: 'All sessions of this role end, and nobody can assume it until you enable it.',
     },
     {
       label: 'Enable',
       applies: state === 'disabled' && (isAtHome || isDisabledOnlyHere === true),
       command: sh`copyset role set ${name} --enable`,
       run: () => callAdmin('setRole', { name, enabled: true }),
-      text: 'The store accepts the role again.',
+      text: 'The role can be assumed again. Its earlier sessions stay ended.',
     },
     {
       label: 'Sign out',

@@ -17,6 +17,7 @@ import {
   isRefused,
   listAccessKeys,
   removeAccessKey,
+  switchKey,
 } from '../../store/catalog/access-keys.ts';
 import { type AccessKeyRecord, isRoleId, roleName } from '../../store/catalog/records/access-key.ts';
 import { adoptTeamLimits, changeTeamLimits, findOldestKey } from '../../store/catalog/team-limits.ts';
@@ -128,16 +129,17 @@ export async function setKey(
   if (policy !== undefined) parseKeyPolicy(policy);
   if (changesLimits(input)) await setLimits(group.keyCatalog, input, options);
   const status = await group.status(options);
+  const nowMs = storage.context.clock.wallMs();
   if (status !== undefined && status.self !== status.home && policy === undefined && enabled !== undefined) {
-    const isDisabledHere = enabled ? undefined : true;
-    const record = await changeAccessKey(storage.context.kv, accessKeyId, { isDisabledHere }, options);
+    const here = (old: AccessKeyRecord) => switchKey(old, { enabled, isOnlyHere: true, nowMs });
+    const record = await changeAccessKey(storage.context.kv, accessKeyId, here, options);
     if (!enabled || !isRefused(record)) return record;
     throw new CopysetError('site.not_home', `The key is disabled in the whole group. Enable it at site ${status.home}`);
   }
-  const change = {
+  const change = (old: AccessKeyRecord) => ({
     ...(policy === undefined ? {} : { policy }),
-    ...(enabled === undefined ? {} : { isDisabled: !enabled, isDisabledHere: undefined }),
-  };
+    ...(enabled === undefined ? {} : switchKey(old, { enabled, nowMs })),
+  });
   return changeAccessKey(group.keyCatalog, accessKeyId, change, options);
 }
 

@@ -15,6 +15,7 @@ import {
   isRefused,
   listAccessKeys,
   removeAccessKey,
+  switchKey,
 } from '../../store/catalog/access-keys.ts';
 import { type AccessKeyRecord, isRoleId, roleId, roleName } from '../../store/catalog/records/access-key.ts';
 import { newAccessKey } from '../../store/startup/directory/root-key.ts';
@@ -36,7 +37,7 @@ const publicKeySet = v.pipe(v.string(), v.parseJson(), v.object({ keys: v.pipe(v
 
 export function roleService(parts: Parts): RoleService {
   const { storage, account, dataKey, group } = parts;
-  const { random, stamps } = storage.context;
+  const { random, stamps, clock } = storage.context;
   const kv = group.keyCatalog;
   const newSecret = (id: string) => {
     const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });
@@ -71,11 +72,11 @@ export function roleService(parts: Parts): RoleService {
         return statusOf(await setKey(parts, { accessKeyId, ...(enabled !== undefined && { enabled }) }, options));
       if (policy !== undefined) parseKeyPolicy(policy);
       await checkKeys(parts, given, options);
-      const change = ({ trust = nobody, limits }: AccessKeyRecord) => ({
-        trust: changedTrust(parts, trust, given),
-        limits: changedLimits(limits, given),
+      const change = (old: AccessKeyRecord) => ({
+        trust: changedTrust(parts, old.trust ?? nobody, given),
+        limits: changedLimits(old.limits, given),
         ...(policy !== undefined && { policy }),
-        ...(enabled !== undefined && { isDisabled: !enabled, isDisabledHere: undefined }),
+        ...(enabled !== undefined && switchKey(old, { enabled, nowMs: clock.wallMs() })),
         ...(endSessions && { encryptedSecret: newSecret(accessKeyId) }),
       });
       return statusOf(await changeAccessKey(kv, accessKeyId, change, options));

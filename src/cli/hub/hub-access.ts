@@ -1,5 +1,6 @@
 /** Derives the settings of Hugging Face clients from the endpoint and the access key that the S3 commands use. */
 
+import { systemClock } from '../../base/clock.ts';
 import { hubEndpoint } from '../../clients/hub/format/layout.ts';
 import { makeToken } from '../../clients/hub/format/tokens.ts';
 import type { CommandContext } from '../../clients/terminal/command.ts';
@@ -13,7 +14,7 @@ export async function hubAccessOf(call: EndpointCall, context: CommandContext, b
   const { secretAccessKey, ...payload } = credentials;
   return {
     endpoint: hubEndpoint(endpoint, bucket),
-    token: makeToken({ ...payload, expiresAtMs }, secretAccessKey, bucket),
+    token: makeToken({ ...payload, expiresAtMs, issuedAtMs: systemClock.wallMs() }, secretAccessKey, bucket),
     tls,
   };
 }

@@ -5,7 +5,7 @@ import { isWellFormedKeyId } from '../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { isGenuine, makeToken, payloadOf, type TokenPayload, tokenPrefix } from '../../clients/hub/format/tokens.ts';
-import type { Credential } from '../../store/access/credentials.ts';
+import { type Credential, hasEnded } from '../../store/access/credentials.ts';
 import type { CredentialFinder } from '../../store/access/temporary-credentials.ts';
 import { hubError } from './errors.ts';
 import type { ScopedToken } from './route.ts';
@@ -37,7 +37,8 @@ export async function authenticate(
   if (token === undefined) return undefined;
   const payload = payloadOf(token);
   const credential = payload && (await finder.find(payload, options).catch(refuseSession));
-  if (!payload || !credential || !isGenuine(token, credential.secretAccessKey, bucket)) {
+  const isValid = credential && isGenuine(token, credential.secretAccessKey, bucket);
+  if (!payload || !isValid || hasEnded(credential, payload.issuedAtMs)) {
     const problem = `The token is not valid for bucket ${bucket}, or its access key was disabled or removed`;
     throw hubError('InvalidToken', `${problem}. ${tokenAdvice}`);
   }

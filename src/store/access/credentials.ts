@@ -82,7 +82,19 @@ export type AccessKey = { readonly accessKeyId: string; readonly secretAccessKey
 export type Account = { readonly key: AccessKey; readonly accountId: string };
 
 /** An access key and its user. The secret is only used for signatures; never log or send it. */
-export type Credential = AccessKey & { readonly identity: Identity };
+export type Credential = AccessKey & {
+  readonly identity: Identity;
+  /** When the key or an ancestor was last enabled again. Whatever was derived from the key earlier has ended. */
+  readonly enabledAtMs?: number | undefined;
+};
+
+/**
+ * Whether a URL or a token that a client has derived from the key has ended. Such times have whole seconds. Without a
+ * time, it counts as older than any change of the key.
+ */
+export function hasEnded({ enabledAtMs = 0 }: Credential, madeAtMs = 0): boolean {
+  return madeAtMs + 1000 < enabledAtMs;
+}
 
 export type Credentials = {
   /** Finds a permanent key or a role. For the id in a request, use `CredentialFinder` instead. */
@@ -138,7 +150,8 @@ export function storeCredentials({ root, accountId, dataKey, store }: Credential
     const identity: Identity = isRoleId(accessKeyId)
       ? { kind: 'role', accessKeyId, roles: [roleOf(record, accountId)] }
       : { kind: 'user', accessKeyId, users };
-    const credential = { accessKeyId, secretAccessKey, identity };
+    const enabledAtMs = Math.max(...chain.map((each) => each.enabledAtMs ?? 0));
+    const credential = { accessKeyId, secretAccessKey, identity, enabledAtMs };
     cache.set(accessKeyId, { version, credential });
     return credential;
   };
@@ -162,8 +175,9 @@ export function roleArn(accountId: string, name: string): string {
   return `arn:aws:iam::${accountId}:role/${name}`;
 }
 
-function versionOf({ encryptedSecret, policy, trust, limits }: AccessKeyRecord): string {
-  return hex(encryptedSecret) + policy + ((trust ?? limits) === undefined ? '' : JSON.stringify([trust, limits]));
+function versionOf({ encryptedSecret, policy, trust, limits, enabledAtMs }: AccessKeyRecord): string {
+  const rest = (trust ?? limits ?? enabledAtMs) === undefined ? '' : JSON.stringify([trust, limits, enabledAtMs]);
+  return hex(encryptedSecret) + policy + rest;
 }
 
 function roleOf(record: AccessKeyRecord, accountId: string): Role {

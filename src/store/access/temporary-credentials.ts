@@ -6,7 +6,7 @@
  *     base64url(ids of the sources, separated by commas) "." base64url(encrypted record of the session)
  *
  * Each request reads the sources again. So a token works on every node and at every site that knows them, has their
- * current permissions, and stops working when one of them is disabled, is removed or gets another secret.
+ * current permissions, and ends for good when one of them is disabled, is removed or gets another secret.
  *
  * The holder of an access key can forge tokens whose only source is that key. They are worth no more than the key,
  * because the permissions and the name in the audit log come from the key, and never from the token.
@@ -70,6 +70,7 @@ const fields = {
   holder: optional(4, textField),
   sessionName: optional(5, textField),
   subject: optional(6, textField),
+  issuedAtMs: optional(7, uintField),
 };
 const sessionCodec = defineRecord('session', 1, fields);
 
@@ -99,7 +100,9 @@ export async function issueTemporaryCredentials(
   const accessKeyId = `ASIA${hex(random.bytes(8)).toUpperCase()}`;
   const secretAccessKey = Buffer.from(random.bytes(30)).toString('base64url');
   const expiresAtMs = Math.floor(clock.wallMs() + durationMs);
-  const text = sessionCodec.encode({ secretAccessKey, expiresAtMs, policy, holder, sessionName, subject });
+  // A source may have been enabled by a node whose clock is ahead.
+  const issuedAtMs = Math.max(Math.floor(clock.wallMs()), lastEnabledAtMs(sources));
+  const text = sessionCodec.encode({ secretAccessKey, expiresAtMs, policy, holder, sessionName, subject, issuedAtMs });
   const sealed = encrypt(keyOf(secretsOf(sources)), { text, label: utf8(accessKeyId), random });
   const sessionToken = [utf8(ids.join()), sealed].map((part) => Buffer.from(part).toString('base64url')).join('.');
   if (sessionToken.length > maxTokenLength) throw tooLarge('The session policy and the roles do not fit into a token');
@@ -139,6 +142,7 @@ export class CredentialFinder {
     const isKnown = known?.token === token && known.secrets === secrets;
     const opened = isKnown ? known.opened : open(accessKeyId, sealed, sources);
     if (!isKnown) this.#cache.set(accessKeyId, { token, secrets, opened });
+    if ((opened.issuedAtMs ?? 0) < lastEnabledAtMs(sources)) throw invalidToken();
     if (clock.wallMs() >= opened.expiresAtMs)
       throw new CopysetError('access.denied', 'The provided token has expired', { details: { s3: 'ExpiredToken' } });
     return { accessKeyId, secretAccessKey: opened.secretAccessKey, identity: identityOf(sources, opened) };
@@ -161,6 +165,10 @@ async function findSources(credentials: Credentials, ids: readonly string[], opt
   }
   const [first, ...others] = sources;
   return first && ([first, ...others] satisfies Sources);
+}
+
+function lastEnabledAtMs(sources: Sources): number {
+  return Math.max(...sources.map(({ enabledAtMs = 0 }) => enabledAtMs));
 }
 
 function secretsOf(sources: Sources): string {

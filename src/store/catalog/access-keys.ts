@@ -92,8 +92,26 @@ export function listAccessKeys(kv: Kv, options: CallOptions = {}): Promise<Acces
 }
 
 type KeyChange = Partial<
-  Pick<AccessKeyRecord, 'policy' | 'isDisabled' | 'isDisabledHere' | 'encryptedSecret' | 'trust' | 'limits'>
+  Pick<
+    AccessKeyRecord,
+    'policy' | 'isDisabled' | 'isDisabledHere' | 'enabledAtMs' | 'encryptedSecret' | 'trust' | 'limits'
+  >
 >;
+
+/**
+ * Returns the change that disables or enables a key, in its whole group unless `isOnlyHere`. Enabling ends the earlier
+ * sessions, which includes those that a site has issued while it did not know that the key was disabled.
+ */
+export function switchKey(
+  record: AccessKeyRecord,
+  { enabled, isOnlyHere, nowMs }: { readonly enabled: boolean; readonly isOnlyHere?: boolean; readonly nowMs: number },
+): KeyChange {
+  const flags = isOnlyHere
+    ? { isDisabledHere: enabled ? undefined : true }
+    : { isDisabled: !enabled, isDisabledHere: undefined };
+  if (!enabled || !isRefused(record)) return flags;
+  return { ...flags, enabledAtMs: 1 + Math.max(Math.floor(nowMs), record.enabledAtMs ?? 0) };
+}
 
 export async function changeAccessKey(
   kv: Kv,

@@ -72,6 +72,28 @@ describe('a session', () => {
     expect((await browser.signIn(key)).status).toBe(401);
   });
 
+  test('stays ended when its key is enabled again, as do share links and those of the keys under it', async () => {
+    const parent = await keyWith(...team);
+    const child = await server.admin.createKey({ name: 'kid', policy: policy(...team), parent: parent.accessKeyId });
+    const use = async (key: typeof parent) => {
+      const browser = await HttpBrowser.signedIn(origin, key);
+      const { url } = await browser.json<ShareLink>('/session/share', {
+        bucket: 'models',
+        key: 'team/a',
+        seconds: 600,
+      });
+      return async () => [await isSignedIn(browser), (await fetch(url)).ok];
+    };
+    const results = async (uses: Awaited<ReturnType<typeof use>>[]) =>
+      (await Promise.all(uses.map((each) => each()))).flat();
+    const old = [await use(parent), await use(child)];
+    await server.admin.setKey({ accessKeyId: parent.accessKeyId, enabled: true });
+    expect(await results(old)).toEqual([true, true, true, true]);
+    for (const enabled of [false, true]) await server.admin.setKey({ accessKeyId: parent.accessKeyId, enabled });
+    expect(await results(old)).toEqual([false, false, false, false]);
+    expect(await results([await use(parent), await use(child)])).toEqual([true, true, true, true]);
+  });
+
   test('ends with signing out, also for a copy of its cookie', async () => {
     const browser = await HttpBrowser.signedIn(origin, server.credentials);
     const thief = new HttpBrowser(origin, { cookie: browser.cookie });

@@ -25,8 +25,10 @@ test('hub token prints what a client needs, also into a pipe', async () => {
   const print = async (...flags: string[]) =>
     (await runWithText(['hub', 'token', 'bucket', ...flags], sandbox.environment, false)).out;
   const { endpoint, token } = JSON.parse(await print('--json')) as Record<string, string>;
-  expect(await print()).toBe(`${token}\n`);
-  expect(await print('--export')).toBe(`export HF_ENDPOINT=${endpoint} HF_TOKEN=${token}\n`);
+  // Each token ends with a signature and its time of issue.
+  const stable = (text: string) => text.replace(/zz[0-9a-f]{32}zz\d{13}\n$/, '');
+  expect(stable(await print())).toBe(stable(`${token}\n`));
+  expect(stable(await print('--export'))).toBe(stable(`export HF_ENDPOINT=${endpoint} HF_TOKEN=${token}\n`));
   const headers = { authorization: `Bearer ${token}` };
   expect(await (await fetch(`${endpoint}/team/model/resolve/main/config.json`, { headers })).text()).toBe('{}');
   expect(payloadOf(token ?? '')?.expiresAtMs).toBeUndefined();

@@ -4,9 +4,21 @@ import { isWellFormedKeyId } from '../../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { fromUtf8 } from '../../../base/bytes.ts';
 import type { Clock } from '../../../base/clock.ts';
-import { canonicalRequest, percentDecode, scopeText, stringToSign } from '../../../clients/s3/sigv4/canonical.ts';
+import {
+  canonicalRequest,
+  parseAmzDate,
+  percentDecode,
+  scopeText,
+  stringToSign,
+} from '../../../clients/s3/sigv4/canonical.ts';
 import { type ChunkSeed, SigningKeyCache } from '../../../clients/s3/sigv4/signing-key.ts';
-import { anonymous, type Credentials, type Identity } from '../../../store/access/credentials.ts';
+import {
+  anonymous,
+  type Credential,
+  type Credentials,
+  hasEnded,
+  type Identity,
+} from '../../../store/access/credentials.ts';
 import { CredentialFinder } from '../../../store/access/temporary-credentials.ts';
 import { s3Error } from '../errors.ts';
 import type { Form, SizeRange } from '../form/form.ts';
@@ -117,6 +129,7 @@ export class Authenticator {
     };
     const expected = seed?.key.signAsHex(policy) ?? signPolicyV2(secretAccessKey, policy);
     if (!sameSignature(expected, signature)) throw s3Error('SignatureDoesNotMatch');
+    if (version4 !== undefined) refuseEnded(credential, version4.amzDate);
     const formSizes = checkPolicy(form, this.#clock.wallMs());
     return { ...unsigned, identity, seed, formSizes };
   }
@@ -130,7 +143,8 @@ export class Authenticator {
     const effective = withLiftedHeaders(head, query);
     const { headers } = effective.head;
     const parsed = parseQuerySignature(query, headers.get('x-amz-content-sha256'), this.#clock.wallMs());
-    return { ...effective, ...(await this.#verify(signedForm(head), withToken(parsed, headers), options)) };
+    const proof = await this.#verify(signedForm(head), withToken(parsed, headers), { ...options, isPresigned: true });
+    return { ...effective, ...proof };
   }
 
   async #presignedV2(request: SignedRequest, options: CallOptions): Promise<Authenticated> {
@@ -147,7 +161,7 @@ export class Authenticator {
   }
 
   /** Verifies a Version 4 signature. */
-  async #verify(head: RequestHead, parsed: ParsedSignature, options: CallOptions): Promise<Proof> {
+  async #verify(head: RequestHead, parsed: ParsedSignature, options: VerifyOptions): Promise<Proof> {
     const { amzDate, signature, signedHeaders, payloadHash } = parsed;
     const mode = parsePayloadMode(payloadHash);
     checkSignedHeaders(head.headers, signedHeaders);
@@ -161,9 +175,17 @@ export class Authenticator {
       return sameSignature(key.signAsHex(text), signature);
     };
     if (!isSigned(head) && !isSigned(withPlainSlashes(head))) throw s3Error('SignatureDoesNotMatch');
+    if (options.isPresigned === true) refuseEnded(credential, amzDate);
     this.#keys.keep(secretAccessKey, parsed.scope, key);
     return { identity, mode, seed: { key, amzDate, scope, signature } };
   }
+}
+
+type VerifyOptions = CallOptions & { readonly isPresigned?: boolean };
+
+function refuseEnded(credential: Credential, amzDate: string): void {
+  if (!hasEnded(credential, parseAmzDate(amzDate))) return;
+  throw s3Error('AccessDenied', 'The access key has been disabled since this request was signed; sign it again');
 }
 
 const tokenField = 'x-amz-security-token';

@@ -209,7 +209,10 @@ async function storeKeys(records: GroupRecords, given: PageToStore, options: Cal
     const encode = ({ record, secret }: SharedKey) => {
       const kept = before?.secret === secret ? stored?.record.encryptedSecret : undefined;
       const encryptedSecret = kept ?? box.encrypt(id, secret, parts.random);
-      return accessKeyCodec.encode({ ...record, encryptedSecret, isDisabledHere: stored?.record.isDisabledHere });
+      // Sessions that have ended at either site stay ended, whichever version of the key wins.
+      const times = [record, stored?.record, theirs.get(id)?.record].map((each) => each?.enabledAtMs ?? 0);
+      const local = { isDisabledHere: stored?.record.isDisabledHere, enabledAtMs: Math.max(...times) || undefined };
+      return accessKeyCodec.encode({ ...record, encryptedSecret, ...local });
     };
     const oldValue = stored?.value ?? new Uint8Array();
     const value = chosen ? encode(chosen) : new Uint8Array();

@@ -56,6 +56,10 @@ const fields = {
   changed: optional(11, keyStampField),
   /** The limits of the team. Each of its keys without a parent has them. */
   limits: optional(12, recordField(defineRecord('limits', 1, limitFields))),
+  /**
+   * When the key was last enabled again. Whatever was derived from it earlier has ended. Invariant: it never falls.
+   */
+  enabledAtMs: optional(13, uintField),
   /** Only roles have this field. */
   trust: optional(50, recordField(defineRecord('trust', 1, trustFields))),
 };
