@@ -73,7 +73,7 @@ export function createConsole(parts: ConsoleParts): BrowserServer {
         refuse(visit, response, error);
       });
     },
-    ended: () => transfers.ended(),
+    ended: async () => void (await Promise.all([transfers.ended(), sessions.stop()])),
   };
 }
 

@@ -53,10 +53,10 @@ export function sessionRoutes(
       noteSession(parts, user, 'console:signIn');
       return describe(parts, user);
     },
-    [`DELETE ${consolePaths.session}`]: async (visit, response, options) => {
-      const user = await sessions.end(visit, response, options);
-      if (user !== undefined) noteSession(parts, user, 'console:signOut');
-      if (signedOut.hasSingleSignOn) setCookie(visit, response, askAgainCookie);
+    [`DELETE ${consolePaths.session}`]: async (visit, response) => {
+      await sessions
+        .end(visit, response, (user) => noteSession(parts, user, 'console:signOut'))
+        .finally(() => signedOut.hasSingleSignOn && setCookie(visit, response, askAgainCookie));
       return signedOut;
     },
     [`POST ${consolePaths.permissions}`]: async (visit, _, options) =>

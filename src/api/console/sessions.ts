@@ -11,7 +11,9 @@ import type { ServerResponse } from 'node:http';
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { assignRequestTo } from '../../base/async/current-team.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { BoundedMap } from '../../base/bounded-map.ts';
+import { settlesWithin } from '../../base/clock.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { type HeaderPair, signHeaders } from '../../clients/s3/sigv4/sign.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { Token } from '../../store/access/ended-tokens.ts';
@@ -33,6 +35,10 @@ import type { Visit } from './visit.ts';
 
 export const sessionMs = 12 * 3_600_000;
 
+const signOutMs = 5_000;
+const retryMs = 250;
+const maxRemembered = 100;
+
 const cookie = { name: 'copyset-session', sameSite: 'Strict' } as const;
 
 export type User = Visit & {
@@ -46,6 +52,11 @@ export type S3Request = { readonly method: string; readonly target: string; read
 export class Sessions {
   readonly #parts: ConsoleParts;
   readonly #authenticator: Authenticator;
+  readonly #stopping = new AbortController();
+  /** The sign-outs that the catalog has yet to record, by the temporary access key id. */
+  readonly #ending = new Map<string, Promise<void>>();
+  /** The root key's sessions that began here while the catalog was silent. Only these work without it. */
+  readonly #unchecked = new BoundedMap<string, true>(maxRemembered);
 
   constructor(parts: ConsoleParts) {
     this.#parts = parts;
@@ -58,29 +69,73 @@ export class Sessions {
     const { accessKeyId, secretAccessKey, sessionToken, expiresAtMs } = credentials;
     const sealed = seal(this.#parts, [accessKeyId, secretAccessKey, expiresAtMs].join(' '), `cookie ${sessionToken}`);
     const user = await this.#authenticate(visit, credentials, {});
+    if (user.sender.identity.kind === 'root') {
+      this.#unchecked.set(accessKeyId, true);
+      await this.#mayHaveEnded(user, {});
+    }
     setCookie(visit, response, { ...cookie, value: `${sealed}.${sessionToken}`, durationMs: grant.durationMs });
     return user;
   }
 
-  /** Deletes the cookie. Copies of it are refused from now on. */
-  async end(visit: Visit, response: ServerResponse, options: CallOptions): Promise<User | undefined> {
+  /**
+   * Deletes the cookie. Copies of it are refused from now on. Rejects with `kv.unreachable` if the catalog does not
+   * record that soon; the attempts then go on. `onEnded` is called when a valid session has ended.
+   */
+  async end(visit: Visit, response: ServerResponse, onEnded: (user: User) => void): Promise<void> {
     setCookie(visit, response, { ...cookie, value: '', durationMs: 0 });
-    const user = await this.find(visit, options);
-    if (user !== undefined) await this.#parts.endedTokens.end(tokenOf(user), {});
-    return user;
+    const credentials = this.credentialsOf(visit);
+    if (credentials === undefined) return;
+    const { accessKeyId: id } = credentials;
+    this.#unchecked.delete(id);
+    const record = () => this.#recordEnd(visit, credentials, onEnded).finally(() => this.#ending.delete(id));
+    const ending = this.#ending.getOrInsertComputed(id, record);
+    if (await settlesWithin(ending, signOutMs, { clock: this.#parts.clock })) return await ending;
+    throw unrecorded('this node goes on trying; if it stops first, a copy of the cookie stays valid');
   }
 
-  /** Resolves with undefined if the visitor has no valid session. */
+  async #recordEnd(visit: Visit, credentials: TemporaryCredentials, onEnded: (user: User) => void): Promise<void> {
+    const { endedTokens, clock } = this.#parts;
+    const { signal } = this.#stopping;
+    const attempt = async () => {
+      const user = await this.#userOf(visit, credentials, { signal });
+      const isNew = user !== undefined && (await endedTokens.end(tokenOf(user), { signal }));
+      if (user !== undefined && isNew === true) onEnded(user);
+      return isNew;
+    };
+    while ((await attempt().catch(throwIfBug)) === undefined) {
+      if (this.#ending.size > maxRemembered) throw unrecorded('a copy of the cookie stays valid until it expires');
+      await clock.sleep(retryMs, { signal });
+    }
+  }
+
+  /** Gives up the sign-outs that the catalog has not recorded. */
+  async stop(): Promise<void> {
+    this.#stopping.abort(new CopysetError('closed', 'the server is stopping'));
+    await Promise.allSettled(this.#ending.values());
+  }
+
+  /** Resolves with undefined if the visitor has no valid session, or one of the root key that may have ended. */
   async find(visit: Visit, options: CallOptions): Promise<User | undefined> {
     const credentials = this.credentialsOf(visit);
-    if (credentials === undefined) return undefined;
-    const user = await this.#authenticate(visit, credentials, options).catch((error: unknown) =>
+    if (credentials === undefined || this.#ending.has(credentials.accessKeyId)) return undefined;
+    const user = await this.#userOf(visit, credentials, options);
+    return user === undefined || (await this.#mayHaveEnded(user, options)) ? undefined : user;
+  }
+
+  async #mayHaveEnded(user: User, options: CallOptions): Promise<boolean> {
+    const { endedTokens } = this.#parts;
+    const token = tokenOf(user);
+    if (user.sender.identity.kind !== 'root') return await endedTokens.has(token, options).catch(hideInternals);
+    const hasEnded = await endedTokens.hasIfKnown(token, options);
+    // From now on another node can end the session without this one's knowledge.
+    if (hasEnded !== undefined) this.#unchecked.delete(token.id);
+    return hasEnded ?? !this.#unchecked.has(token.id);
+  }
+
+  #userOf(visit: Visit, credentials: TemporaryCredentials, options: CallOptions): Promise<User | undefined> {
+    return this.#authenticate(visit, credentials, options).catch((error: unknown) =>
       isCopysetError(error, 'access.denied') ? undefined : hideInternals(error),
     );
-    if (user === undefined) return undefined;
-    const mustWork = user.sender.identity.kind === 'root';
-    const hasEnded = await this.#parts.endedTokens.has(tokenOf(user), { ...options, mustWork }).catch(hideInternals);
-    return hasEnded ? undefined : user;
   }
 
   /** Like `find`, but rejects with the error that has the status 401. */
@@ -128,4 +183,9 @@ export class Sessions {
 
 function tokenOf({ sender, credentials: { accessKeyId, expiresAtMs } }: User): Token {
   return { scope: `sessions of ${sender.identity.accessKeyId}`, id: accessKeyId, expiresAtMs };
+}
+
+function unrecorded(hint: string): CopysetError {
+  const message = 'The cookie is deleted, but the catalog has not recorded the end of the session';
+  return new CopysetError('kv.unreachable', message, { details: { hint } });
 }

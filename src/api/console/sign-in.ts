@@ -60,9 +60,13 @@ export class SignIns {
 
   async #useLink(token: string, options: CallOptions): Promise<string> {
     const link = readLink(this.#parts, token);
-    if (link === undefined || !(await this.#parts.endedTokens.end({ ...link, scope: 'links' }, options)))
-      throw refused('This link has expired or was used before', '`copyset console` prints a new one');
-    return link.accessKeyId;
+    const isNew = link !== undefined && (await this.#parts.endedTokens.end({ ...link, scope: 'links' }, options));
+    if (isNew === undefined) {
+      const details = { hint: 'sign in with the root key and its secret, which work without the catalog' };
+      throw new CopysetError('kv.unreachable', 'The catalog cannot record the use of this link now', { details });
+    }
+    if (link !== undefined && isNew) return link.accessKeyId;
+    throw refused('This link has expired or was used before', '`copyset console` prints a new one');
   }
 
   async #checkKey({ accessKeyId, secretAccessKey }: Exclude<SignIn, { link: string }>, options: CallOptions) {

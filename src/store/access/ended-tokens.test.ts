@@ -11,7 +11,6 @@ const newKv = () => new MemoryKv({ random: seededRandom(1) });
 const start = (kv: Kv, nowMs = 0) =>
   new EndedTokens({ kv, clock: { ...systemClock, wallMs: () => nowMs }, onFailure: () => undefined });
 const token = (number: number, scope = 'ann') => ({ scope, id: `id ${number}`, expiresAtMs: 1_000 + number });
-const strict = { mustWork: false };
 
 test('of two nodes that end a token at once, one succeeds', async () => {
   const kv = newKv();
@@ -23,20 +22,20 @@ test('ending many tokens brings none back and ends none of another scope, and ex
   const kv = newKv();
   for (let number = 1; number <= 150; number++) await start(kv).end(token(number), {});
   const asked = [token(1), token(150), token(151), token(1, 'bob')];
-  expect(await Promise.all(asked.map((each) => start(kv).has(each, strict)))).toEqual([true, true, false, false]);
+  expect(await Promise.all(asked.map((each) => start(kv).has(each, {})))).toEqual([true, true, false, false]);
   await start(kv, 2_000).end(token(5_000, 'bob'), {});
   expect((await kv.range({ ...allEndedTokens, limit: 10 })).entries).toHaveLength(1);
 });
 
-test('while the catalog fails, a process goes by what it can read and what it remembers', async () => {
+test('while the catalog fails, a process says only what it can read', async () => {
   const kv = newKv();
   await start(kv).end(token(1), {});
   const fail = () => Promise.reject(new CopysetError('kv.unreachable', 'the database is down'));
   const readOnly = start(withCommit(kv, fail));
   const results = [];
-  for (const number of [1, 2, 2]) results.push(await readOnly.end(token(number), {}));
-  expect(results).toEqual([false, true, false]);
+  for (const number of [1, 2]) results.push(await readOnly.end(token(number), {}));
+  expect(results).toEqual([false, undefined]);
   const down = start({ ...withCommit(kv, fail), get: fail });
-  expect(await down.has(token(3), { mustWork: true })).toBe(false);
-  await expect(down.has(token(3), strict)).rejects.toThrow('down');
+  expect(await down.hasIfKnown(token(3), {})).toBeUndefined();
+  await expect(down.has(token(3), {})).rejects.toThrow('down');
 });

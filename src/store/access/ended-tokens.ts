@@ -1,14 +1,12 @@
 /**
  * Remembers the tokens that have ended before they expire: used sign-in links and closed sessions of the console. They
- * are in the catalog, so that all nodes and later starts refuse them. The console must also work while the catalog does
- * not, so each process keeps its own in memory as well.
+ * are in the catalog, so that all nodes and later starts refuse them.
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
-import { RecentIds } from '../../base/recent-ids.ts';
 import {
   allEndedTokens,
   type EndedTokensRecord,
@@ -24,7 +22,7 @@ export type Token = { readonly scope: string; readonly id: string; readonly expi
 type Parts = {
   readonly kv: Kv;
   readonly clock: Clock;
-  /** Called when the catalog has failed, and only the memory of this process decides. */
+  /** Called when the catalog has failed or is slow. */
   readonly onFailure: (error: unknown) => void;
 };
 
@@ -34,27 +32,29 @@ const catalogTimeoutMs = 3_000;
 
 export class EndedTokens {
   readonly #parts: Parts;
-  readonly #own = new RecentIds({ idsPerScope: maxTokensPerScope, scopes: 1_000 });
 
   constructor(parts: Parts) {
     this.#parts = parts;
   }
 
-  /** Rejects if the catalog does not answer, unless the token `mustWork` without it. */
-  async has(token: Token, { mustWork, ...options }: CallOptions & { readonly mustWork: boolean }): Promise<boolean> {
-    if (this.#own.has(token.scope, token.id)) return true;
-    const read = async (call: CallOptions) =>
-      includes((await readRecord(this.#parts.kv, endedTokensCodec, keyOf(token), call))?.record, token);
-    return mustWork ? ((await this.#ifCatalogWorks(read, options)) ?? false) : read(options);
+  /** Rejects if the catalog fails. */
+  async has(token: Token, options: CallOptions): Promise<boolean> {
+    return includes((await readRecord(this.#parts.kv, endedTokensCodec, keyOf(token), options))?.record, token);
   }
 
-  /** Resolves with false if the token had ended before. Of several calls at the same time, only one gets true. */
-  async end(token: Token, options: CallOptions): Promise<boolean> {
-    const isNewHere = !this.#own.has(token.scope, token.id);
-    this.#own.add(token.scope, token.id);
+  /** Like `has`, but resolves with undefined if the catalog fails or is slow. */
+  hasIfKnown(token: Token, options: CallOptions): Promise<boolean | undefined> {
+    return this.#ifCatalogWorks((call) => this.has(token, call), options);
+  }
+
+  /**
+   * Resolves with false if the token had ended before, and with undefined if the catalog fails or is slow. Of several
+   * calls at the same time, only one gets true.
+   */
+  async end(token: Token, options: CallOptions): Promise<boolean | undefined> {
     const isNew = await this.#ifCatalogWorks((call) => this.#store(token, call), options);
     if (isNew === true) await this.#ifCatalogWorks((call) => this.#sweep(call), options);
-    return isNewHere && isNew !== false;
+    return isNew;
   }
 
   async #store(token: Token, options: CallOptions): Promise<boolean> {
