@@ -1,11 +1,18 @@
-/** Connects the option `allowed-directories` to the admin API. */
-import { type AllowedPlaces, localPathsOf } from '../api/admin/allowed-places.ts';
+/**
+ * Decides which directories and files of a node a call with an access key may name. Calls on the socket are not
+ * checked, because their caller has the files of the server's user anyway. See docs/design/access.md.
+ */
+import type { RequireAllowedPaths } from '../api/admin/authorize.ts';
+import { type CallOptions, raceAbort } from '../base/async/abort.ts';
 import { keyOf, options as table } from '../base/config/options.ts';
+import { isInside, withoutLinks } from '../base/config/real-path.ts';
 import { type ServerValues, serverOptionNames } from '../base/config/server-values.ts';
 import { path as pathValue } from '../base/config/value.ts';
 import { isUrl } from '../base/config/volume-location.ts';
 import { CopysetError } from '../base/errors.ts';
-import { isInside, withoutLinks } from '../base/real-path.ts';
+import type { OperationName } from '../clients/admin/operations.ts';
+import { parseS3Url } from '../clients/s3/location.ts';
+import { isHdfsLocation, parseHdfsLocation } from '../clients/webhdfs/location.ts';
 import { allTargets, targetCodec } from '../store/catalog/records/target.ts';
 import { collectRecords } from '../store/catalog/stored.ts';
 import { pathsOf } from '../store/startup/directory/open-directory.ts';
@@ -14,20 +21,50 @@ import type { ServerOptions } from './running-server.ts';
 
 export type PlaceSettings = Pick<ServerOptions, 'allowedDirectories' | 'volumes' | 'backupUrl'>;
 
-export function allowedPlaces(
+/** The guard rejects with `access.denied`, in the same words whether or not the path exists. */
+export function guardPaths(
   { registry, context }: Pick<Storage, 'registry' | 'context'>,
   options: PlaceSettings,
-): AllowedPlaces {
-  return {
-    directories: options.allowedDirectories ?? [],
-    inUse: async (name, call) => {
-      if (name === 'addTarget')
-        return (await collectRecords(context.kv, targetCodec, allTargets, call)).map(({ url }) => url);
-      if (name !== 'addVolume' && name !== 'replaceVolume') return options.backupUrl ? [options.backupUrl] : [];
-      const own = registry.all().filter(({ entry, isOnOtherNode }) => !isOnOtherNode || isUrl(entry.path));
-      return [...pathsOf(options.volumes), ...own.map(({ entry }) => entry.path)];
-    },
+): RequireAllowedPaths {
+  /** The directories and URLs that the store has for this purpose already. They may be named exactly as they are. */
+  const inUse = async (name: OperationName, call: CallOptions): Promise<readonly string[]> => {
+    if (name === 'addTarget')
+      return (await collectRecords(context.kv, targetCodec, allTargets, call)).map(({ url }) => url);
+    if (name !== 'addVolume' && name !== 'replaceVolume') return options.backupUrl ? [options.backupUrl] : [];
+    const own = registry.all().filter(({ entry, isOnOtherNode }) => !isOnOtherNode || isUrl(entry.path));
+    return [...pathsOf(options.volumes), ...own.map(({ entry }) => entry.path)];
   };
+  return async ({ name, input }, call) => {
+    for (const location of [input.path, input.url].filter((value) => typeof value === 'string')) {
+      if ((await inUse(name, call)).includes(location)) continue;
+      for (const path of localPathsOf(location)) {
+        if (await raceAbort(isAllowed(path, options.allowedDirectories ?? []), call.signal)) continue;
+        const hint = 'add its directory to that option, or run the command on the node without --admin-url';
+        const problem = `Access denied: ${path} is not in the allowed-directories of this node`;
+        throw new CopysetError('access.denied', problem, { details: { action: `admin:${name}`, hint } });
+      }
+    }
+  };
+}
+
+/** Returns the paths on this machine that a directory or URL makes the server open. */
+function localPathsOf(location: string): string[] {
+  if (!isUrl(location)) return [location];
+  if (isHdfsLocation(location)) {
+    const { tokenFile, authoritiesFile } = parseHdfsLocation(location);
+    return [tokenFile, authoritiesFile].filter((path) => path !== undefined);
+  }
+  if (!location.startsWith('s3://'))
+    throw new CopysetError('request.invalid', 'Name a directory, or a URL with s3:// or hdfs://');
+  const { searchParams } = parseS3Url(location);
+  return [...searchParams.getAll('credentials'), ...searchParams.getAll('ca')];
+}
+
+async function isAllowed(path: string, directories: readonly string[]): Promise<boolean> {
+  // After a link, the system and the drivers would not agree on what `..` means.
+  if (directories.length === 0 || !path.startsWith('/') || path.split('/').includes('..')) return false;
+  const real = await withoutLinks(path);
+  return (await Promise.all(directories.map(withoutLinks))).some((directory) => isInside(real, directory));
 }
 
 /** Rejects if a directory such as /etc or / would open the data directory, or a file that another option names. */
@@ -40,7 +77,7 @@ export async function checkAllowedDirectories(values: ServerValues): Promise<voi
       if (name === 'backupUrl' && !isUrl(value)) continue;
       for (const path of localPathsOf(value)) {
         if (!isInside(await withoutLinks(path), await withoutLinks(directory))) continue;
-        const problem = `allowed-directories has ${directory}, which would open ${path} (${keyOf(name)}) to access keys`;
+        const problem = `allowed-directories has ${directory}, which opens ${path} (${keyOf(name)}) to access keys`;
         throw new CopysetError('request.invalid', `${problem}. Name a directory that does not contain it`);
       }
     }

@@ -13,7 +13,7 @@ import { type Credentials, storeCredentials } from '../store/access/credentials.
 import { findKeyChain } from '../store/catalog/access-keys.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { Storage } from '../store/startup/storage.ts';
-import { allowedPlaces, type PlaceSettings } from './allowed-directories.ts';
+import { guardPaths, type PlaceSettings } from './allowed-directories.ts';
 import { type ConsoleParts, connectConsole } from './connect-console.ts';
 import type { ServerOptions } from './running-server.ts';
 
@@ -42,8 +42,16 @@ export async function serveAdmin(stack: AsyncDisposableStack, parts: AdminParts)
   });
   const { accessOf } = bucketRules(createObjectStore(storage.context));
   const credentials = credentialsOf({ account, dataKey, storage });
-  const places = allowedPlaces(storage, options);
-  const access = { credentials, accountId, keys: service, accessOf, places, trustedProxies, clock: systemClock };
+  const requireAllowedPaths = guardPaths(storage, options);
+  const access = {
+    credentials,
+    accountId,
+    keys: service,
+    accessOf,
+    requireAllowedPaths,
+    trustedProxies,
+    clock: systemClock,
+  };
   const admin = await startAdmin({
     service: { ...service, status },
     directory,

@@ -13,7 +13,6 @@ import type { RequestContext } from '../../store/access/action.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import { decide, isFullAdministrator } from '../../store/access/decide.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
-import { type AllowedPlaces, requireAllowedPlaces } from './allowed-places.ts';
 import { missingPermission, visibleReply } from './object-names.ts';
 
 type Sender = {
@@ -32,14 +31,17 @@ const keyChanges: readonly OperationName[] = ['createKey', 'setKey', 'removeKey'
 
 type Call = Pick<AdminCall, 'name' | 'input'>;
 
+/** Rejects with `access.denied` if the call names a path of this node that access keys may not name. */
+export type RequireAllowedPaths = (call: Call, options: CallOptions) => Promise<void>;
+
 /** Returns the rights of a sender whose credentials have been checked. */
-export function rightsOf(sender: Sender & { readonly places: AllowedPlaces }): Authenticated {
+export function rightsOf(sender: Sender & { readonly requireAllowedPaths: RequireAllowedPaths }): Authenticated {
   const isAdministrator = isFullAdministrator(sender.identity, sender.context);
   if (isAdministrator) {
     return {
       authorize: async (call, options) => {
         refuseRenewal(call, sender);
-        await requireAllowedPlaces(sender.places, call, options);
+        await sender.requireAllowedPaths(call, options);
         return call.input;
       },
     };

@@ -21,15 +21,14 @@ import { HeaderFields, type RequestHead } from '../s3/request.ts';
 import { contextOf } from '../s3/sender-context.ts';
 import { Authenticator, unverifiedAccessKeyId } from '../s3/signature/authenticate.ts';
 import { type Client, peerOf, TrustedProxies } from '../s3/trusted-proxies.ts';
-import type { AllowedPlaces } from './allowed-places.ts';
-import { rightsOf } from './authorize.ts';
+import { type RequireAllowedPaths, rightsOf } from './authorize.ts';
 
 export type KeyGateOptions = {
   readonly credentials: Credentials;
   readonly accountId: () => string;
   readonly keys: Pick<AccessKeyService, 'listKeys'>;
   readonly accessOf: AccessOf;
-  readonly places: AllowedPlaces;
+  readonly requireAllowedPaths: RequireAllowedPaths;
   readonly trustedProxies: readonly string[];
   readonly clock: Clock;
 };

@@ -7,7 +7,6 @@ import { sh } from '../../base/shell.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
 import { rootKeyOf } from '../../server/server-options.ts';
-import { openOsDisk } from '../../store/disk/os/os-disk.ts';
 import type { RestoredCatalog } from '../../store/startup/catalog/restore-catalog.ts';
 import { becomeFileOwner } from '../../store/startup/directory/file-owner.ts';
 import { makeDirectory } from '../../store/startup/directory/make-directory.ts';
@@ -32,7 +31,7 @@ export const catalogRestore = defineCommand({
     const disk = isUrl(url) ? undefined : url;
     // Only `node init` creates a managed etcd, and it takes the catalog from SQLite.
     const catalog = options.catalog === managedCatalog ? undefined : options.catalog;
-    const { keyOfDirectory, keyOfVolumes, writeRootKey } = await import('../../store/startup/directory/root-key.ts');
+    const { keyOfDirectory, keyOfVolumes, writeKeyInto } = await import('../../store/startup/directory/root-key.ts');
     const known = (await rootKeyOf(options)) ?? (await keyOfDirectory(directory));
     const key = known ?? (await keyOfVolumes([disk, other].flatMap((path) => (path ? resolve(path) : []))));
     if (key === undefined) {
@@ -57,7 +56,7 @@ export const catalogRestore = defineCommand({
     const restored = await withNewestCopy({ url, rootSecret: key.secretAccessKey, workDir }, async (copy) => {
       await refuseRunningNodes(copy.recordsOf('site'));
       const loaded = await restoreCatalog({ ...copy, directory, catalog, disk, onProgress });
-      if (known === undefined) await writeRootKey(openOsDisk(directory), key);
+      if (known === undefined) await writeKeyInto(directory, key);
       return { storeId: copy.storeId, atMs: copy.atMs, skipped: copy.skipped, ...loaded };
     });
     output.progress('');

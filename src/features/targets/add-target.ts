@@ -2,9 +2,9 @@
 
 import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
+import { withoutLinks } from '../../base/config/real-path.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
-import { withoutLinks } from '../../base/real-path.ts';
 import type { NewTarget } from '../../clients/admin/target-service.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { allTargets, type TargetRecord, targetCodec, targetKey } from '../../store/catalog/records/target.ts';

@@ -78,7 +78,7 @@ function parseKey(disk: Disk, name: string, bytes: Uint8Array): AccessKey {
   if (key !== undefined) return key;
   const advice =
     name === fileName
-      ? 'Restore it from another node or your own copy. A single server restores it by itself if two of its volumes work'
+      ? 'Restore it from another node or your own copy. A single server rebuilds it from two working volumes'
       : 'Delete it, start the server, and repeat `copyset key replace-root`';
   throw new CopysetError('format.damaged', `${disk.root}/${name} is damaged. ${advice}`);
 }
@@ -128,6 +128,11 @@ function tooFewShares({ root }: Disk, volumes: readonly string[]): CopysetError 
 export async function keyOfVolumes(paths: readonly string[]): Promise<AccessKey | undefined> {
   const { secrets } = await findSecrets(paths.map((id) => ({ id, use: (work) => work(openOsDisk(id)) })));
   return secrets.flatMap((bytes) => keyIn(bytes) ?? [])[0];
+}
+
+/** Writes the root key into a data directory, for a command that runs without a server. */
+export function writeKeyInto(directory: string, key: AccessKey): Promise<void> {
+  return writeRootKey(openOsDisk(directory), key);
 }
 
 /** Renews the shares on the volumes if they are not as they should be. Resolves with false if a volume was left out. */
