@@ -1111,7 +1111,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The mirror has a token, but no namespace for which to use it."
-          description: "List the namespaces in `hub-token-namespaces`."
+          description: "List the namespaces in the option hub-token-namespaces."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#mirrortoken_unused
 
       - alert: CopysetMirrorUpstreamFailed

@@ -45,6 +45,7 @@ test('the line of a refused copy names its source and the missing permission', a
   const root = site.client();
   await root.createBucket({ Bucket: 'own' });
   await root.createBucket({ Bucket: 'with-acls' });
+  await root.deletePublicAccessBlock({ Bucket: 'with-acls' });
   await root.createBucket({ Bucket: 'no-acls', ObjectOwnership: 'BucketOwnerEnforced' });
   for (const Bucket of ['with-acls', 'no-acls']) await root.putObject({ Bucket, Key: 'secret', Body: 'secret' });
   const Statement = { Effect: 'Allow', Action: ['s3:PutObject', 's3:GetObject'], Resource: 'arn:aws:s3:::own/*' };

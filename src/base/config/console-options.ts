@@ -20,7 +20,7 @@ export const consoleOptions = {
   allowedDirectories: option(
     list(path),
     [],
-    'directories of this machine in which the console and --admin-url may name volumes, targets, backups and credentials',
+    'directories of this node in which the console and --admin-url may name volumes, targets, backups and credentials',
   ),
   console: option(oneOf('on', 'off'), 'on', 'whether admin-listen also serves the web console'),
   consoleUrl: optional(origin, 'address at which browsers reach the console, if a proxy or a port mapping is between'),

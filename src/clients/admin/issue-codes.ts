@@ -492,7 +492,7 @@ export const issueCodes = {
   ),
   'mirror.token_unused': warning(
     'The mirror has a token, but no namespace for which to use it.',
-    'List the namespaces in `hub-token-namespaces`.',
+    'List the namespaces in the option hub-token-namespaces.',
   ),
   'mirror.upstream_failed': warning('The last request to the upstream hub failed.', 'Restore the access to that hub.', {
     alert: 'info',

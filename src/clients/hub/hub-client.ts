@@ -22,7 +22,7 @@ export type HubClientOptions = {
   /** The value of `HF_ENDPOINT`, such as `https://huggingface.co`. */
   readonly endpoint: string;
   readonly token?: string | undefined;
-  /** If set, only the URLs that name one of these namespaces get the token. Each is in lower case, and may have a `*`. */
+  /** If set, only URLs that name one of these namespaces get the token. Each is in lower case, and may have a `*`. */
   readonly tokenNamespaces?: readonly string[] | undefined;
   readonly clock: Clock;
   readonly random: Random;

@@ -151,8 +151,8 @@ describe('tags', () => {
 
 describe('a bucket', () => {
   test('stores documents unchanged, up to their size limit', async () => {
-    const { documents } = await storage.store.changeBucket('models', { policy: '{}', cors: '<x/>' });
-    expect(documents).toEqual({ policy: '{}', cors: '<x/>' });
+    const given = { policy: '{}', cors: '<x/>', publicAccessBlock: undefined };
+    expect((await storage.store.changeBucket('models', given)).documents).toEqual(given);
     await expect(storage.store.changeBucket('models', { policy: 'x'.repeat(65_537) })).rejects.toMatchObject({
       code: 'request.too_large',
     });

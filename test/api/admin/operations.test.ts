@@ -24,7 +24,7 @@ let paths: Paths;
 let keys: Record<'reader' | 'administrator' | 's3' | 'disabled', AccessKey>;
 
 beforeAll(async () => {
-  store = await startRemoteStore();
+  store = await startRemoteStore({ allowedDirectories: ['/dev/null'] });
   const document = await send({ url: `${store.url}/openapi.json`, body: '', headers: {} }, 'GET');
   ({ paths } = JSON.parse(document.text) as { paths: Paths });
   keys = {

@@ -119,8 +119,8 @@ describeClient('MinIO', await installMinio(), (programs) => {
       expect(await asThief('backup', 'prune', ...flags)).toMatchObject({ last: { result: { removed: [{}] } } });
     }
 
-    // An operator can give a target the credentials of the backups. If it passed this metadata on, MinIO would unpack the archive
-    // anywhere in the bucket, and with its dates. So the forged files would be in the bucket's past.
+    // An operator can give a target the credentials of the backups. If it passed this metadata on, MinIO would unpack
+    // the archive anywhere in the bucket, and with its dates. So the forged files would be in the bucket's past.
     const earlier = new Date(Date.parse(history.time) - 1).toISOString();
     await vault.shell(`mkdir forged; cd forged
       mc cp --recursive --rewind ${history.time} vault/backups/site-a .

@@ -46,9 +46,8 @@ test('after a day it serves only its own key, also after a restart, unless its o
   expect(await statusesOfStranger(edge)).toEqual([503, 503, 503]);
   expect(edge.status.problems.join()).toContain('--public-max-age');
   expect(String(await download(edge.client(), Bucket, 'key'))).toBe('public');
-  const headers = {
-    authorization: `Bearer ${tokenOf({ accessKeyId: edge.grant.accessKeyId, secretAccessKey: edge.grant.secretAccessKey })}`,
-  };
+  const { accessKeyId, secretAccessKey } = edge.grant;
+  const headers = { authorization: `Bearer ${tokenOf({ accessKeyId, secretAccessKey })}` };
   expect((await fetch(`${edge.status.endpoint}/_hf/bucket${configPath}`, { headers })).status).toBe(200);
 
   await edge.restart({ publicMaxAgeMs: 48 * hourMs });

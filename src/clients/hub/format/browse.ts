@@ -136,7 +136,7 @@ export function totalBytes(files: readonly HubFile[]): number {
 }
 
 export type Presence = {
-  /** The files that the bucket lacks, or that were replaced over S3. It is undefined if the access key may not list them. */
+  /** The files that the bucket lacks, or that were replaced over S3. Undefined if the key may not list them. */
   readonly missing: readonly HubFile[] | undefined;
   /** Whether files are missing that no mirror will fetch. A damaged revision is safe in no site. */
   readonly isDamaged: boolean;
