@@ -1,10 +1,12 @@
 /** Imports object lock and lifecycle rules that `mc` has set in a real MinIO. */
+
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { MiB } from '../../src/base/units.ts';
+import { isImportRecord } from '../../src/cli/import/import-record.ts';
 import type { S3Client } from '../../src/clients/s3/client.ts';
 import { openS3Client } from '../../src/clients/s3/open-s3-client.ts';
 import {
@@ -180,5 +182,7 @@ async function locksIn(client: S3Client, bucket: string) {
     const { retention, hasLegalHold = false } = await client.getLock({ bucket, key }, { versionId });
     return { key, retention, hasLegalHold };
   };
-  return await Promise.all(versions.filter(({ isDeleteMarker }) => !isDeleteMarker).map(lockOf));
+  return await Promise.all(
+    versions.filter(({ key, isDeleteMarker }) => !isDeleteMarker && !isImportRecord(key)).map(lockOf),
+  );
 }

@@ -1,9 +1,12 @@
 /** Everything that an import must keep: to compare two buckets, oldest version first. */
 import { createHash } from 'node:crypto';
+import { isImportRecord } from '../../src/cli/import/import-record.ts';
 import type { S3Client } from '../../src/clients/s3/client.ts';
 
 export async function contentOf(client: S3Client, bucket: string): Promise<readonly unknown[]> {
-  const listed = (await Array.fromAsync(client.listVersions(bucket))).flatMap(({ objects }) => objects);
+  const listed = (await Array.fromAsync(client.listVersions(bucket)))
+    .flatMap(({ objects }) => objects)
+    .filter(({ key }) => !isImportRecord(key));
   const hasVersions = listed.some(({ versionId }) => versionId !== 'null');
   const versions = await Promise.all(
     listed.map(async ({ key, versionId, isDeleteMarker }) => {

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { systemClock } from '../../src/base/clock.ts';
 import { seededRandom } from '../../src/base/random.ts';
+import { isImportRecord } from '../../src/cli/import/import-record.ts';
 import type { S3Client } from '../../src/clients/s3/client.ts';
 import { openS3Client } from '../../src/clients/s3/open-s3-client.ts';
 import type { AccessKey } from '../../src/store/access/credentials.ts';
@@ -118,10 +119,11 @@ export class CommandSandbox {
     return files;
   }
 
-  /** The text of all objects, by name. */
+  /** The text of all objects, by name, apart from the records of imports. */
   async objects(): Promise<Record<string, string>> {
     const objects: Record<string, string> = {};
     for (const key of await this.api.keys()) {
+      if (isImportRecord(key)) continue;
       const bytes = await this.client.getBytes({ bucket: 'bucket', key }, { maxBytes: 2 ** 26 });
       objects[key.slice(home.length)] = Buffer.from(bytes).toString();
     }

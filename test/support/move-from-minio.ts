@@ -132,7 +132,9 @@ async function lock(shell: (script: string) => Promise<string>): Promise<void> {
 
 async function expectLocked(copyset: S3Client): Promise<void> {
   expect(await copyset.getBucketSetting('records', 'lifecycle')).toContain('<Days>30</Days>');
-  const [version] = (await Array.fromAsync(copyset.listVersions('records', {}))).flatMap(({ objects }) => objects);
+  const [version] = (await Array.fromAsync(copyset.listVersions('records', { prefix: 'contract' }))).flatMap(
+    ({ objects }) => objects,
+  );
   const deleting = copyset.delete({ bucket: 'records', key: 'contract' }, { versionId: version?.versionId ?? '' });
   await expect(deleting).rejects.toThrow(/lock|retention/i);
 }

@@ -38,10 +38,7 @@ export const objectOptions = {
     16 * MiB,
     'larger files are uploaded in parts of this size, and interrupted uploads can be resumed',
   ),
-  stateDir: optional(
-    path,
-    'state of interrupted uploads, imports and exports; by default in $XDG_STATE_HOME or ~/.local/state',
-  ),
+  stateDir: optional(path, 'state of interrupted uploads; by default in $XDG_STATE_HOME or ~/.local/state'),
   waitTimeoutMs: {
     ...optional(duration(1, 365 * day), 'fail after this time; by default there is no limit'),
     flag: 'timeout',

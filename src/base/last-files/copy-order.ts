@@ -86,3 +86,9 @@ function heldBack(failedKey: string): CopysetError {
   const problem = `not copied, because it marks its folder as complete, and ${failedKey} was not copied`;
   return new CopysetError('conflict', `${problem}; copy that file too, or exclude one of the two`);
 }
+
+/** The error for a file that must not be replaced, because the old last file of its folder may not be deleted. */
+export function lastFileInTheWay(lastFile: string, cause: unknown): CopysetError {
+  const problem = `not replaced, because ${lastFile} marks its folder as complete, and this key may not delete it`;
+  return new CopysetError('conflict', `${problem}; allow that, or copy to a new prefix`, { cause });
+}

@@ -13,6 +13,7 @@ import {
 } from '../import/copy-buckets.ts';
 import { openHdfsDirectory, openHdfsSource } from '../import/hdfs-source.ts';
 import { importAsCache } from '../import/import-as-cache.ts';
+import { ImportRecord } from '../import/import-record.ts';
 import { parseS3Location } from '../s3-location.ts';
 
 const options = ['fromEndpoint', 'fromCredentials', 'asCache', ...copyOptionNames] as const;
@@ -55,5 +56,6 @@ async function importFiles(
   const source = openHdfsSource(directory);
   const remote = parseS3Location(to);
   const targetState = await stateOf(target, remote, await prepareBucket(target, remote, call.options.dryRun));
-  return await copyObjects(call, context, { source, target, to: remote, targetState, settings: [] });
+  using record = await ImportRecord.open(target, remote, { exists: targetState !== 'missing' });
+  return await copyObjects(call, context, { source, target, to: remote, targetState, record, settings: [] });
 }

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { hex } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { OptionName } from '../../base/config/options.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
@@ -45,6 +45,7 @@ import { enableVersioning } from './copy-versioning.ts';
 import { type FindingKind, Findings } from './findings.ts';
 import type { Cache, ImportJob, Locks } from './import-job.ts';
 import { importObjects } from './import-objects.ts';
+import { ImportRecord } from './import-record.ts';
 import { lockReader, openS3Source, versioningOf } from './s3-objects.ts';
 import { createListingFile } from './sorted-listing.ts';
 
@@ -153,7 +154,8 @@ async function copyBucket(call: CopyCall, context: CommandContext, copy: BucketC
   const keepsSettings = isOtherHalf(call) && (await hasBucket(target, to.bucket));
   const targetExists = await prepareBucket(target, to, dryRun);
   const isWhole = from.key === '' && to.key === '';
-  const ends = { ...settingsCopy(call, copy), ...(keepsSettings && { keepsSettings, overwrite: false }) };
+  using record = await ImportRecord.open(target, to, { exists: targetExists });
+  const ends = { ...settingsCopy(call, copy), record, ...(keepsSettings && { keepsSettings, overwrite: false }) };
   const isLocked = await hasObjectLock(ends.from);
   const settings = isWhole ? [...(await copySettings(ends, isLocked))] : [];
   const needsVersions = targetExists && (versioning === 'Enabled' || versioning === 'Suspended');
@@ -167,7 +169,17 @@ async function copyBucket(call: CopyCall, context: CommandContext, copy: BucketC
   const lastSettings = async (isComplete: boolean) =>
     isLocked && isWhole ? await copyAfterLocks(ends, isComplete && locks !== undefined) : [];
   const targetState = await stateOf(target, to, targetExists);
-  const objects = { source, target, to, targetState, settings, locks, lastSettings, defaultRetention: retention };
+  const objects = {
+    source,
+    target,
+    to,
+    targetState,
+    record,
+    settings,
+    locks,
+    lastSettings,
+    defaultRetention: retention,
+  };
   const exitCode = await copyObjects(call, context, objects);
   await enabled?.finish();
   return exitCode;
@@ -201,6 +213,7 @@ export type ObjectsCopy = {
   readonly target: Connection;
   readonly to: S3Location;
   readonly targetState: ImportJob['targetState'];
+  readonly record?: ImportRecord;
   readonly settings: readonly SettingResult[];
   readonly locks?: Locks | undefined;
   readonly defaultRetention?: ImportJob['defaultRetention'];
@@ -229,10 +242,25 @@ export async function copyObjects(call: CopyCall, context: CommandContext, copy:
   const transfer = contextOf(options, copy.target, progress);
   await using listing = await createListingFile();
   const listedAt = new Date(systemClock.wallMs()).toISOString();
-  await importObjects({ ...copy, target: copy.to, options, transfer, progress, findings }, listing);
+  const saveRecord = async () => (options.dryRun ? undefined : await copy.record?.save());
+  try {
+    await importObjects({ ...copy, target: copy.to, options, transfer, progress, findings }, listing);
+  } catch (error) {
+    // The first error says more, and the next import records the copies that it finds.
+    await saveRecord().catch(throwIfBug);
+    throw error;
+  }
+  await saveRecord();
   progress.clear();
   const ends = { from: copy.source.urlOf(''), to: printS3Location(copy.to), bytesReadTwice: findings.bytesReadTwice };
   const lastSettings = (await copy.lastSettings?.(progress.failed === 0)) ?? [];
+  await saveRecord();
+  const record = copy.record?.deniedUrl;
+  if (record !== undefined) {
+    const message =
+      'this key may not read and write it, so the next import may bring back what is deleted in the target';
+    progress.fail({ from: record, to: record, bytes: 0 }, { code: 'access.denied', message });
+  }
   const settings = [...copy.settings, ...lastSettings, ...deniedResults([...copy.source.denied])];
   if (copy.cache?.lost?.aborted) throw new CopysetError('conflict', 'the import has lost its lock; run it again');
   const fatal: readonly FindingKind[] = copy.cache ? differences : ['conflict', 'newer', 'otherTags'];

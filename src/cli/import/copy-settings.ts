@@ -1,5 +1,5 @@
 /** Copies the settings of a bucket to another S3 service, and reports the settings that cannot be copied. */
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -10,6 +10,7 @@ import type { S3BucketSetting, S3Client } from '../../clients/s3/client.ts';
 import { childrenOf, findText, parseXml, type XmlNode } from '../../clients/s3/wire/xml.ts';
 import { isDenied, unlessDenied } from '../../clients/transfer/denied.ts';
 import { expiryRules } from './expiry-rules.ts';
+import type { ImportRecord } from './import-record.ts';
 
 export type SettingResult = {
   readonly setting: string;
@@ -22,7 +23,8 @@ type End = { readonly client: S3Client; readonly bucket: string };
 export type SettingsCopy = {
   readonly from: End;
   readonly to: End;
-  /** The local directory in which the import records the setting documents. */
+  readonly record: ImportRecord;
+  /** The local directory for the documents that the target does not support. */
   readonly directory: string;
   readonly overwrite: boolean;
   /** Set if both buckets were once the same, so that a setting which the target lacks may have been removed there. */
@@ -55,12 +57,13 @@ const leftOut = [
   { setting: 'replication', text: 'replication rules', has: /<Rule>/, reason: 'no other service gets copies' },
 ] as const;
 
-export const changedInTarget = 'changed in the target, and kept there (--overwrite takes the setting of the source)';
+export const changedInTarget =
+  'may have been changed in the target, and was kept (--overwrite takes the setting of the source)';
 
 /**
  * Copies the settings of a bucket. A setting that was changed in the target since the last import is not overwritten.
- * To detect such changes, the import saves the copied documents on this machine. It also saves the documents that the
- * target does not support. If the source has object lock, `copyAfterLocks` copies the remaining settings.
+ * The record of the import reveals such changes. The documents that the target does not support are saved on this
+ * machine. If the source has object lock, `copyAfterLocks` copies the remaining settings.
  */
 export async function copySettings(
   copy: SettingsCopy,
@@ -157,15 +160,14 @@ async function copySetting(
   const wanted = name === 'lifecycle' ? expiryRules(original).document : renameBucketIn(original, copy);
   const present = await readCopied(to, name);
   const file = `${name}.${name === 'policy' ? 'json' : 'xml'}`;
-  const before = await readRecord(copy, file);
+  const isAsLeft = copy.record.isAsLeft(name, canonical(present));
   if (canonical(wanted) === canonical(present)) {
-    if (!dryRun && canonical(before) !== canonical(present)) await writeRecord(copy, file, present ?? '');
+    if (!isAsLeft) copy.record.set(name, canonical(present));
     return undefined;
   }
   if (copy.keepsSettings || (name === 'lifecycle' && copy.keepsLifecycle && present !== undefined))
     return { setting, result: 'not copied', reason: 'the sides differ, and either may be right; compare them' };
-  if (canonical(present) !== canonical(before) && !overwrite)
-    return { setting, result: 'not copied', reason: changedInTarget };
+  if (!isAsLeft && !overwrite) return { setting, result: 'not copied', reason: changedInTarget };
   if (obstacle !== undefined && wanted !== undefined) return { setting, result: 'not copied', reason: obstacle };
   const done: SettingResult = {
     setting,
@@ -181,11 +183,11 @@ async function copySetting(
     );
     // The target may return the document in another form, for example with ids for its rules.
     const stored = await readCopied(to, name);
-    await writeRecord(copy, file, stored ?? '');
+    await remember(copy, name, canonical(stored));
     return canonical(stored) === canonical(present) ? undefined : done;
   } catch (error) {
     if (!isCopysetError(error, 'unsupported', 'request.invalid')) throw error;
-    const path = await writeRecord(copy, `not-copied-${file}`, wanted ?? '');
+    const path = await saveDocument(copy, `not-copied-${file}`, wanted ?? '');
     return { setting, result: 'not copied', reason: `${error.message}; the document is in ${path}` };
   }
 }
@@ -217,14 +219,14 @@ const sseS3 =
  */
 async function copyEncryption(copy: SettingsCopy): Promise<SettingResult | undefined> {
   const { from, to, overwrite, dryRun } = copy;
-  const [setting, file] = ['default encryption', 'encryption.xml'];
+  const setting = 'default encryption';
   const encrypts = async (end: End) => /<SSEAlgorithm>/.test((await readSetting(end, 'encryption')) ?? '');
   if (!(await encrypts(from)) || (await encrypts(to))) return undefined;
-  if (!overwrite && (await readRecord(copy, file))) return { setting, result: 'not copied', reason: changedInTarget };
+  if (!overwrite && copy.record.has('encryption')) return { setting, result: 'not copied', reason: changedInTarget };
   try {
     if (!dryRun) {
       await to.client.putBucketSetting(to.bucket, 'encryption', sseS3);
-      await writeRecord(copy, file, sseS3);
+      await remember(copy, 'encryption', 'on');
     }
     return { setting, result: 'copied', reason: 'the target uses SSE-S3' };
   } catch (error) {
@@ -233,13 +235,14 @@ async function copyEncryption(copy: SettingsCopy): Promise<SettingResult | undef
   }
 }
 
-/** Reads a file that the last import saved on this machine. Returns undefined during the first import. */
-export function readRecord({ directory }: SettingsCopy, file: string): Promise<string | undefined> {
-  return readFile(join(directory, file), 'utf8').catch(() => undefined);
+/** Records a setting at once, because a client may change it in the target long before the import ends. */
+export async function remember({ record }: SettingsCopy, name: string, text: string): Promise<void> {
+  record.set(name, text);
+  await record.save();
 }
 
-/** Saves a file on this machine for later imports, and returns its path. */
-export async function writeRecord({ directory }: SettingsCopy, file: string, text: string): Promise<string> {
+/** Saves a file on this machine, and returns its path. */
+async function saveDocument({ directory }: SettingsCopy, file: string, text: string): Promise<string> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   await writeFile(join(directory, file), text, { mode: 0o600 });
   return join(directory, file);

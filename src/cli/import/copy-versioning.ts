@@ -6,16 +6,16 @@
 import { isCopysetError } from '../../base/errors.ts';
 import { isDenied } from '../../clients/transfer/denied.ts';
 import { withHint } from '../report-error.ts';
-import { changedInTarget, readRecord, type SettingResult, type SettingsCopy, writeRecord } from './copy-settings.ts';
+import { changedInTarget, remember, type SettingResult, type SettingsCopy } from './copy-settings.ts';
 import { setVersioning, versioningOf } from './s3-objects.ts';
 
-/** The file that records which versioning state an import last copied from the source. */
-const copiedFile = 'versioning';
+/** The entry for the versioning state that an import last copied from the source. */
+const copiedEntry = 'versioning';
 /**
- * This file is not empty while versioning is enabled only for the duration of an import. If that import is interrupted,
- * the file tells the next import to suspend versioning again.
+ * This entry is `yes` while versioning is enabled only for the duration of an import. If that import is interrupted,
+ * the entry tells the next import to suspend versioning again.
  */
-const temporaryFile = 'versioning-is-temporary';
+const temporaryEntry = 'temporary versioning';
 
 type Source = { readonly wanted: 'Enabled' | 'Suspended'; readonly isWhole: boolean };
 type EnabledVersioning = {
@@ -31,30 +31,29 @@ type EnabledVersioning = {
 export async function enableVersioning(copy: SettingsCopy, { wanted, isWhole }: Source): Promise<EnabledVersioning> {
   const { client, bucket } = copy.to;
   const actual = await versioningOf(client, bucket);
-  const wasTemporary = Boolean(await readRecord(copy, temporaryFile));
+  const wasTemporary = copy.record.is(temporaryEntry, 'yes');
   // If the access key may not read the state, assume that versioning is enabled. Suspending it by mistake could lose
   // the data of other clients.
   const present = wasTemporary && actual !== 'never' ? 'Suspended' : (actual ?? 'Enabled');
   // Importing a prefix never changes an existing state, because the bucket's other objects may rely on that state.
-  const mayChange =
-    present === 'never' || (isWhole && (copy.overwrite || present === (await readRecord(copy, copiedFile))));
+  const mayChange = present === 'never' || (isWhole && (copy.overwrite || copy.record.is(copiedEntry, present)));
   const final = mayChange ? wanted : present;
   const results = isWhole ? resultsOf({ present: actual ?? present, wanted, final }) : [];
   const isTemporary = final === 'Suspended';
   if (copy.dryRun) return { results, isTemporary, finish: async () => undefined };
 
-  if (isTemporary !== wasTemporary) await writeRecord(copy, temporaryFile, isTemporary ? 'yes' : '');
+  if (isTemporary !== wasTemporary) await remember(copy, temporaryEntry, isTemporary ? 'yes' : '');
   if (actual !== 'Enabled')
     await setVersioning(client, bucket, 'Enabled').catch(async (error: unknown) => {
       if (!isCopysetError(error) || !isDenied(error)) throw error;
-      if (isTemporary) await writeRecord(copy, temporaryFile, '');
+      if (isTemporary) await remember(copy, temporaryEntry, '');
       throw withHint(error, 'old versions need a key that may enable versioning; --current-only leaves them out');
     });
-  if (isWhole && final === wanted) await writeRecord(copy, copiedFile, wanted);
+  if (isWhole && final === wanted) await remember(copy, copiedEntry, wanted);
   const finish = async () => {
     if (!isTemporary) return;
     await setVersioning(client, bucket, 'Suspended');
-    await writeRecord(copy, temporaryFile, '');
+    await remember(copy, temporaryEntry, '');
   };
   return { results, isTemporary, finish };
 }

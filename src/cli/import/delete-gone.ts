@@ -1,10 +1,11 @@
 /** Finds and deletes the copies of what the source no longer has. */
 import { eachBounded } from '../../base/async/promises.ts';
 import { isLastFile } from '../../base/last-files/names.ts';
-import { versionIdIn } from '../../clients/transfer/source.ts';
+import { type Origin, versionIdIn } from '../../clients/transfer/source.ts';
 import { printS3Location } from '../s3-location.ts';
 import { isInCommitFolder } from '../transfer/commits.ts';
 import { boundsOf, type Comparison, type ImportJob, pathOf, reportFailure } from './import-job.ts';
+import { versionEntry } from './import-record.ts';
 
 type LastFiles = { removeAround(name: string): Promise<void> };
 
@@ -13,6 +14,7 @@ type LastFiles = { removeAround(name: string): Promise<void> };
  */
 export type Deletion = {
   readonly name: string;
+  readonly origins: readonly Origin[];
   readonly requests: readonly ({ readonly versionId: string } | { readonly ifMatch: string })[];
 };
 
@@ -36,9 +38,14 @@ export async function findGone(
     findings.add('gone', printS3Location(path));
     return undefined;
   }
-  if (!source.hasVersions) return { name, requests: [{ ifMatch: newest?.etag ?? '' }] };
+  const origins = plan.gone.map(({ origin }) => origin);
+  if (!source.hasVersions) return { name, origins, requests: [{ ifMatch: newest?.etag ?? '' }] };
   const isAllImported = held.every(({ origin, isDeleteMarker }) => isDeleteMarker || origin !== '');
-  return { name, requests: (isGone && isAllImported ? held : plan.gone).map(({ versionId }) => ({ versionId })) };
+  return {
+    name,
+    origins,
+    requests: (isGone && isAllImported ? held : plan.gone).map(({ versionId }) => ({ versionId })),
+  };
 }
 
 /** Deletes last files first, so that an interruption leaves no folder that looks complete. */
@@ -63,8 +70,9 @@ export async function deleteGone(job: ImportJob, deletions: readonly Deletion[],
   }
 }
 
-export async function deleteOne(job: ImportJob, { name, requests }: Deletion): Promise<void> {
+export async function deleteOne(job: ImportJob, { name, origins, requests }: Deletion): Promise<void> {
   const path = pathOf(job, name);
+  for (const origin of origins) job.record?.forget(versionEntry(path, origin));
   for (const request of job.options.dryRun ? [] : requests) await job.transfer.client.delete(path, request);
   job.findings.add('deleted', printS3Location(path));
 }

@@ -17,8 +17,9 @@ import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts
 import { endsAll } from '../transfer/run-transfers.ts';
 import type { TransferProgress } from '../transfer/transfer-progress.ts';
 import type { Findings } from './findings.ts';
+import type { ImportRecord } from './import-record.ts';
 import { type ObjectPlan, planObject, type TargetVersion, withoutRewritten } from './plan-object.ts';
-import { currentObjects, objectsWithVersions } from './s3-objects.ts';
+import { currentObjects, objectsWithVersions, withoutRecords } from './s3-objects.ts';
 import { joinByName, type ListingFile } from './sorted-listing.ts';
 
 type ImportOptions = {
@@ -40,6 +41,8 @@ export type ImportJob = {
   readonly transfer: TransferContext;
   readonly progress: TransferProgress;
   readonly findings: Findings;
+  /** A cache has none, because it must become equal to its source. */
+  readonly record?: ImportRecord | undefined;
   /** Set for `--as-cache`. */
   readonly cache?: Cache;
   /** Set if the copies get the locks of their sources. */
@@ -99,7 +102,8 @@ export async function listAgain(job: ImportJob, object: SourceObject): Promise<L
 async function* listTarget(job: ImportJob, prefix: string): AsyncGenerator<SourceObject> {
   if (job.targetState === 'missing') return;
   const list = job.targetState === 'with versions' ? objectsWithVersions : currentObjects;
-  yield* list(job.transfer.client, job.target.bucket, pathOf(job, prefix).key);
+  const { bucket, key } = pathOf(job, prefix);
+  yield* withoutRecords(list(job.transfer.client, bucket, key), key);
 }
 
 export async function compare(job: ImportJob, object: Listed, { isLastFile = false } = {}): Promise<Comparison> {

@@ -27,8 +27,10 @@ import {
   reportFailure,
   versionOption,
 } from './import-job.ts';
+import { versionEntry } from './import-record.ts';
 import { LastFiles } from './last-files.ts';
 import { makeRoom, quotaHint } from './make-room.ts';
+import { withoutDeleted } from './plan-object.ts';
 import { joinByName, type ListingFile } from './sorted-listing.ts';
 
 type RunningImport = ImportJob & {
@@ -38,6 +40,8 @@ type RunningImport = ImportJob & {
   /** The objects that were no longer as the source had listed them. */
   readonly skipped: Set<string>;
 };
+
+const unknownTags = 'unknown';
 
 export async function importObjects(given: ImportJob, listing: ListingFile): Promise<void> {
   const { source, transfer, progress, cache } = given;
@@ -91,6 +95,8 @@ async function importObject(job: RunningImport, listed: Listed, heldBack?: Copys
     const object = await compare(job, (await lastFiles.wasRemoved(name)) ? await listAgain(job, listed) : listed, {
       isLastFile: isLastFile(name),
     });
+    for (const { source: version } of object.plan.same.filter((pair) => !pair.source.isDeleteMarker))
+      if (job.record?.has(entryOf(object, version)) === false) job.record.set(entryOf(object, version), unknownTags);
     // The failure of a tag or a lock must not keep newer versions from being copied.
     for (const update of job.cache ? [] : [updateTags, updateLocks])
       await update(job, object).catch((error: unknown) => {
@@ -109,10 +115,15 @@ async function importObject(job: RunningImport, listed: Listed, heldBack?: Copys
 }
 
 async function updateContent(job: RunningImport, object: Comparison, heldBack?: CopysetError): Promise<CopyResult> {
-  const { progress, findings, options, lastFiles } = job;
-  const { name, path, versions, held, plan } = object;
+  const { progress, findings, options, lastFiles, record } = job;
+  const { name, path, versions, held } = object;
   const marker = await lastFiles.ownMarker(object);
-  const obstacle = plan.conflict !== undefined ? 'conflict' : plan.hiding.length > 0 ? 'hidden' : undefined;
+  const usesRecord = marker === undefined && !lastFiles.mayBeRemoved(name);
+  const wasCopied = (version: SourceVersion) => usesRecord && record?.has(entryOf(object, version)) === true;
+  const { plan: left, isDeleted } = withoutDeleted(object.plan, held, wasCopied);
+  const plan = mayOverwrite(job, object) ? object.plan : left;
+  const isHidden = isDeleted || plan.hiding.length > 0;
+  const obstacle = plan.conflict !== undefined ? 'conflict' : isHidden ? 'hidden' : undefined;
   if (obstacle !== undefined && marker === undefined) {
     if (!mayOverwrite(job, object)) {
       findings.add(options.overwrite ? 'newer' : obstacle, printS3Location(path));
@@ -145,6 +156,10 @@ async function updateContent(job: RunningImport, object: Comparison, heldBack?: 
   return 'done';
 }
 
+function entryOf({ path }: Comparison, version: SourceVersion): string {
+  return versionEntry(path, originOf(version, path));
+}
+
 /** The copy of the source's current version, unless a client has written another version over it. */
 function currentCopyOf({ versions, held, plan }: Comparison) {
   const pair = plan.same.at(-1);
@@ -173,9 +188,10 @@ async function deleteVersions(
   for (const { versionId } of options.dryRun ? [] : versions) await transfer.client.delete(path, { versionId });
 }
 
-/** Updates the tags of the versions that were already imported, because tags can change without a new version. */
-async function updateTags(job: ImportJob, { name, path, plan }: Comparison): Promise<void> {
-  const { source, transfer, options, findings } = job;
+/** Copies the tags that have changed at the source since the last import, because that makes no new version. */
+async function updateTags(job: ImportJob, object: Comparison): Promise<void> {
+  const { source, transfer, options, findings, record } = job;
+  const { name, path, plan } = object;
   for (const pair of plan.same) {
     if (pair.source.isDeleteMarker) continue;
     const version = versionOption(job, pair.target);
@@ -183,9 +199,13 @@ async function updateTags(job: ImportJob, { name, path, plan }: Comparison): Pro
       source.tagsOf(name, pair.source),
       transfer.client.getTags(path, version).catch(unlessDenied),
     ]);
-    if (wanted === undefined || present === undefined || textOf(wanted) === textOf(present)) continue;
+    if (wanted === undefined || present === undefined) continue;
+    const entry = entryOf(object, pair.source);
+    if (textOf(wanted) === textOf(present)) record?.set(entry, textOf(wanted));
+    if (textOf(wanted) === textOf(present) || (!options.overwrite && record?.is(entry, textOf(wanted)))) continue;
     // Tags have no dates, so nothing says which half has changed them.
     if (!options.dryRun && !options.isOtherHalf) await transfer.client.putTags(path, wanted, version);
+    if (!options.isOtherHalf) record?.set(entry, textOf(wanted));
     findings.add(options.isOtherHalf ? 'otherTags' : 'retagged', printS3Location(path));
   }
 }
@@ -231,6 +251,9 @@ async function copyMissing(
       return await store(job, { ...copy, condition: { ifNoneMatch: '*' } });
     });
     noteNewLock(job, object, version, lock);
+    // A file in HDFS can return by a rename, and must then replace its successor.
+    for (const old of source.hasVersions ? [] : held) job.record?.forget(versionEntry(path, old.origin));
+    job.record?.set(entryOf(object, version), copied.tags === undefined ? unknownTags : textOf(copied.tags));
     current = copied.etag;
     resumedBytes += copied.resumedBytes;
   }

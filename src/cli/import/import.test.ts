@@ -123,7 +123,12 @@ test('deletions are reported, and repeated with --delete', async () => {
   expect(await target.head(at('goes'))).toMatchObject({ bytes: 1 });
   expect(await importBucket('--delete')).toMatchObject({ code: 0, last: { gone: 0, deleted: 1 } });
   const [page] = await Array.fromAsync(target.list(bucket));
-  expect(page?.objects.map(({ key }) => key)).toEqual(['copied by a client', 'of a client', 'stays']);
+  expect(page?.objects.map(({ key }) => key)).toEqual([
+    '.copyset/imported',
+    'copied by a client',
+    'of a client',
+    'stays',
+  ]);
 });
 
 test('old versions that the source deleted are deleted with --delete', async () => {

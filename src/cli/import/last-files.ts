@@ -4,12 +4,15 @@
  */
 
 import { isCopysetError } from '../../base/errors.ts';
+import { lastFileInTheWay } from '../../base/last-files/copy-order.ts';
 import { foldersAround, isLastFile, lastFilesAround, parentFolder } from '../../base/last-files/names.ts';
 import { getOrCreate } from '../../base/memoize.ts';
-import { unlessDenied } from '../../clients/transfer/denied.ts';
-import type { ImportSource, SourceObject, SourceVersion } from '../../clients/transfer/source.ts';
+import { isDenied } from '../../clients/transfer/denied.ts';
+import { type ImportSource, originOf, type SourceObject, type SourceVersion } from '../../clients/transfer/source.ts';
+import { printS3Location } from '../s3-location.ts';
 import { deleteOne, findGone } from './delete-gone.ts';
 import { type Comparison, compare, type ImportJob, listAgain, mayOverwrite } from './import-job.ts';
+import { versionEntry } from './import-record.ts';
 
 /** This bounds the memory. Further last files are still copied last, but are not removed first. */
 const maxLastFiles = 200_000;
@@ -19,6 +22,8 @@ export class LastFiles {
   readonly #listed = new Map<string, SourceObject>();
   /** For the folder of each last file, the date of the newest file that an import has written below it. */
   readonly #importedAtMs = new Map<string, number>();
+  /** The folders of last files below which an import has written a file after the record was last saved. */
+  readonly #unrecorded = new Set<string>();
   readonly #removals = new Map<string, Promise<boolean>>();
 
   constructor(job: ImportJob) {
@@ -32,9 +37,13 @@ export class LastFiles {
     this.#importedAtMs.set(parentFolder(object.name), 0);
   }
 
+  /** `atMs` is infinite for a file that this import has written. */
   noteImported(name: string, atMs: number): void {
-    for (const folder of foldersAround(name))
+    const isUnrecorded = Number.isFinite(atMs) && atMs > (this.#job.record?.savedAtMs ?? 0);
+    for (const folder of foldersAround(name)) {
       if (atMs > (this.#importedAtMs.get(folder) ?? atMs)) this.#importedAtMs.set(folder, atMs);
+      if (isUnrecorded && this.#importedAtMs.has(folder)) this.#unrecorded.add(folder);
+    }
   }
 
   /** Removes the last files that vouch for this file. Fails if the source cannot send `versions`. */
@@ -60,6 +69,11 @@ export class LastFiles {
     return importedAtMs >= newest.modifiedAtMs || (await this.wasRemoved(name)) ? newest : undefined;
   }
 
+  /** Whether an import may have removed this last file, and was killed before it could record that. */
+  mayBeRemoved(name: string): boolean {
+    return this.#removals.has(name) || (this.#listed.has(name) && this.#unrecorded.has(parentFolder(name)));
+  }
+
   async #delete(lastFile: SourceObject, replaced: SourceObject): Promise<boolean> {
     const job = this.#job;
     const isGone = lastFile.versions.length === 0;
@@ -75,14 +89,14 @@ export class LastFiles {
     const isOwn = newest.origin !== '' && plan.conflict === undefined;
     if (!isOwn && !mayOverwrite(job, compared)) return false;
     for (const { name, versions } of [lastFile, replaced]) await expectReadable(job.source, name, versions.at(-1));
+    for (const version of lastFile.versions.slice(-1)) job.record?.forget(versionEntry(path, originOf(version, path)));
     try {
       await job.transfer.client.delete(path, { ifMatch: newest.etag });
       return true;
     } catch (error) {
       // The retry after a lost response finds nothing to delete.
       if (isCopysetError(error, 'not_found')) return true;
-      // If the key may not delete, the last file stays while the others are replaced.
-      return unlessDenied(error) ?? false;
+      throw isDenied(error) ? lastFileInTheWay(printS3Location(path), error) : error;
     }
   }
 }

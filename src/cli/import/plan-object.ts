@@ -60,6 +60,22 @@ export function planObject(
 }
 
 /**
+ * Leaves out the missing versions that an earlier import has copied, because they were deleted in the target since.
+ * `isDeleted` says that the source's current version is among them.
+ */
+export function withoutDeleted(
+  plan: ObjectPlan,
+  held: readonly TargetVersion[],
+  wasCopied: (version: SourceVersion) => boolean,
+): { readonly plan: ObjectPlan; readonly isDeleted: boolean } {
+  const last = plan.missing.findLastIndex((version) => !version.isDeleteMarker && wasCopied(version));
+  if (last < 0 || plan.conflict !== undefined) return { plan, isDeleted: false };
+  const rest = plan.missing.slice(last + 1);
+  const hidesNothing = rest.every(({ isDeleteMarker }) => isDeleteMarker) && held.at(-1)?.isDeleteMarker !== false;
+  return { plan: { ...plan, missing: hidesNothing ? [] : rest }, isDeleted: rest.length === 0 };
+}
+
+/**
  * Leaves out the earlier copy of a last file that an import has written again. If the source's
  * delete marker lies between the two, a client has restored the file, and both copies count.
  */

@@ -14,6 +14,7 @@ import {
 } from '../../clients/transfer/source.ts';
 import { normalEndpoint } from '../connect-s3.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
+import { isImportRecord } from './import-record.ts';
 
 export type Versioning = 'never' | 'Enabled' | 'Suspended';
 
@@ -50,7 +51,7 @@ export function openS3Source(
     denied,
     server: normalEndpoint(client.endpoint),
     urlOf: (name) => printS3Location(pathOf(name)),
-    objects: () => (hasVersions ? objectsWithVersions(client, bucket, prefix) : currentObjects(client, bucket, prefix)),
+    objects: () => withoutRecords((hasVersions ? objectsWithVersions : currentObjects)(client, bucket, prefix), prefix),
     has: (name, versionId) =>
       client.head(pathOf(name), optionOf({ versionId })).then(
         () => true,
@@ -113,6 +114,14 @@ export async function readVersioning(client: S3Client, bucket: string): Promise<
 export function setVersioning(client: S3Client, bucket: string, status: 'Enabled' | 'Suspended'): Promise<void> {
   const document = `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`;
   return client.putBucketSetting(bucket, 'versioning', document);
+}
+
+/** Leaves out the records of imports. `prefix` is the one below which the objects are listed. */
+export async function* withoutRecords(
+  objects: AsyncIterable<SourceObject>,
+  prefix: string,
+): AsyncGenerator<SourceObject> {
+  for await (const object of objects) if (!isImportRecord(prefix + object.name)) yield object;
 }
 
 export async function* currentObjects(client: S3Client, bucket: string, prefix: string): AsyncGenerator<SourceObject> {

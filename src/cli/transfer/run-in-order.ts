@@ -5,8 +5,8 @@
 import { lstat, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { BoundedMap } from '../../base/bounded-map.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type CopyResult, copyInOrder } from '../../base/last-files/copy-order.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import { type CopyResult, copyInOrder, lastFileInTheWay } from '../../base/last-files/copy-order.ts';
 import { lastFilesAround } from '../../base/last-files/names.ts';
 import { getOrCreate, once } from '../../base/memoize.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
@@ -94,11 +94,7 @@ async function findObject(client: S3Client, object: S3Path, name: string): Promi
     await client.delete(object, { ifMatch: etag }).catch((cause: unknown) => {
       // The retry after a lost response finds nothing to delete.
       if (isCopysetError(cause, 'not_found')) return;
-      if (!isDenied(cause)) throw cause;
-      const problem = `not replaced, because ${path} marks its folder as complete, and this key may not delete it first`;
-      throw new CopysetError('conflict', `${problem}; use another key or a new prefix, or exclude that file`, {
-        cause,
-      });
+      throw isDenied(cause) ? lastFileInTheWay(path, cause) : cause;
     });
     return { encryption, kmsKeyId, ...(tags && { tags }) };
   };

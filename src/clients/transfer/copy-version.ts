@@ -19,7 +19,7 @@ import {
 } from '../../base/checksum.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VersionLock } from '../../base/object-lock.ts';
-import type { S3Checksum, S3Condition, S3Encryption, S3NewObject, S3Path, S3UploadPath } from '../s3/client.ts';
+import type { S3Checksum, S3Condition, S3Encryption, S3NewObject, S3Path, S3Tags, S3UploadPath } from '../s3/client.ts';
 import { checksumOf, isMd5, isSameChecksum, type ObjectPart } from './checksums.ts';
 import { type Origin, type SourceVersion, type VersionSource, withOrigin } from './source.ts';
 import { type ByteRange, maxParts, maxPutBytes, type TransferContext } from './transfer.ts';
@@ -48,12 +48,21 @@ export type VersionCopy = {
   readonly onSecondRead?: (bytes: number) => void;
 };
 
-export type Copied = { readonly etag: string; readonly resumedBytes: number };
+export type Copied = { readonly etag: string; readonly resumedBytes: number; readonly tags?: S3Tags };
 
 export async function copyVersion(copy: VersionCopy, context: TransferContext): Promise<Copied> {
   const { source, name, version } = copy;
   const { checksum, ...described } = await source.describe(name, version);
   const object = { ...withOrigin(described, copy), ...copy.encryptedAs, lock: copy.lock };
+  return { ...(await write(copy, { object, checksum }, context)), tags: object.tags ?? {} };
+}
+
+async function write(
+  copy: VersionCopy,
+  { object, checksum }: Omit<Parts, 'parts'>,
+  context: TransferContext,
+): Promise<Copied> {
+  const { source, name, version } = copy;
   const whole = checksum?.parts === undefined ? checksum : undefined;
   const needsOneRequest = whole !== undefined && !isCombinable(whole.kind) && version.bytes <= maxPutBytes;
   const parts = needsOneRequest ? undefined : ((await source.partsOf(name, version)) ?? chooseParts(version, context));

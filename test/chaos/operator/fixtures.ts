@@ -1,7 +1,9 @@
 /** Buckets and folders whose exact contents a case knows, because no tenant uses them. */
+
 import { createCipheriv, hash } from 'node:crypto';
 import { mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { isImportRecord } from '../../../src/cli/import/import-record.ts';
 import type { NewBucket } from '../../../src/clients/admin/contract.ts';
 import type { BlockCopies } from '../../../src/clients/admin/object-data.ts';
 import { findText } from '../../support/client.ts';
@@ -93,7 +95,7 @@ export async function checkFixture(desk: Desk, { bucket, files }: Fixture, prefi
   const page = (
     await desk.request('GET', `${bucket}?list-type=2&prefix=${encodeURIComponent(prefix)}`)
   ).body.toString();
-  const keys = [...page.matchAll(/<Key>(.*?)<\/Key>/g)].map(([, key]) => key);
+  const keys = [...page.matchAll(/<Key>(.*?)<\/Key>/g)].flatMap(([, key = '']) => (isImportRecord(key) ? [] : key));
   checkEqual(keys, Object.keys(files).sort(), `the objects of ${bucket} at ${desk.node.name}`);
   for (const [key, content] of Object.entries(files)) {
     const { body } = await desk.request('GET', `${bucket}/${key}`);

@@ -90,7 +90,9 @@ describe.skipIf(missing !== undefined)(`HDFS${missing === undefined ? '' : `, sk
     const imported = await run('import', url('/names'), 's3://names/from hdfs');
     expect(imported).toMatchObject({ err: '', code: 0, last: { copied: names.length, failed: 0 } });
     const objects = await client.list('names');
-    expect(objects.map(({ key }) => key)).toEqual(names.map((name) => `from hdfs/${name}`).toSorted());
+    expect(objects.map(({ key }) => key)).toEqual(
+      [...names, '.copyset/imported'].map((name) => `from hdfs/${name}`).toSorted(),
+    );
   });
 
   test('an import that was killed continues, and reports what changed meanwhile', async () => {
@@ -142,7 +144,7 @@ describe.skipIf(missing !== undefined)(`HDFS${missing === undefined ? '' : `, sk
     expect(await last.ended, last.err).toBe(0);
     expect(reportOf(last)).toMatchObject({ copied: changed.length + added.length, changedMeanwhile: 0 });
     const objects = await client.list('tree');
-    expect(objects.map(({ key }) => key)).toEqual([...tree.keys()].toSorted());
+    expect(objects.map(({ key }) => key)).toEqual(['.copyset/imported', ...tree.keys()].toSorted());
     await mapBounded([...tree], atOnce, async ([name, content]) =>
       expect((await client.get('tree', name))?.body.toString()).toBe(content),
     );

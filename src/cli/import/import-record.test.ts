@@ -1,0 +1,102 @@
+/** A repeated import copies only what has changed at the source, although each run here has a new machine. */
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { CommandSandbox } from '../../../test/support/command-sandbox.ts';
+import { ImportRecord, recordName } from './import-record.ts';
+import { setVersioning } from './s3-objects.ts';
+
+let source: CommandSandbox;
+let target: CommandSandbox;
+let runs = 0;
+
+beforeEach(async () => {
+  [source, target] = await Promise.all([CommandSandbox.start(), CommandSandbox.start()]);
+});
+
+afterEach(async () => {
+  for (const box of [source, target]) await box[Symbol.asyncDispose]();
+});
+
+async function importOf(url: string, ...flags: readonly string[]) {
+  const from = ['--from-endpoint', source.proxy.endpoint, '--from-credentials', await source.credentialsFile()];
+  runs += 1;
+  return target.run('import', url, url, ...from, '--state-dir', target.path(`../state-${runs}`), ...flags);
+}
+
+const runImport = (...flags: readonly string[]) => importOf('s3://bucket', ...flags);
+const record = { bucket: 'bucket', key: recordName };
+
+test.each([false, true])('a deleted object returns only if the source changes it (versions: %s)', async (versions) => {
+  if (versions) await setVersioning(source.client, 'bucket', 'Enabled');
+  await source.putObjects({ changed: 'old', deleted: 'old', 't/a': 'old', 't/_SUCCESS': '' });
+  await runImport();
+  expect((await target.run('rm', '-r', '--versions', '--yes', target.url())).code).toBe(0);
+  await source.putObjects({ changed: 'new', 't/added': 'new' });
+  expect(await runImport()).toMatchObject({ code: 0, last: { copied: 2, hidden: 3 } });
+  expect(await importOf(source.url())).toMatchObject({ code: 0, last: { copied: 0, hidden: 3 } });
+  const [page] = await Array.fromAsync(target.client.listVersions('bucket'));
+  expect(page?.objects.map(({ key }) => key)).toEqual([recordName, 'home/changed', 'home/t/added']);
+  expect(await runImport('--overwrite')).toMatchObject({ code: 0, last: { overwritten: 3 } });
+  expect(await target.objects()).toEqual(await source.objects());
+});
+
+test('a removed public policy does not return, even if the record is lost', async () => {
+  const policy = (Action: string) =>
+    JSON.stringify({ Statement: [{ Effect: 'Allow', Principal: '*', Action, Resource: 'arn:aws:s3:::bucket/*' }] });
+  const present = () => target.client.getBucketSetting('bucket', 'policy');
+  await source.putObjects({ a: 'a' });
+  for (const action of ['s3:GetObjectTagging', 's3:GetObject']) {
+    await source.client.putBucketSetting('bucket', 'policy', policy(action));
+    await runImport();
+    expect(await present()).toContain(`"${action}"`);
+  }
+  await target.client.putBucketSetting('bucket', 'policy', undefined);
+  for (let run = 0; run < 2; run++) {
+    expect((await runImport()).last.settings).toMatchObject([{ setting: 'bucket policy', result: 'not copied' }]);
+    expect(await present()).toBeUndefined();
+    await target.client.delete(record);
+  }
+});
+
+test('tags that were changed in the target stay until the source changes them', async () => {
+  const path = source.object('a');
+  await source.client.put(path, Buffer.from('a'), { tags: { public: 'yes' } });
+  await runImport();
+  await target.client.putTags(path, {});
+  await runImport();
+  expect(await target.client.getTags(path)).toEqual({});
+  await source.client.putTags(path, { stage: 'final' });
+  await runImport();
+  expect(await target.client.getTags(path)).toEqual({ stage: 'final' });
+});
+
+test('a last file returns although the import that removed it could not record that', async () => {
+  await source.putObjects({ a: 'old', _SUCCESS: '' });
+  await runImport();
+  await source.putObjects({ a: 'new' });
+  target.proxy.decide = (asked) => (asked.method === 'PUT' && !asked.target.endsWith('/a') ? 'full' : undefined);
+  expect((await runImport()).code).toBe(3);
+  expect(await target.objects()).toEqual({ a: 'new' });
+  target.proxy.decide = () => undefined;
+  expect((await runImport()).code).toBe(0);
+  expect(await target.objects()).toEqual(await source.objects());
+});
+
+test('an import fails if it may not keep its record, or finds something else there', async () => {
+  await source.putObjects({ a: 'a' });
+  target.proxy.decide = (asked) => (asked.method === 'PUT' && asked.target.includes('imported') ? 'deny' : undefined);
+  expect(await runImport()).toMatchObject({ code: 3, last: { copied: 1, failed: 1 } });
+  await target.client.put(record, Buffer.from('other'));
+  expect((await runImport()).err).toContain('is not the record of an import');
+});
+
+test('two imports at once keep the entries of both', async () => {
+  const open = () => ImportRecord.open(target.client, { bucket: 'bucket', key: '' }, { exists: true });
+  using one = await open();
+  using other = await open();
+  one.set('one', '1');
+  other.set('other', '2');
+  await one.save();
+  await other.save();
+  using later = await open();
+  expect([later.is('one', '1'), later.is('other', '2'), later.has('third')]).toEqual([true, true, false]);
+});
