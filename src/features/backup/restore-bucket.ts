@@ -28,6 +28,7 @@ import { codedPlacement } from '../../store/object/buckets.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { checkBucketName, refuseReservedName } from '../../store/object/names.ts';
 import { classWithCode } from '../../store/replica/coded-classes.ts';
+import { denialsFor } from './renamed-policy.ts';
 
 /** `saved` is the bucket in the snapshot, and `name` is its name in the store. */
 export type BucketTask = {
@@ -166,7 +167,11 @@ function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: B
   const settings =
     name === saved.name
       ? { ...fieldsFor('restore', saved), firstId: lastingIdOf(saved) }
-      : { ...fieldsFor('renamedRestore', saved), ownership: 'BucketOwnerEnforced' as const };
+      : {
+          ...fieldsFor('renamedRestore', saved),
+          policy: denialsFor(name, saved.policy),
+          ownership: 'BucketOwnerEnforced' as const,
+        };
   // A replicated bucket returns as an independent one. Its versions still have epochs, and a key may have conflicts.
   const independent = sites && {
     self: sites.self,

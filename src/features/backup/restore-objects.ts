@@ -15,7 +15,7 @@ export type RestoreOptions = WorkOptions & {
   /** The default is all buckets. */
   readonly bucket?: string | undefined;
   readonly prefix?: string | undefined;
-  /** Another name for `bucket`. The objects then lose their ACLs, and the bucket gets no policy. */
+  /** Another name for `bucket`. The objects then lose their ACLs, and the bucket's policy only denies. */
   readonly into?: string | undefined;
 };
 
