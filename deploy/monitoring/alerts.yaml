@@ -1042,6 +1042,15 @@ groups:
           description: "Remove the reasons or these objects, or let the target overwrite what is in their way."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#targetuncopied
 
+      - alert: CopysetTargetPlainText
+        expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="target.plain_text"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A target stores plain text from an encrypted bucket."
+          description: "Add it again, so that it encrypts the copies, or with `--plain-text` to accept that."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#targetplain_text
+
       - alert: CopysetWebhookBehind
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="webhook.behind"}) > 0
         for: 5m

@@ -22,8 +22,8 @@ export class UnrulyProxy {
   decide: (asked: Asked) => Unruly | undefined = () => undefined;
   /** A request waits for this, so that a test can change something at an exact step. */
   before: ((asked: Asked) => Promise<unknown> | undefined) | undefined;
-  /** Returns headers that replace those of the endpoint's response. */
-  changeHeaders: ((asked: Asked) => Record<string, string>) | undefined;
+  /** Returns headers that replace those of the endpoint's response. An empty list removes one. */
+  changeHeaders: ((asked: Asked) => Record<string, string | string[]>) | undefined;
   readonly asked: Asked[] = [];
   readonly #server: Server;
   readonly #targetPort: number;

@@ -23,6 +23,7 @@ export const targetOptions = {
   toEndpoint: optional(anyText('URL'), 'address of the S3 service to export to'),
   toCredentials: optional(path, 'file with its access key, as for --from-credentials'),
   overwrite: option(switchValue, false, 'replace what other programs changed in the target'),
+  plainText: option(switchValue, false, 'let the target store the copies of encrypted objects as plain text'),
   delete: option(
     switchValue,
     false,

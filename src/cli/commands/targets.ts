@@ -20,7 +20,7 @@ const add = defineCommand({
     { name: 'prefix', text: 's3://BUCKET[/PREFIX]' },
     { name: 'url', text: 'a directory, hdfs://HOST:PORT/PATH, or s3://BUCKET[/PREFIX] at --to-endpoint' },
   ],
-  options: ['toEndpoint', 'toCredentials', 'delete', 'overwrite', 'bandwidth', 'dir', 'json'],
+  options: ['toEndpoint', 'toCredentials', 'delete', 'overwrite', 'plainText', 'bandwidth', 'dir', 'json'],
   run: async ({ args: [name = '', from = '', to = ''], options }, { connect, output }) => {
     const { bucket, key } = parseS3Location(from);
     const target = await connect(options.dir).addTarget({
@@ -30,6 +30,7 @@ const add = defineCommand({
       url: urlOf(to, options.toEndpoint, options.toCredentials),
       deletes: options.delete,
       overwrites: options.overwrite,
+      plainText: options.plainText,
       bytesPerSecond: options.bandwidth,
     });
     const deletes = target.deletes ? '' : ' Deleted objects stay there; --delete changes that.';
@@ -116,10 +117,11 @@ const remove = defineCommand({
 });
 
 function printTarget(target: TargetStatus): string {
-  const { name, deletes, overwrites, limitBytesPerSecond: rate, problem } = target;
+  const { name, deletes, overwrites, plainText, limitBytesPerSecond: rate, problem } = target;
   const settings = [
     deletes ? 'copies deletes' : 'keeps deleted objects',
     ...(overwrites ? ['overwrites foreign objects'] : []),
+    ...(plainText ? ['decrypts objects'] : []),
     ...(rate === undefined ? [] : [`at most ${printBytes(rate)}/s`]),
   ];
   const lines = [`${name}: ${describeEnds(target)}`, settings.join(', '), describeProgress(target)];

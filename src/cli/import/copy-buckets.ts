@@ -14,6 +14,7 @@ import type { S3Client } from '../../clients/s3/client.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { printBytes, printCount } from '../../clients/terminal/print.ts';
 import { isDenied } from '../../clients/transfer/denied.ts';
+import { EncryptedCopies } from '../../clients/transfer/encrypted-copies.ts';
 import { firstObject } from '../../clients/transfer/first-object.ts';
 import type { ImportSource } from '../../clients/transfer/source.ts';
 import type { Connection } from '../../clients/transfer/transfer.ts';
@@ -55,6 +56,7 @@ export const copyOptionNames = [
     'currentOnly',
     'delete',
     'overwrite',
+    'plainText',
     'force',
     'dryRun',
     'parallel',
@@ -164,6 +166,11 @@ async function copyBucket(call: CopyCall, context: CommandContext, copy: BucketC
   const keepsVersions = versioning === 'Enabled' && !enabled?.isTemporary;
   const { locks, result } = isLocked ? await prepareLocks(copy, ends, keepsVersions) : {};
   if (result !== undefined) settings.push(result);
+  if (result?.result === 'not copied' && !currentOnly) {
+    await enabled?.finish();
+    const problem = `${printS3Location(from)} has object lock, so no object was copied; ${result.reason}`;
+    throw new CopysetError('conflict', `${problem}. --current-only copies the current objects without their locks`);
+  }
   const { results, retention } = await prepareDefaultRetention(ends, { mayRemove: isLocked === true && isWhole });
   settings.push(...results);
   const lastSettings = async (isComplete: boolean) =>
@@ -240,11 +247,12 @@ export async function copyObjects(call: CopyCall, context: CommandContext, copy:
   const progress = new TransferProgress(context, systemClock);
   const findings = new Findings(context);
   const transfer = contextOf(options, copy.target, progress);
+  const encrypted = options.plainText ? undefined : new EncryptedCopies(copy.target);
   await using listing = await createListingFile();
   const listedAt = new Date(systemClock.wallMs()).toISOString();
   const saveRecord = async () => (options.dryRun ? undefined : await copy.record?.save());
   try {
-    await importObjects({ ...copy, target: copy.to, options, transfer, progress, findings }, listing);
+    await importObjects({ ...copy, target: copy.to, options, transfer, encrypted, progress, findings }, listing);
   } catch (error) {
     // The first error says more, and the next import records the copies that it finds.
     await saveRecord().catch(throwIfBug);

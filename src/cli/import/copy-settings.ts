@@ -176,6 +176,7 @@ async function copySetting(
   };
   if (dryRun) return done;
   try {
+    if (name === 'policy' && wanted !== undefined) await copyRestriction(copy);
     await to.client.putBucketSetting(
       to.bucket,
       name,
@@ -190,6 +191,22 @@ async function copySetting(
     const path = await saveDocument(copy, `not-copied-${file}`, wanted ?? '');
     return { setting, result: 'not copied', reason: `${error.message}; the document is in ${path}` };
   }
+}
+
+/** A policy that grants access to everybody does not do so at a source with RestrictPublicBuckets. */
+async function copyRestriction({ from, to }: SettingsCopy): Promise<void> {
+  const settingsOf = async (end: End) => {
+    const document = await readSetting(end, 'publicAccessBlock');
+    const nodes = document === undefined ? [] : parseXml(utf8(document)).children;
+    return nodes.filter(({ text }) => text.trim().toLowerCase() === 'true').map(({ name }) => name);
+  };
+  const restriction = 'RestrictPublicBuckets';
+  if (!(await settingsOf(from)).includes(restriction)) return;
+  const present = await settingsOf(to);
+  if (present.includes(restriction)) return;
+  const elements = [...present, restriction].map((name) => `<${name}>true</${name}>`).join('');
+  const document = `<PublicAccessBlockConfiguration>${elements}</PublicAccessBlockConfiguration>`;
+  await to.client.putBucketSetting(to.bucket, 'publicAccessBlock', document);
 }
 
 /** Returns undefined if the key may not read the setting. */
@@ -231,7 +248,7 @@ async function copyEncryption(copy: SettingsCopy): Promise<SettingResult | undef
     return { setting, result: 'copied', reason: 'the target uses SSE-S3' };
   } catch (error) {
     if (!isCopysetError(error, 'unsupported', 'request.invalid')) throw error;
-    return { setting, result: 'not copied', reason: `the copies are not encrypted: ${error.message}` };
+    return { setting, result: 'not copied', reason: error.message };
   }
 }
 

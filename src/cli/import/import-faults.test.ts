@@ -1,5 +1,6 @@
 /** What `import` and `export` must not lose: checksums, the edits of clients, and anything after an error. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { contentOf } from '../../../test/support/bucket-content.ts';
 import { CommandSandbox } from '../../../test/support/command-sandbox.ts';
 import { putInParts } from '../../../test/support/put-in-parts.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -107,4 +108,43 @@ test.each(['', 'index'])('a last file with "%s" survives an unreadable source an
   target.proxy.next(1, 'lose', ({ method }) => method === 'DELETE');
   expect((await runImport(...everything)).code).toBe(0);
   expect(await target.objects()).toEqual(await source.objects());
+});
+
+test.each(['import', 'export'])('%s keeps single objects encrypted', async (command) => {
+  await source.client.put(source.object('kms'), Buffer.from('secret'), { encryption: 'aws:kms', kmsKeyId: 'named' });
+  const upload = {
+    ...source.object('parts'),
+    uploadId: await source.client.createUpload(source.object('parts'), { encryption: 'AES256' }),
+  };
+  await source.client.completeUpload(upload, [
+    { number: 1, etag: await source.client.uploadPart(upload, 1, Buffer.from('secret')) },
+  ]);
+  await source.putObjects({ plain: 'plain' });
+  const to = ['--to-endpoint', target.proxy.endpoint, '--to-credentials', await target.credentialsFile()];
+  const { code } = await (command === 'import' ? runImport(...everything) : source.run('export', ...everything, ...to));
+  const copies = await Promise.all(['kms', 'parts', 'plain'].map((name) => target.client.head(target.object(name))));
+  expect([code, ...copies.map(({ encryption }) => encryption)]).toEqual([0, 'AES256', 'AES256', undefined]);
+});
+
+test.each(['has no key', 'ignores the request'])('a target that %s gets no plain text unasked', async (fault) => {
+  await setVersioning(target, 'Enabled');
+  await source.client.put(source.object('secret'), Buffer.from('secret'), { encryption: 'AES256' });
+  if (fault === 'has no key') Object.assign(target.api.storage.context, { keys: undefined });
+  else target.proxy.changeHeaders = () => ({ 'x-amz-server-side-encryption': [] });
+  const { code, lines } = await runImport(...everything);
+  expect([code, JSON.stringify(lines)]).toEqual([3, expect.stringContaining('--plain-text')]);
+  expect(await contentOf(target.client, 'bucket')).toEqual([]);
+  expect((await runImport(...everything, '--plain-text')).code).toBe(0);
+  expect(await target.objects()).toEqual({ secret: 'secret' });
+});
+
+test('a policy for everybody that the source restricts makes nothing public', async () => {
+  const Statement = [{ Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::bucket/*' }];
+  await source.client.putBucketSetting('bucket', 'policy', JSON.stringify({ Statement }));
+  const block = '<RestrictPublicBuckets>true</RestrictPublicBuckets>';
+  const document = `<PublicAccessBlockConfiguration>${block}</PublicAccessBlockConfiguration>`;
+  await source.client.putBucketSetting('bucket', 'publicAccessBlock', document);
+  await source.putObjects({ a: 'a' });
+  expect((await runImport('--all-buckets')).last.settings).toEqual([{ setting: 'bucket policy', result: 'copied' }]);
+  expect((await fetch(`${target.proxy.endpoint}/bucket/home/a`)).status).toBe(403);
 });

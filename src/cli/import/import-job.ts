@@ -3,6 +3,7 @@ import { mapBounded } from '../../base/async/promises.ts';
 import type { VersionLock } from '../../base/object-lock.ts';
 import type { S3Path } from '../../clients/s3/client.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
+import type { EncryptedCopies } from '../../clients/transfer/encrypted-copies.ts';
 import {
   type ImportSource,
   originOf,
@@ -43,6 +44,8 @@ export type ImportJob = {
   readonly findings: Findings;
   /** A cache has none, because it must become equal to its source. */
   readonly record?: ImportRecord | undefined;
+  /** Undefined if the user accepts plain text. */
+  readonly encrypted?: EncryptedCopies | undefined;
   /** Set for `--as-cache`. */
   readonly cache?: Cache;
   /** Set if the copies get the locks of their sources. */

@@ -223,7 +223,7 @@ async function copyMissing(
   object: Comparison,
   missing: readonly SourceVersion[],
 ): Promise<{ readonly bytes: number; readonly resumedBytes: number; readonly etag: string }> {
-  const { source, transfer, options, findings, cache } = job;
+  const { source, transfer, options, findings, cache, encrypted } = job;
   const { name, path, held } = object;
   if (options.dryRun) {
     transfer.onBytes(bytesOf(missing));
@@ -241,7 +241,7 @@ async function copyMissing(
     const origin = originOf(version, path);
     const onSecondRead = (bytes: number) => findings.addSecondRead(bytes);
     const [lock, isCache] = [await lockToCopy(job, name, version), cache !== undefined];
-    const copy = { source, name, version, target: path, origin, condition, lock, isCache, onSecondRead };
+    const copy = { source, name, version, target: path, origin, condition, lock, encrypted, isCache, onSecondRead };
     const copied = await store(job, copy).catch(async (error: unknown) => {
       if (!cache || !isCopysetError(error) || error.details.s3 !== 'QuotaExceeded') throw error;
       // `makeRoom` could not see the quota. The old copy goes only if that leaves enough room for the new one.

@@ -310,10 +310,12 @@ test('lifecycle rules are not copied without the locks that hold them back', asy
   ]);
 });
 
-test('an import into a prefix does not turn object lock on for the whole bucket', async () => {
+test('an import into a prefix neither turns object lock on for the whole bucket, nor drops the locks', async () => {
   await lockSource();
-  const { last } = await run(`s3://${bucket}`, `s3://${bucket}/part`);
-  expect(last.settings).toMatchObject([{ setting: 'object lock', result: 'not copied' }]);
+  await source.put(at('a'), utf8('a'));
+  const { code, err } = await run(`s3://${bucket}`, `s3://${bucket}/part`);
+  expect([code, err]).toEqual([3, expect.stringContaining('--current-only copies the current objects without')]);
+  expect(await contentOf(target, bucket)).toEqual([]);
   expect(await target.getBucketSetting(bucket, 'object-lock')).toBeUndefined();
 });
 

@@ -62,12 +62,12 @@ export function openS3Source(
         },
       ),
     describe: async (name, version) => {
-      const [{ etag, headers, checksum }, tags = {}] = await Promise.all([
+      const [{ etag, headers, checksum, encryption }, tags = {}] = await Promise.all([
         client.head(pathOf(name), { ...optionOf(version), withChecksum: true }).catch(rethrow),
         tagsOf(name, version),
       ]);
       if (etag !== version.etag && !hasVersions) throw sourceChanged();
-      return { headers, tags, checksum };
+      return { headers, tags, checksum, encryption };
     },
     tagsOf,
     partsOf: (name, version) => partsOf(client, pathOf(name), version, optionOf(version)).catch(rethrow),

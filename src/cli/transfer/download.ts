@@ -38,6 +38,8 @@ export type RemoteFile = {
   readonly bytes: number;
   /** Changes whenever the content changes. */
   readonly etag: string;
+  /** A new file with such content is accessible only to its owner. */
+  readonly isEncrypted?: boolean;
   /** It has not seen any content yet. It is undefined if the source has no checksum. */
   readonly verifier: Verifier | undefined;
   /** Passes the content from the offset `from` to `write`, in order. */
@@ -59,6 +61,7 @@ export function downloadObject(source: S3Path, target: string, context: Download
       url: printS3Location(source),
       bytes: info.bytes,
       etag: info.etag,
+      isEncrypted: info.encryption !== undefined,
       verifier: fingerprint && new Verifier(fingerprint),
       read: (from, write) => readPieces({ source, info, from }, write, context),
       check: (partial) => context.beforeRename(partial, info),
@@ -85,7 +88,8 @@ export async function downloadFile(
     const isLocal = (await fileSystemOf(dirname(target)).catch(() => undefined)) === 'local';
     const abandoned = isLocal ? await openIfAbandoned(partial, remote) : undefined;
     await using earlier = abandoned ? undefined : await open(partial, 'r').catch(() => undefined);
-    await using file = abandoned ?? (await createAnew(partial, target, found === undefined ? 0o666 : 0o600));
+    const mode = found === undefined && !remote.isEncrypted ? 0o666 : 0o600;
+    await using file = abandoned ?? (await createAnew(partial, target, mode));
     try {
       const resumedBytes = await fill(file, { remote, earlier: abandoned ?? earlier, replaces: found }, context);
       await remote.check?.(partial);

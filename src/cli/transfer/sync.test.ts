@@ -1,7 +1,7 @@
 /** What `cp -r` and `sync` copy, and what they leave alone. */
 
 import { createHash } from 'node:crypto';
-import { readFile, symlink, utimes, writeFile } from 'node:fs/promises';
+import { readFile, stat, symlink, utimes, writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { CommandSandbox } from '../../../test/support/command-sandbox.ts';
 import { putInParts } from '../../../test/support/put-in-parts.ts';
@@ -62,6 +62,8 @@ describe('with a key for one prefix', () => {
       ['aws:kms', expect.stringMatching(/named$/)],
     ]);
     expect(await sync()).toMatchObject({ copied: 0, unchanged: 3 });
+    await run('sync', box.url('from'), box.path('to'));
+    for (const name of ['s3', 'kms']) expect((await stat(box.path(`to/${name}`))).mode & 0o777).toBe(0o600);
   });
 
   test('a file that was uploaded in parts is compared by its checksum', async () => {

@@ -466,6 +466,11 @@ export const issueCodes = {
     'Remove the reasons or these objects, or let the target overwrite what is in their way.',
     { see: 'targets.md#how-far-it-has-come' },
   ),
+  'target.plain_text': warning(
+    'A target stores plain text from an encrypted bucket.',
+    'Add it again, so that it encrypts the copies, or with `--plain-text` to accept that.',
+    { see: 'targets.md#encrypted-objects' },
+  ),
   'webhook.behind': problem('Events wait for a webhook.', 'Repair its receiver.', { after: '5m', see: 'events.md' }),
   'webhook.missed_events': problem(
     'Events were dropped before a webhook received them.',

@@ -296,6 +296,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
       url: path,
       deletes: flag,
       overwrites: flag,
+      plainText: flag,
       bytesPerSecond: whole(1024),
     },
     needsAdministrator: true,

@@ -17,6 +17,8 @@ export type TargetStatus = {
   readonly url: string;
   readonly deletes: boolean;
   readonly overwrites: boolean;
+  /** Whether the operator has accepted that the copies of encrypted objects are plain text. */
+  readonly plainText?: boolean | undefined;
   readonly limitBytesPerSecond?: number | undefined;
   readonly state: TargetState;
   /** Why nothing is being copied, and what to do. */
@@ -47,6 +49,8 @@ export type NewTarget = {
   readonly deletes?: boolean | undefined;
   /** Whether an object replaces one that another program has written to the target. */
   readonly overwrites?: boolean | undefined;
+  /** Whether encrypted objects may be copied as plain text. Otherwise only an S3 service that encrypts gets them. */
+  readonly plainText?: boolean | undefined;
   readonly bytesPerSecond?: number | undefined;
 };
 
@@ -76,10 +80,10 @@ export function targetLagMs({ handledMs }: TargetStatus, nowMs: number): number 
 /** A target that is further behind is a problem. Links have the same limit. */
 const maxLagMs = 15 * 60_000;
 
-export function targetIssues(
-  target: TargetStatus,
-  { nowMs, needsOverwrite }: { readonly nowMs: number; readonly needsOverwrite: boolean },
-): Issue[] {
+/** `decrypts` says that the target stores plain text from an encrypted bucket, and that nobody has accepted this. */
+type TargetFacts = { readonly nowMs: number; readonly needsOverwrite: boolean; readonly decrypts: boolean };
+
+export function targetIssues(target: TargetStatus, { nowMs, needsOverwrite, decrypts }: TargetFacts): Issue[] {
   const { name, problem, uncopiedObjects } = target;
   const behind = (_: Offer, show: Offer) =>
     `Target ${name} is more than ${maxLagMs / 60_000} minutes behind. ` +
@@ -101,24 +105,42 @@ export function targetIssues(
     ...(problem === undefined ? [] : [{ ...issue('target.stopped', about, problem), commands }]),
     ...(problem === undefined && isBehind ? [issue('replication.behind', about, behind)] : []),
     ...(uncopiedObjects > 0 ? [issue('target.uncopied', about, uncopied)] : []),
+    ...(decrypts ? [issue('target.plain_text', about, (offer) => advisePlainText(target, offer))] : []),
   ];
 }
 
 /** `target add` resets the options that it is not given, so the command repeats them. It also starts a scan. */
-function adviseOverwrite(target: TargetStatus, offer: Offer): string {
-  const { name, bucket, prefix, url, deletes, limitBytesPerSecond: rate } = target;
-  // The status of any other target lacks the options for access.
-  const isDirectory = url.startsWith('/');
-  const line = withFlags(
-    sh`copyset target add ${name} s3://${bucket}/${prefix} ${isDirectory ? url : 'URL'}`,
+function commandToAdd(target: TargetStatus): string {
+  const { name, bucket, prefix, url, deletes, overwrites, plainText, limitBytesPerSecond: rate } = target;
+  // The status of any other target than a directory lacks the options for access.
+  return withFlags(
+    sh`copyset target add ${name} s3://${bucket}/${prefix} ${url.startsWith('/') ? url : 'URL'}`,
     deletes && '--delete',
     rate !== undefined && sh`--bandwidth ${rate}B`,
-    '--overwrite',
+    plainText === true && '--plain-text',
+    overwrites && '--overwrite',
   );
+}
+
+function explainUrl({ url }: TargetStatus): string {
+  return url.startsWith('/') ? '' : ' For URL, give the place and its options for access as when you added the target.';
+}
+
+function advisePlainText(target: TargetStatus, offer: Offer): string {
+  const problem = `Target ${target.name} decrypts the objects of the encrypted bucket ${target.bucket}.`;
+  if (target.url.startsWith('s3://'))
+    return `${problem} After ${offer(commandToAdd(target))}, it encrypts all later copies.${explainUrl(target)}`;
+  // `target add` accepts whatever is at the path, even the empty mount point of a disk that is missing.
+  if (target.problem !== undefined) return problem;
+  const accept = offer(commandToAdd({ ...target, plainText: true }));
+  return `${problem} If its disks are safe, accept that with ${accept}; otherwise remove it.${explainUrl(target)}`;
+}
+
+function adviseOverwrite(target: TargetStatus, offer: Offer): string {
+  const line = commandToAdd({ ...target, overwrites: true });
   return (
     ' Unknown objects at the target are in the way: copies from before it was moved or added again, or the work of ' +
     `another program. ${offer(line)} replaces them, and from then on everything there that has the name of an ` +
-    'object to be copied, whoever wrote it.' +
-    (isDirectory ? '' : ' For URL, give the place and its options for access as when you added the target.')
+    `object to be copied, whoever wrote it.${explainUrl(target)}`
   );
 }

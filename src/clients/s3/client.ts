@@ -159,7 +159,7 @@ export type S3Upload = { readonly key: string; readonly uploadId: string; readon
 /** Names of subresources of a bucket, as in `GET /bucket?policy`. */
 export type S3BucketSetting =
   | ('policy' | 'cors' | 'lifecycle' | 'tagging' | 'versioning')
-  | ('encryption' | 'notification' | 'object-lock' | 'replication');
+  | ('encryption' | 'notification' | 'object-lock' | 'publicAccessBlock' | 'replication');
 
 type S3DeleteOptions = S3VersionOptions & {
   readonly ifMatch?: string;

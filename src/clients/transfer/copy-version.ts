@@ -21,6 +21,7 @@ import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VersionLock } from '../../base/object-lock.ts';
 import type { S3Checksum, S3Condition, S3Encryption, S3NewObject, S3Path, S3Tags, S3UploadPath } from '../s3/client.ts';
 import { checksumOf, isMd5, isSameChecksum, type ObjectPart } from './checksums.ts';
+import type { EncryptedCopies } from './encrypted-copies.ts';
 import { type Origin, type SourceVersion, type VersionSource, withOrigin } from './source.ts';
 import { type ByteRange, maxParts, maxPutBytes, type TransferContext } from './transfer.ts';
 import { withFence } from './upload-states.ts';
@@ -42,6 +43,8 @@ export type VersionCopy = {
   readonly condition: S3Condition;
   /** Without this, the copy is encrypted as the target bucket says. */
   readonly encryptedAs?: S3Encryption;
+  /** Stores the copy if the source is encrypted. Without this and `encryptedAs`, that copy may be plain text. */
+  readonly encrypted?: EncryptedCopies | undefined;
   readonly lock?: VersionLock | undefined;
   /** A cache never reads the source twice just to store its checksum. */
   readonly isCache?: boolean;
@@ -52,9 +55,12 @@ export type Copied = { readonly etag: string; readonly resumedBytes: number; rea
 
 export async function copyVersion(copy: VersionCopy, context: TransferContext): Promise<Copied> {
   const { source, name, version } = copy;
-  const { checksum, ...described } = await source.describe(name, version);
-  const object = { ...withOrigin(described, copy), ...copy.encryptedAs, lock: copy.lock };
-  return { ...(await write(copy, { object, checksum }, context)), tags: object.tags ?? {} };
+  const { checksum, encryption, ...described } = await source.describe(name, version);
+  const object = { ...withOrigin(described, copy), lock: copy.lock };
+  const writeAs = (encryptedAs?: S3Encryption) =>
+    write(copy, { object: { ...object, ...encryptedAs }, checksum }, context);
+  const encrypted = encryption === undefined ? undefined : copy.encrypted;
+  return { ...(await (encrypted?.write(copy.target, writeAs) ?? writeAs(copy.encryptedAs))), tags: object.tags ?? {} };
 }
 
 async function write(
@@ -249,10 +255,11 @@ async function beginOrResume(copy: VersionCopy, wanted: Parts, context: Transfer
   const { states, partBytes } = context;
   const name = stateName(copy, context);
   const fence = context.client.fences?.get(copy.target.bucket);
-  // An upload gets its lock when it is created, so one with another lock must begin again.
+  // An upload gets its lock and its encryption when it is created, so one with others must begin again.
+  const encryption = wanted.object.encryption === undefined ? '' : ` ${wanted.object.encryption}`;
   const lock = copy.lock === undefined ? '' : ` ${JSON.stringify(copy.lock)}`;
   const versionOf = (checksum: S3Checksum | undefined) =>
-    withFence(`${copy.origin} ${checksum?.kind ?? 'unchecked'}${lock}`, fence);
+    withFence(`${copy.origin} ${checksum?.kind ?? 'unchecked'}${lock}${encryption}`, fence);
   const state = await states.find(name);
   if (state !== undefined) {
     const upload = { ...copy.target, uploadId: state.uploadId };

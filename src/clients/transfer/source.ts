@@ -44,7 +44,7 @@ export type ImportSource = {
   objects(options?: CallOptions): AsyncIterable<SourceObject>;
   /** Whether a version exists. The import uses this to double-check a version that is missing from the listing. */
   has(name: string, versionId: string): Promise<boolean>;
-  /** Reads the headers, tags and stored checksum of a version. */
+  /** Reads the headers, tags, encryption and stored checksum of a version. */
   describe(name: string, version: SourceVersion): Promise<S3NewObject & { readonly checksum?: S3Checksum | undefined }>;
   /** Reads the tags of a version. Returns undefined if the source does not support tags or denies access to them. */
   tagsOf(name: string, version: SourceVersion): Promise<S3Tags | undefined>;

@@ -159,7 +159,8 @@ class Client implements WebHdfs {
   /** Uploads to a temporary file. Each attempt uses a new name, because an earlier attempt may still be running. */
   #upload(path: string, body: HdfsStreamBody, options: HdfsWriteOptions): Promise<TemporaryFile> {
     const failed: FailedNodes = new Set();
-    const query = { replication: options.replication, blocksize: options.blockBytes, createflag: 'create,sync_block' };
+    const { replication, blockBytes, permission } = options;
+    const query = { replication, blocksize: blockBytes, permission, createflag: 'create,sync_block' };
     const { temporaryDirectory = path.slice(0, path.lastIndexOf('/')) } = options;
     const name = path.slice(path.lastIndexOf('/') + 1);
     return this.#requests.retry(async () => {

@@ -64,6 +64,8 @@ export type HdfsWriteOptions = CallOptions & {
   readonly replication?: number | undefined;
   /** Size of the HDFS blocks of the file. Default: the setting of the cluster. */
   readonly blockBytes?: number | undefined;
+  /** The permission bits in octal. Default: `644`. */
+  readonly permission?: string | undefined;
   /** The directory for the file while it is being uploaded. Default: the file's final directory. */
   readonly temporaryDirectory?: string;
 };

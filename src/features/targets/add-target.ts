@@ -24,11 +24,16 @@ export async function addTarget(parts: TargetParts, input: NewTarget, options: C
   const { kv, random } = parts;
   const { name, bucket, url, prefix = '', deletes = false, overwrites = false, bytesPerSecond } = input;
   if (prefix !== '') checkKey(prefix);
-  const { id: bucketId } = (await findBucket(kv, bucket, options)).record;
+  const { id: bucketId, encryption } = (await findBucket(kv, bucket, options)).record;
+  const encrypted = input.plainText ? ('plain-text' as const) : ('encrypted' as const);
+  if (encryption !== undefined && !input.plainText && locate(url).kind !== 's3')
+    throw new CopysetError('request.invalid', `Bucket ${bucket} is encrypted, but files would hold plain text`, {
+      details: { hint: 'choose a target in S3, or accept that with --plain-text' },
+    });
   const all = await Array.fromAsync(scanRecords(kv, targetCodec, allTargets, options));
   const earlier = all.find(({ record }) => record.name === name);
   const { id = newId<string>(random), scans = 0 } = earlier?.record ?? {};
-  const settings = { name, bucket, bucketId, prefix, url, deletes, overwrites, bytesPerSecond };
+  const settings = { name, bucket, bucketId, prefix, url, deletes, overwrites, encrypted, bytesPerSecond };
   const target = { ...earlier?.record, ...settings, id, scans: scans + 1 };
   const others = all.map(({ record }) => record);
   await refuseClashes(parts, target, others);

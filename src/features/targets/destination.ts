@@ -36,6 +36,8 @@ export type Write = {
 };
 
 export type Destination = Disposable & {
+  /** Whether it can store the copy of an encrypted object encrypted. */
+  readonly canEncrypt: boolean;
   /** Prepares the destination for a new target. */
   create(): Promise<void>;
   /** Call this once before any change. Where the destination allows it, earlier users of the target are locked out. */

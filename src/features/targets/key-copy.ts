@@ -151,6 +151,10 @@ export class KeyCopy {
   async #copy(record: VersionRecord, hooks: CopyHooks): Promise<Hindrance | undefined> {
     const { target, destination } = this.#context;
     if (record.encryption?.kind === 'sse-c') return { problem: "it is encrypted with a client's key (SSE-C)" };
+    if (record.encryption !== undefined && target.encrypted === 'encrypted' && !destination.canEncrypt)
+      return {
+        problem: 'it is encrypted, but its file would hold plain text; `target add` accepts that with --plain-text',
+      };
     const content = contentOf(target, record, this.#context);
     const found = await destination.find(this.#key, content);
     if (found?.obstacle !== undefined) return { problem: found.obstacle };

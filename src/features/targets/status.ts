@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { TargetStatus } from '../../clients/admin/target-service.ts';
+import { bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
 import {
   retriesAt,
   retryCodec,
@@ -47,6 +48,7 @@ export async function readStatus(kv: Kv, target: TargetRecord, options: CallOpti
     url: shownUrl(url),
     deletes,
     overwrites,
+    plainText: target.encrypted === 'plain-text',
     limitBytesPerSecond: target.bytesPerSecond,
     state: trouble ?? (isScanning ? 'scanning' : pendingObjects > 0 ? 'catching-up' : 'in-sync'),
     problem: trouble && `Target ${name} ${explanations[trouble](problem.replace(/\.$/, ''))}`,
@@ -67,6 +69,13 @@ export async function hasTakenNames(kv: Kv, target: TargetRecord, options: CallO
   if (target.overwrites) return false;
   const { entries } = await kv.range({ ...retriesAt(target.id), limit: maxRetriesRead }, options);
   return entries.some(({ value }) => retryCodec.decode(value).isNameTaken === true);
+}
+
+/** Whether a target from before `encrypted` existed copies a bucket that encrypts by default. */
+export async function decryptsUnasked(kv: Kv, target: TargetRecord, options: CallOptions): Promise<boolean> {
+  if (target.encrypted !== undefined) return false;
+  const bucket = (await readRecord(kv, bucketCodec, bucketKey(target.bucket), options))?.record;
+  return bucket?.id === target.bucketId && bucket.encryption !== undefined;
 }
 
 /** Leaves out the user and the names of the files with secrets. */

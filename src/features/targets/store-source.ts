@@ -33,7 +33,10 @@ export function contentOf(target: TargetRecord, record: VersionRecord, reading: 
     source: {
       ...sourceNames(target),
       verifiesReads: true,
-      describe: async () => ({ headers: Object.fromEntries(headers) as S3ObjectHeaders }),
+      describe: async () => ({
+        headers: Object.fromEntries(headers) as S3ObjectHeaders,
+        encryption: record.encryption?.kind,
+      }),
       partsOf: async () => partsOf(record),
       read: (_name, _version, range) => read(target.bucket, record, range, reading),
     },

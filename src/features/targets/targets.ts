@@ -36,7 +36,7 @@ import {
   unchanged,
 } from '../../store/catalog/stored.ts';
 import type { TargetParts } from './parts.ts';
-import { hasTakenNames, readStatus } from './status.ts';
+import { decryptsUnasked, hasTakenNames, readStatus } from './status.ts';
 
 const pauseMs = 1_000;
 const cleanUpPauseMs = 60_000;
@@ -100,7 +100,8 @@ export class Targets {
     const describe = async (target: TargetRecord) => {
       const status = await readStatus(kv, target, options);
       const needsOverwrite = status.uncopiedObjects > 0 && (await hasTakenNames(kv, target, options));
-      return { status, issues: targetIssues(status, { nowMs: clock.wallMs(), needsOverwrite }) };
+      const decrypts = await decryptsUnasked(kv, target, options);
+      return { status, issues: targetIssues(status, { nowMs: clock.wallMs(), needsOverwrite, decrypts }) };
     };
     const all = await Promise.all((await collectRecords(kv, targetCodec, allTargets, options)).map(describe));
     return { fields: { targets: all.map(({ status }) => status) }, issues: all.flatMap(({ issues }) => issues) };

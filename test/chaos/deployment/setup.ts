@@ -42,7 +42,7 @@ export async function setUp(deployment: Deployment): Promise<Accounts> {
   await addCheckpointRule(deployment);
   for (const site of deployment.sites) await startBalancer(deployment, site);
   await mkdir(deployment.shared('target'));
-  await operate(home, `target add nas s3://${publishedBucket} ${deployment.shared('target')} --delete`);
+  await operate(home, `target add nas s3://${publishedBucket} ${deployment.shared('target')} --delete --plain-text`);
   const edge = await startEdge(deployment, home);
   await untilHealthy(deployment);
   return { tenants, hostile, edge, ...intruders };

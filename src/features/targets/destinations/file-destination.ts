@@ -28,8 +28,10 @@ const ownName = '.copyset-target';
 const directory: Found = { origin: 'directory', etag: '' };
 
 export class FileDestination implements Destination {
+  readonly canEncrypt = false;
   readonly #files: Files;
   readonly #random: Random;
+  readonly #hidesDecrypted: boolean;
   /** This directory also proves that the right file system is mounted. */
   readonly #home: string;
   readonly #formerIds: readonly string[];
@@ -39,9 +41,10 @@ export class FileDestination implements Destination {
   /** Renames share this lock. Removing directories takes all of it, because a rename may be about to use them. */
   readonly #tree = new Semaphore('directories of a target', 1024, Number.POSITIVE_INFINITY);
 
-  constructor(files: Files, { id, formerIds = [] }: TargetRecord, random: Random) {
+  constructor(files: Files, { id, formerIds = [], encrypted }: TargetRecord, random: Random) {
     this.#files = files;
     this.#random = random;
+    this.#hidesDecrypted = encrypted !== undefined;
     this.#home = `${ownName}/${id}`;
     this.#formerIds = formerIds;
     this.#work = `${this.#home}/${newId<string>(random)}`;
@@ -122,7 +125,8 @@ export class FileDestination implements Destination {
     }
     const temporary = this.#newPath(this.#work);
     try {
-      await this.#files.write(temporary, content);
+      const { encryption } = await content.source.describe(key, content.version);
+      await this.#files.write(temporary, content, { isPrivate: this.#hidesDecrypted && encryption !== undefined });
       // The time is read back, because some file systems round it.
       const written = foundOf((await this.#files.stat(temporary)) ?? content.version);
       await announce(written.origin);

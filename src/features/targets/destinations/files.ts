@@ -13,14 +13,17 @@ export type Files = Disposable & {
   readonly root: string;
   /** Matches the names that a file or a directory cannot have. */
   readonly forbidden: RegExp;
-  /** Creates the target's directory. A local one must have a parent, so that a missing mount is noticed. */
+  /** Creates the target's directory. A local one needs a parent, so that a missing mount is noticed. */
   makeRoot(): Promise<void>;
   stat(path: string): Promise<FileEntry | undefined>;
   list(path: string): Promise<readonly string[]>;
   /** Creates a directory and its missing parents. */
   makeDirectory(path: string): Promise<void>;
-  /** Creates a file. The copy of a version is verified, and gets the version's modification time. */
-  write(path: string, content: Content | Uint8Array): Promise<void>;
+  /**
+   * Creates a file. The copy of a version is verified, and gets the version's modification time. Only its owner can
+   * read a private file.
+   */
+  write(path: string, content: Content | Uint8Array, options?: { readonly isPrivate: boolean }): Promise<void>;
   /** Replaces the file `to`. Rejects if `from` or the directory of `to` is missing. */
   rename(from: string, to: string): Promise<void>;
   /** Resolves with false if the directory is not empty. */

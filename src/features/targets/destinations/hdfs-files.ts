@@ -23,9 +23,12 @@ export async function openHdfsFiles(url: string, root: string, signal: AbortSign
     },
     list: async (path) => (await Array.fromAsync(client.list(at(path)))).flat().map(({ name }) => name),
     makeDirectory: (path) => client.makeDirectory(at(path)),
-    write: async (path, content) => {
+    write: async (path, content, options) => {
       if (content instanceof Uint8Array) return await client.write(at(path), content, settings);
-      await writeVerified(client, at(path), content, settings);
+      await writeVerified(client, at(path), content, {
+        ...settings,
+        permission: options?.isPrivate ? '600' : undefined,
+      });
       await client.touch(at(path), content.version.modifiedAtMs);
     },
     rename: (from, to) => client.rename(at(from), at(to), { replace: true }),

@@ -34,11 +34,11 @@ export function openLocalFiles(root: string, { clock, signal, systemCalls }: Opt
   return {
     root,
     forbidden: forbiddenNames.local,
-    makeRoot: () => call(() => fs.mkdir(root).then(() => sync(dirname(root)), ignoring('EEXIST'))),
+    makeRoot: () => call(() => fs.mkdir(root, 0o700).then(() => sync(dirname(root)), ignoring('EEXIST'))),
     stat: (path) => call(() => stat(at(path))),
     list: (path) => call(() => fs.readdir(at(path))),
     makeDirectory: (path) => call(() => makeDirectory(root, path)),
-    write: (path, content) => writeFile(at(path), content, call),
+    write: (path, content, options) => writeFile(at(path), content, options?.isPrivate ? 0o600 : 0o666, call),
     rename: (from, to) =>
       call(async () => {
         await fs.rename(at(from), at(to));
@@ -73,11 +73,11 @@ async function makeDirectory(root: string, path: string): Promise<void> {
   }
 }
 
-async function writeFile(path: string, content: Content | Uint8Array, call: Call): Promise<void> {
+async function writeFile(path: string, content: Content | Uint8Array, mode: number, call: Call): Promise<void> {
   let opening: Promise<fs.FileHandle> | undefined;
   try {
     const file = await call(() => {
-      opening = fs.open(path, 'wx');
+      opening = fs.open(path, 'wx', mode);
       return opening;
     });
     if (content instanceof Uint8Array) await call(() => file.writeFile(content));

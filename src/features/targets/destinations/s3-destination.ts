@@ -11,6 +11,7 @@ import type { S3Condition, S3Path } from '../../../clients/s3/client.ts';
 import { openS3Url } from '../../../clients/s3/location.ts';
 import { isMd5 } from '../../../clients/transfer/checksums.ts';
 import { type Content, copyVersion } from '../../../clients/transfer/copy-version.ts';
+import { EncryptedCopies } from '../../../clients/transfer/encrypted-copies.ts';
 import { withExactKeys } from '../../../clients/transfer/exact-keys.ts';
 import { originOf, readOrigin, withOrigin } from '../../../clients/transfer/source.ts';
 import type { Connection } from '../../../clients/transfer/transfer.ts';
@@ -42,11 +43,13 @@ export async function openS3Destination(
 }
 
 class S3Destination implements Destination {
+  readonly canEncrypt = true;
   readonly #parts: TargetParts;
   readonly #target: TargetRecord;
   readonly #client: Connection;
   readonly #bucket: string;
   readonly #folders: readonly string[];
+  readonly #encrypted: EncryptedCopies | undefined;
   readonly #pieces = new Semaphore('uploads to a target', parallelPieces, Number.POSITIVE_INFINITY);
   /** For each kind of request, the position in `dialects`. */
   readonly #dialects = { write: 0, remove: 0 };
@@ -62,6 +65,7 @@ class S3Destination implements Destination {
     this.#client = client;
     this.#bucket = bucket;
     this.#folders = folders;
+    this.#encrypted = target.encrypted === 'encrypted' ? new EncryptedCopies(client) : undefined;
   }
 
   /** An address does not tell whether it leads back to this store. So this looks for a trial upload in the catalog. */
@@ -135,7 +139,7 @@ class S3Destination implements Destination {
       onBytes: () => undefined,
     };
     const { etag } = await this.#conditionally('write', content.name, replaces, (condition) =>
-      copyVersion({ ...this.#copyOf(content), condition }, context),
+      copyVersion({ ...this.#copyOf(content), condition, encrypted: this.#encrypted }, context),
     );
     return { origin: origin === content.version.etag ? etag : origin, etag };
   }

@@ -23,6 +23,8 @@ const targetFields = {
   /** The next two fields are set once the target has moved. The list has only the latest ids. */
   firstId: optional(11, idField<string>()),
   formerIds: optional(12, listField(idField<string>())),
+  /** What the copies of encrypted objects are. Without this field they are plain text, which nobody has accepted. */
+  encrypted: optional(13, enumField(['encrypted', 'plain-text'])),
 };
 
 export type TargetRecord = RecordOf<typeof targetFields>;
