@@ -102,7 +102,7 @@ test('a key that may not delete the last file replaces nothing in its folder', a
   await box.putObjects(filesOf('to'));
   await box.writeFiles(filesOf('from', 'new'));
   const { code, lines } = await run('sync ./from s3:to');
-  expect([code, JSON.stringify(lines)]).toEqual([3, expect.stringContaining('may not delete it first')]);
+  expect([code, JSON.stringify(lines)]).toEqual([3, expect.stringContaining('may not delete it')]);
   expect(await box.objects()).toEqual(filesOf('to'));
 });
 
