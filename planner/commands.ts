@@ -1,7 +1,7 @@
 /** The commands of `copyset plan`. The CLI loads them only when the first argument is `plan` or `help`. */
-import { readFile } from 'node:fs/promises';
 import { flagOf } from '../src/base/config/options.ts';
 import { CopysetError } from '../src/base/errors.ts';
+import { readTextFile } from '../src/base/text-file.ts';
 import { type Command, defineCommand, exitCodes } from '../src/clients/terminal/command.ts';
 import type { Terminal } from '../src/clients/terminal/terminal.ts';
 import type { Chart } from './plots.ts';
@@ -84,17 +84,11 @@ function pairsOf(texts: readonly string[]): Record<string, string> {
 async function readYaml(path: string): Promise<RawInputs> {
   const { parse } = await import('yaml');
   const { recordOf } = await import('./question.ts');
-  const text = await readText(path);
+  const text = await readTextFile(path);
   try {
     return recordOf(parse(text), path);
   } catch (cause) {
     if (cause instanceof CopysetError) throw cause;
     throw new CopysetError('request.invalid', `${path}: ${(cause as Error).message}`, { cause });
   }
-}
-
-async function readText(path: string): Promise<string> {
-  return readFile(path, 'utf8').catch((cause: unknown) => {
-    throw new CopysetError('request.invalid', `${path} cannot be read`, { cause });
-  });
 }

@@ -6,6 +6,7 @@ import type { OptionName } from '../base/config/options.ts';
 import { type Given, type Resolved, resolveOptions } from '../base/config/resolve.ts';
 import { absoluteLocation, isUrl } from '../base/config/volume-location.ts';
 import { CopysetError } from '../base/errors.ts';
+import { decodeTextFile } from '../base/text-file.ts';
 import { connectAdmin } from '../clients/admin/client.ts';
 import type { Command, CommandContext } from '../clients/terminal/command.ts';
 import type { Terminal } from '../clients/terminal/terminal.ts';
@@ -37,7 +38,8 @@ function clientCertificate(given: Given, { environment }: Terminal) {
   if (clientCert === undefined && clientKey === undefined) return undefined;
   if (clientCert === undefined || clientKey === undefined)
     throw new CopysetError('request.invalid', 'a client certificate needs both client-cert and client-key');
-  return { cert: readFileSync(clientCert, 'utf8'), key: readFileSync(clientKey, 'utf8') };
+  const read = (path: string) => decodeTextFile(readFileSync(path), path);
+  return { cert: read(clientCert), key: read(clientKey) };
 }
 
 /** Stops a command that works on the files of a store if it was pointed at another machine. */

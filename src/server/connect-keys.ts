@@ -1,11 +1,12 @@
 /** Opens the sources of the keys that encrypt objects: the key ring and the key service. */
 import { existsSync } from 'node:fs';
-import { readFile, realpath } from 'node:fs/promises';
+import { realpath } from 'node:fs/promises';
 import { sep } from 'node:path';
 import { systemClock } from '../base/clock.ts';
 import { KeyRing } from '../base/encryption/key-ring.ts';
 import { Transit } from '../base/encryption/transit.ts';
 import { CopysetError } from '../base/errors.ts';
+import { readTextFile } from '../base/text-file.ts';
 import { readUsedKeys } from '../store/catalog/used-keys.ts';
 import type { KeySources } from '../store/object/context.ts';
 import { createMasterKeys, defaultMasterKeyFile, readMasterKeys } from '../store/startup/master-key-file.ts';
@@ -67,7 +68,7 @@ export async function checkKeySettings({ masterKeyFile, kmsUrl, kmsTokenFile }: 
 
 /** An invalid token must not reach `fetch`, whose error would quote it. */
 async function readToken(path: string): Promise<string> {
-  const token = (await readFile(path, 'utf8')).trim();
+  const token = (await readTextFile(path)).trim();
   if (!/^[!-~]+$/.test(token)) throw new CopysetError('request.invalid', `${path} does not contain a token`);
   return token;
 }

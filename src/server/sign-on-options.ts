@@ -1,12 +1,12 @@
 /** Reads the settings of the console's single sign-on, and those for the tokens of pods. */
 
-import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { OwnCluster } from '../api/openid/known-issuers.ts';
 import type { SignOnSettings } from '../api/openid/sign-on.ts';
 import { readAuthorities } from '../base/authorities-file.ts';
 import type { ServerValues } from '../base/config/server-values.ts';
 import { CopysetError } from '../base/errors.ts';
+import { readTextFile } from '../base/text-file.ts';
 
 /** Returns undefined without single sign-on. The provider is not asked, so that its outage cannot delay the start. */
 export async function signOnOf(options: ServerValues): Promise<SignOnSettings | undefined> {
@@ -43,9 +43,5 @@ async function issuerOf(token: string): Promise<string | undefined> {
 }
 
 async function readText(path: string | undefined): Promise<string | undefined> {
-  try {
-    return path && (await readFile(path, 'utf8')).trim();
-  } catch (cause) {
-    throw new CopysetError('request.invalid', `cannot read ${path}: ${(cause as Error).message}`, { cause });
-  }
+  return path && (await readTextFile(path)).trim();
 }

@@ -36,7 +36,7 @@ test('a job that keeps failing is in the status and the metrics until it recover
   const { message } = await remedyByHand('job.failing', site.directory, () =>
     writeFile(path('key'), testCertificate.key),
   );
-  expect(message).toContain('"certificate of the S3 API" keeps failing: Cannot read the TLS file');
+  expect(message).toContain('"certificate of the S3 API" keeps failing: cannot read ');
   expect(message).toContain(path('key'));
   expect(await samples()).toBeNull();
 });

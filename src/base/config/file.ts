@@ -2,6 +2,7 @@
 import { open } from 'node:fs/promises';
 import { isMap, isScalar, isSeq, LineCounter, type Node, type Pair, parseDocument } from 'yaml';
 import { CopysetError } from '../errors.ts';
+import { decodeTextFile } from '../text-file.ts';
 import { verifyChecksumLine } from './checksum-line.ts';
 import type { Option } from './option.ts';
 import { keyOf, type OptionName, options } from './options.ts';
@@ -18,7 +19,7 @@ const maxFileBytes = 2 ** 20;
  * options in `names` are allowed.
  */
 export async function readConfigFile(path: string, names: readonly OptionName[]): Promise<ConfigFile> {
-  const text = await readBounded(path);
+  const text = decodeTextFile(await readBounded(path), path);
   verifyChecksumLine(text, path);
   return parseConfig(text, { path, names });
 }
@@ -110,12 +111,12 @@ function isEmpty(node: Node): boolean {
   return isScalar(node) && (node.value === null || node.value === '');
 }
 
-async function readBounded(path: string): Promise<string> {
+async function readBounded(path: string): Promise<Uint8Array> {
   try {
     await using file = await open(path);
     const buffer = Buffer.alloc(maxFileBytes + 1);
     const { bytesRead } = await file.read(buffer, 0, buffer.byteLength, 0);
-    if (bytesRead <= maxFileBytes) return buffer.toString('utf8', 0, bytesRead);
+    if (bytesRead <= maxFileBytes) return buffer.subarray(0, bytesRead);
   } catch (cause) {
     throw new CopysetError('request.invalid', `cannot read ${path}: ${(cause as Error).message}`, { cause });
   }

@@ -1,14 +1,13 @@
 /** The `copyset key` commands, which manage access keys and their policies. */
 
-import { readFile } from 'node:fs/promises';
 import type { Values } from '../../base/config/options.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { readTextFile } from '../../base/text-file.ts';
 import type { AccessKeyStatus } from '../../clients/admin/contract.ts';
 import type { RootKeyReplacement } from '../../clients/admin/root-key-replacement.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import type { Column } from '../../clients/terminal/print.ts';
 import { readSecret } from '../../store/startup/secret-files.ts';
-import { reasonOf } from '../report-error.ts';
 import { limitChangeOf, limitOptions, limitsColumn } from './teams.ts';
 
 export const stateColumn: Column<Pick<AccessKeyStatus, 'state' | 'isDisabledOnlyHere'>> = {
@@ -149,18 +148,10 @@ const adminActions = { 'read-only': ['admin:ReadOnly'], full: ['admin:*', 's3:*'
 export async function chosenPolicy({ policy, adminAccess }: Values<'policy' | 'adminAccess'>, ifMissing: string) {
   if (policy !== undefined && adminAccess !== undefined)
     throw new CopysetError('request.invalid', '--policy and --admin exclude one another');
-  if (policy !== undefined) return await readPolicy(policy);
+  if (policy !== undefined) return withoutWrapper(await readTextFile(policy, { isStrict: true }));
   if (adminAccess === undefined) throw new CopysetError('request.invalid', ifMissing);
   const statement = { Effect: 'Allow', Action: adminActions[adminAccess], Resource: '*' };
   return JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
-}
-
-async function readPolicy(path: string): Promise<string> {
-  try {
-    return withoutWrapper(await readFile(path, 'utf8'));
-  } catch (cause) {
-    throw new CopysetError('request.invalid', `cannot read the policy in ${path}: ${reasonOf(cause)}`, { cause });
-  }
 }
 
 /**

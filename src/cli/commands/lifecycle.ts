@@ -1,8 +1,8 @@
 /** Shows what lifecycle rules would delete, and prints their lines in `status`. */
-import { readFile } from 'node:fs/promises';
 import type { XmlFields } from '../../api/s3/xml.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { readTextFile } from '../../base/text-file.ts';
 import {
   type LifecycleEffect,
   type LifecycleStatus,
@@ -88,9 +88,9 @@ const listElements = new Map(
 /** Returns the rules as XML, which is what the AWS CLI would send. */
 async function readRules(file: string): Promise<string> {
   const { writeXml } = await import('../../api/s3/xml.ts');
+  const text = (await readTextFile(file, { isStrict: true })).trim();
+  if (text.startsWith('<')) return text;
   try {
-    const text = (await readFile(file, 'utf8')).trim();
-    if (text.startsWith('<')) return text;
     const { TransitionDefaultMinimumObjectSize: _, ...rules } = JSON.parse(text, withElementNames) as XmlFields;
     return writeXml('LifecycleConfiguration', rules);
   } catch (cause) {

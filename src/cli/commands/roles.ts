@@ -1,14 +1,13 @@
 /** The `copyset role` commands, which manage roles and who may assume them. */
 
-import { readFile } from 'node:fs/promises';
 import { readAuthorities } from '../../base/authorities-file.ts';
 import type { Values } from '../../base/config/options.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { readTextFile } from '../../base/text-file.ts';
 import type { RoleStatus, RoleTrust } from '../../clients/admin/role-service.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { describeMembers } from '../../clients/terminal/describe-role.ts';
 import type { Column } from '../../clients/terminal/print.ts';
-import { reasonOf } from '../report-error.ts';
 import { chosenPolicy, stateChangeOf, stateColumn } from './keys.ts';
 import { limitChangeOf, limitOptions, limitsColumn } from './teams.ts';
 
@@ -111,16 +110,10 @@ async function trustOf(options: Values<(typeof trustOptions)[number]>): Promise<
     audiences: options.roleAudiences,
     groupsClaim: options.groupsClaim,
     ca: options.issuerCa === 'none' ? '' : options.issuerCa && (await readAuthorities(options.issuerCa)),
-    jwks: options.issuerKeys && (await readText(options.issuerKeys)),
+    jwks: options.issuerKeys && (await readTextFile(options.issuerKeys, { isStrict: true })),
     maxSessionSeconds: options.maxSessionMs && Math.round(options.maxSessionMs / 1000),
   };
   return Object.fromEntries(Object.entries(trust).filter(([, value]) => value !== undefined));
-}
-
-function readText(path: string): Promise<string> {
-  return readFile(path, 'utf8').catch((cause: unknown) => {
-    throw new CopysetError('request.invalid', `cannot read ${path}: ${reasonOf(cause)}`, { cause });
-  });
 }
 
 export const roleCommands: readonly Command[] = [create, list, set, remove];

@@ -1,9 +1,9 @@
 /** The commands that bring work to its data. They load the module `scheduling` late, so that others start quickly. */
-import { readFile } from 'node:fs/promises';
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { createLog } from '../../base/observe/log.ts';
+import { readTextFile } from '../../base/text-file.ts';
 import type { LocatedObject, ServingNode } from '../../clients/admin/locality-service.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printBytes, printCount, printTable } from '../../clients/terminal/print.ts';
@@ -95,8 +95,9 @@ async function workersOf(given: string | undefined): Promise<GivenWorker[]> {
 }
 
 async function readDocument(path: string, parse: (text: string) => unknown): Promise<unknown> {
+  const text = await readTextFile(path, { isStrict: true });
   try {
-    return parse(await readFile(path, 'utf8'));
+    return parse(text);
   } catch (cause) {
     throw new CopysetError('request.invalid', `cannot read ${path}: ${(cause as Error).message}`, { cause });
   }

@@ -3,12 +3,12 @@
  * parameters are `region` and `ca` (a PEM file), and for volumes `capacity` and `copies`. Such a URL is stored and
  * logged, so it must not contain secrets.
  */
-import { readFile } from 'node:fs/promises';
 import { unescape as decodePercents } from 'node:querystring';
 import { readAuthorities } from '../../base/authorities-file.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
+import { readTextFile } from '../../base/text-file.ts';
 import type { S3Client, S3ClientOptions, S3Credentials } from './client.ts';
 import { openS3Client } from './open-s3-client.ts';
 
@@ -68,7 +68,7 @@ export function parseS3Url(text: string): URL {
 /** Reads the first profile that has a key from a file in the format of `~/.aws/credentials`. */
 export async function readProfile(file: string): Promise<{ credentials: S3Credentials; region?: string }> {
   const names = ['aws_access_key_id', 'aws_secret_access_key', 'aws_session_token', 'region'];
-  for (const profile of (await readText(file)).split(/^[ \t]*\[/m)) {
+  for (const profile of (await readTextFile(file)).split(/^[ \t]*\[/m)) {
     const [accessKeyId, secretAccessKey, sessionToken, region] = names.map(
       // Harmless pattern: It is anchored, and its computed parts are fixed words.
       (name) => new RegExp(`^[ \\t]*${name}[ \\t]*=[ \\t]*(\\S.*)`, 'm').exec(profile)?.[1]?.trimEnd(),
@@ -78,12 +78,4 @@ export async function readProfile(file: string): Promise<{ credentials: S3Creden
     return { credentials, ...(region && { region }) };
   }
   throw new CopysetError('request.invalid', `${file} must contain aws_access_key_id and aws_secret_access_key`);
-}
-
-async function readText(file: string): Promise<string> {
-  try {
-    return await readFile(file, 'utf8');
-  } catch (cause) {
-    throw new CopysetError('request.invalid', `cannot read ${file}: ${(cause as Error).message}`, { cause });
-  }
 }

@@ -4,11 +4,11 @@
  * read for each request), `tls=true`, `ca` (a PEM file), and for volumes `replication`, `blocksize` in MiB and
  * `capacity` in GiB.
  */
-import { readFile } from 'node:fs/promises';
 import { readAuthorities } from '../../base/authorities-file.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
+import { readTextFile } from '../../base/text-file.ts';
 import { openWebHdfs } from './open-webhdfs.ts';
 import type { WebHdfs } from './webhdfs.ts';
 
@@ -94,19 +94,11 @@ export async function openHdfsLocation(location: HdfsLocation): Promise<WebHdfs>
 
 /** Reads a delegation token from a file that contains either just the token or the response to GETDELEGATIONTOKEN. */
 export async function readToken(file: string): Promise<string> {
-  const text = await readText(file);
+  const text = (await readTextFile(file)).trim();
   const inResponse = /"urlString"\s*:\s*"([\w-]+)"/.exec(text)?.[1];
   if (inResponse !== undefined) return inResponse;
   if (/^[\w-]+$/.test(text)) return text;
   throw new CopysetError('request.invalid', `${file} must contain the response to op=GETDELEGATIONTOKEN`);
-}
-
-async function readText(file: string): Promise<string> {
-  try {
-    return (await readFile(file, 'utf8')).trim();
-  } catch (cause) {
-    throw new CopysetError('request.invalid', `cannot read ${file}: ${(cause as Error).message}`, { cause });
-  }
 }
 
 function invalid(text: string, why: string): CopysetError {

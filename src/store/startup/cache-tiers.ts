@@ -1,5 +1,4 @@
 /** Opens the cache tiers that the option `cache` lists. The URLs are explained in docs/operating/cache.md. */
-import { readFile } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import { readAuthorities } from '../../base/authorities-file.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
@@ -18,6 +17,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { CounterSeries, Metrics } from '../../base/observe/metrics/metrics.ts';
+import { readTextFile } from '../../base/text-file.ts';
 import type { CacheServers } from '../cache/cache-servers.ts';
 import { CacheTier } from '../cache/cache-tier.ts';
 import { MemcachedServers } from '../cache/memcached/memcached-servers.ts';
@@ -127,7 +127,7 @@ async function tlsOf(parameters: URLSearchParams, isRequired: boolean) {
     ['ca', 'certificate', 'key'].map(async (name) => {
       const file = parameters.get(name);
       if (file === null) return undefined;
-      return name === 'ca' ? Buffer.from(await readAuthorities(file)) : await readFile(file);
+      return Buffer.from(await (name === 'ca' ? readAuthorities(file) : readTextFile(file)));
     }),
   );
   if (!isRequired && ca === undefined) {

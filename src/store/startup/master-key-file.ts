@@ -5,6 +5,7 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { type MasterKeys, newMasterKeys, parseMasterKeys, printMasterKeys } from '../../base/encryption/master-keys.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
+import { decodeTextFile } from '../../base/text-file.ts';
 
 const fileName = 'master-key';
 
@@ -27,8 +28,8 @@ export async function createSharedMasterKey(store: {
 }
 
 export async function readMasterKeys(path: string): Promise<MasterKeys> {
-  const text = await readFile(path, 'utf8').catch((cause: unknown) => Promise.reject(cannot('read', path, cause)));
-  return parseMasterKeys(text, path);
+  const bytes = await readFile(path).catch((cause: unknown) => Promise.reject(cannot('read', path, cause)));
+  return parseMasterKeys(decodeTextFile(bytes, path), path);
 }
 
 /** Creates the file with a new key. Rejects with `already_exists` instead of replacing a file. */

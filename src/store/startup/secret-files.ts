@@ -1,10 +1,9 @@
 /** Reads and creates the files in which an operator keeps secrets. */
 
-import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { utf8 } from '../../base/bytes.ts';
 import { readValue, secretKey } from '../../base/config/value.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { readTextFile } from '../../base/text-file.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
 import { makeDirectory } from './directory/make-directory.ts';
@@ -16,10 +15,7 @@ export async function readSecret(path: string): Promise<string> {
 
 /** Reads the file without checking its content. */
 export function readSecretText(path: string): Promise<string> {
-  return readFile(path, 'utf8').catch((cause: Error) => {
-    const advice = 'If it is lost, restore it from a copy';
-    throw new CopysetError('request.invalid', `cannot read ${path}: ${cause.message}. ${advice}`, { cause });
-  });
+  return readTextFile(path, { advice: 'If it is lost, restore it from a copy' });
 }
 
 /** Returns the absolute path of a secret in a directory that has one file for each secret. */

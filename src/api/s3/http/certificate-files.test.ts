@@ -50,7 +50,7 @@ test('a renewed certificate is used once its key has been replaced, too', async 
 });
 
 test('files that are missing or do not match are rejected with the reason', async () => {
-  await expect(readCertificate({ ...files, key: join(folder, 'none') })).rejects.toThrow('Cannot read the TLS file');
+  await expect(readCertificate({ ...files, key: join(folder, 'none') })).rejects.toThrow('cannot read');
   await writeFile(files.key, renewedCertificate.key);
   await expect(readCertificate(files)).rejects.toThrow('not a valid pair');
 });

@@ -1,9 +1,9 @@
 /** Reads the certificate files of the S3 API, and reads them again when they change. */
-import { readFile } from 'node:fs/promises';
 import { readAuthorities } from '../../../base/authorities-file.ts';
 import { CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob, JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
+import { readTextFile } from '../../../base/text-file.ts';
 import { findFlaw } from './certificate-flaws.ts';
 import { type Certificate, checkCertificate } from './http-server.ts';
 
@@ -17,17 +17,10 @@ export type CertificateFiles = {
 const pollEveryMs = 5_000;
 
 export async function readCertificate(files: CertificateFiles): Promise<Certificate> {
-  const read = async (path: string) => {
-    try {
-      return await readFile(path, 'utf8');
-    } catch (cause) {
-      throw new CopysetError('request.invalid', `Cannot read the TLS file: ${(cause as Error).message}`, { cause });
-    }
-  };
   const { cert, key, clientCa } = files;
   const certificate = {
-    cert: await read(cert),
-    key: await read(key),
+    cert: await readTextFile(cert),
+    key: await readTextFile(key),
     clientCa: clientCa === undefined ? undefined : await readAuthorities(clientCa),
   };
   try {
