@@ -5,6 +5,8 @@
 import { hex, utf8 } from '../../base/bytes.ts';
 import { type Computation, computeAtOnce, mapping } from '../../base/computation.ts';
 import { sha256 } from '../../base/hash.ts';
+import { parseIsoTime } from '../../base/iso-time.ts';
+import { dayMs } from '../../base/units.ts';
 import type { LifecycleRule } from '../../store/object/lifecycle-info.ts';
 import { s3Error } from './errors.ts';
 import { isoTime } from './fields/values.ts';
@@ -121,9 +123,8 @@ function parseExpiration(element: XmlElement): Partial<LifecycleRule> {
 }
 
 function parseMidnight(text: string): number {
-  const day = /^(\d{4}-\d\d-\d\d)(T00:00:00(\.0+)?(Z|[+-]00:00)?)?$/.exec(text)?.[1] ?? '';
-  const atMs = Date.parse(day);
-  if (atMs >= 0 && isoTime(atMs).startsWith(day)) return atMs;
+  const atMs = parseIsoTime(text)?.atMs ?? -1;
+  if (atMs >= 0 && atMs % dayMs === 0) return atMs;
   throw s3Error('InvalidArgument', "'Date' must be at midnight GMT, as in 2030-01-01T00:00:00Z");
 }
 

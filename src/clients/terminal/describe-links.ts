@@ -38,7 +38,9 @@ export function describeSaved(receivers: readonly { readonly savedBytes?: number
 export function printTime(ms: number, nowMs: number): string {
   // The Swedish format of dates is that of ISO 8601.
   const [date, today] = [ms, nowMs].map((each) => new Date(each).toLocaleDateString('sv-SE'));
-  const time = new Date(ms).toLocaleTimeString('en-US', { hourCycle: 'h23', timeZoneName: 'short' });
+  // An abbreviation such as CST stands for several zones, so it could not be pasted into a command.
+  const timeZoneName = new Date(ms).getTimezoneOffset() === 0 ? 'short' : 'shortOffset';
+  const time = new Date(ms).toLocaleTimeString('en-US', { hourCycle: 'h23', timeZoneName });
   return date === today ? time : `${date} ${time}`;
 }
 

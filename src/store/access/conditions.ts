@@ -5,6 +5,7 @@
  */
 
 import { ipRange } from '../../base/ip-range.ts';
+import { parseIsoTime } from '../../base/iso-time.ts';
 import { type ContextKey, contextKeyOf, type RequestContext, unread } from './action.ts';
 import { isTagKey } from './tag-keys.ts';
 
@@ -101,7 +102,9 @@ function numberOf(text: string): number | undefined {
 /** Parses an ISO 8601 date, or a number of seconds since 1970, into milliseconds since 1970. */
 function dateOf(text: string): number | undefined {
   if (/^\d+$/.test(text)) return Number(text) * 1000;
-  const atMs = /^\d{4}-\d\d-\d\d/.test(text) ? Date.parse(text) : Number.NaN;
+  // Stored policies may have other forms that `Date.parse` accepts, and they must stay valid.
+  const atMs =
+    parseIsoTime(text.replace(' ', 'T'))?.atMs ?? (/^\d{4}-\d\d-\d\d/.test(text) ? Date.parse(text) : Number.NaN);
   return Number.isNaN(atMs) ? undefined : atMs;
 }
 

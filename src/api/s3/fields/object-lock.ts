@@ -1,5 +1,6 @@
 /** The headers and values of object lock. Source: "Locking objects with Object Lock", Amazon S3 User Guide. */
 
+import { parseIsoTime } from '../../../base/iso-time.ts';
 import { type Retention, type RetentionMode, retentionModes, type VersionLock } from '../../../base/object-lock.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { ConditionValues } from '../../../store/access/action.ts';
@@ -34,17 +35,10 @@ export function parseRetention(
   if (mode === undefined && date === undefined) return undefined;
   if (mode === undefined || date === undefined)
     throw s3Error(code, 'A retention needs both a mode and a retain-until date');
-  const untilMs = parseTime(date);
-  if (Number.isNaN(untilMs))
+  const until = parseIsoTime(date);
+  if (until?.endsWith !== 'zone')
     throw s3Error(code, 'The retain-until date must be in ISO 8601 format, such as 2030-01-31T00:00:00Z');
-  return { mode: parseMode(mode, code), untilMs };
-}
-
-/** Returns NaN for a time without a zone, and for a day that does not exist, which `Date.parse` would accept. */
-function parseTime(text: string): number {
-  const [, day] = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/.exec(text) ?? [];
-  const dayAtMs = Date.parse(day ?? '');
-  return !Number.isNaN(dayAtMs) && isoTime(dayAtMs).slice(0, 10) === day ? Date.parse(text) : Number.NaN;
+  return { mode: parseMode(mode, code), untilMs: until.atMs };
 }
 
 export function parseMode(text: string | undefined, code: S3Code): RetentionMode {

@@ -3,6 +3,7 @@
  * never its value, which may be a key. Source: "POST Policy", Amazon S3 API reference.
  */
 import { fromUtf8 } from '../../../base/bytes.ts';
+import { parseIsoTime } from '../../../base/iso-time.ts';
 import { s3Error } from '../errors.ts';
 import type { Form, SizeRange } from './form.ts';
 
@@ -43,9 +44,9 @@ function parsePolicy(base64: string) {
   const { expiration, conditions, ...others } = parseJson(fromUtf8(Buffer.from(base64, 'base64')) ?? '');
   const [unknown] = Object.keys(others);
   if (unknown !== undefined) throw invalid(`it has the unknown element ${unknown}`);
-  const isTime = typeof expiration === 'string' && /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z$/.test(expiration);
-  const expiresAtMs = isTime ? Date.parse(expiration) : Number.NaN;
-  if (Number.isNaN(expiresAtMs)) throw invalid('it needs an expiration such as 2030-01-01T12:00:00Z');
+  const isUtc = typeof expiration === 'string' && expiration.endsWith('Z');
+  const expiresAtMs = isUtc ? parseIsoTime(expiration)?.atMs : undefined;
+  if (expiresAtMs === undefined) throw invalid('it needs an expiration such as 2030-01-01T12:00:00Z');
   if (!Array.isArray(conditions)) throw invalid('it needs a list of conditions');
   return { expiresAtMs, conditions: conditions.map(parseCondition) };
 }
