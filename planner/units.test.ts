@@ -35,3 +35,8 @@ test('prints two or three digits in the largest unit that fits', () => {
     '1 year',
   ]);
 });
+
+test('gigabits are not taken for gigabytes, and the sizes of `status` can be pasted', () => {
+  expect(() => parseQuantity('10Gb/s', 'rate', 'link')).toThrow('25Gbit/s');
+  expect(parseQuantity('2 PiB', 'bytes', 'data')).toBe(2 ** 51);
+});

@@ -1,4 +1,6 @@
 /** Quantities as people write them (`3PB`, `2TB/day`, `85%`) and as the planner prints them. */
+
+import { byteUnits, decimalByteUnits } from '../src/base/config/value.ts';
 import { CopysetError } from '../src/base/errors.ts';
 
 /** The Julian year, and a twelfth of it. */
@@ -20,18 +22,7 @@ const times = {
   y: yearSec,
   year: yearSec,
 };
-const sizes = {
-  B: 1,
-  kB: 1e3,
-  MB: 1e6,
-  GB: 1e9,
-  TB: 1e12,
-  PB: 1e15,
-  KiB: 2 ** 10,
-  MiB: 2 ** 20,
-  GiB: 2 ** 30,
-  TiB: 2 ** 40,
-};
+const sizes = { ...byteUnits, ...decimalByteUnits };
 const bits = { 'Mbit/s': 1e6 / 8, 'Gbit/s': 1e9 / 8 };
 
 /** Unit -> factor to the planner's own unit: seconds, bytes, bytes per second, fractions of 1, events per year, USD. */
@@ -58,7 +49,8 @@ function ratesOf(amounts: Readonly<Record<string, number>>): Record<string, numb
 export function parseQuantity(given: unknown, unit: Unit, name: string): number {
   const [, number, suffix = ''] = /^(\d+(?:\.\d+)?(?:e-?\d+)?)\s*(.*)/is.exec(String(given).trim()) ?? [];
   const [, factor] = Object.entries(units[unit]).find(([name]) => name.toLowerCase() === suffix.toLowerCase()) ?? [];
-  if (number !== undefined && factor !== undefined) return Number(number) * factor;
+  // Elsewhere Gb/s means bits, so it must not pass for GB/s.
+  if (number !== undefined && factor !== undefined && !/^[kKMGT]b\//.test(suffix)) return Number(number) * factor;
   throw new CopysetError('request.invalid', `${name} is "${String(given)}"; write it like ${examples[unit]}`);
 }
 

@@ -16,6 +16,11 @@ export function withoutPasswords(text: string): string {
   });
 }
 
+/** Like `withoutPasswords`, for one valid URL. Its parameters may contain `@`. `login` replaces user and password. */
+export function printUrl(url: string, login = ''): string {
+  return url.replace(/:\/\/[^/]*@/, `://${login}`).replaceAll(secretParameter, '$1…');
+}
+
 /** Whether the text is one URL with a password or a secret parameter, also in a URL that is one of its parameters. */
 export function hasPassword(text: string): boolean {
   if (!/^[a-z0-9]+:\/\//.test(text)) return false;

@@ -3,6 +3,7 @@
 import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../access-key-syntax.ts';
 import { CopysetError } from '../errors.ts';
 import { ipRange } from '../ip-range.ts';
+import { printUrl } from '../without-passwords.ts';
 import { seeChangelog } from './spelling.ts';
 
 export type ValueType<T> = {
@@ -43,9 +44,9 @@ const switchTexts: ReadonlyMap<string, boolean> = new Map([
   ['false', false],
   ['0', false],
 ]);
-const byteUnits = { B: 1, KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40, PiB: 2 ** 50 } as const;
+export const byteUnits = { B: 1, KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40, PiB: 2 ** 50 } as const;
 /** Decimal units are accepted in input, but never used for output. */
-const decimalByteUnits = { kB: 1e3, KB: 1e3, MB: 1e6, GB: 1e9, TB: 1e12, PB: 1e15 } as const;
+export const decimalByteUnits = { kB: 1e3, KB: 1e3, MB: 1e6, GB: 1e9, TB: 1e12, PB: 1e15 } as const;
 const timeUnits = { ms: 1, s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 } as const;
 
 export const path: ValueType<string> = {
@@ -71,10 +72,13 @@ export const address: ValueType<Address> = {
   print: printAddress,
 };
 
+export const domainPattern = /^[^/\s]+(?:\/[^/\s]+){4}$/;
+export const storageKindPattern = /^(?!any$)[a-z0-9-]{1,32}$/;
+
 /** The failure domains of a volume: five names, from the largest domain to the smallest. */
 export const domain: ValueType<string> = {
   form: 'SITE/ZONE/RACK/NODE/DISK',
-  read: (text) => (/^[^/\s]+(?:\/[^/\s]+){4}$/.test(text) ? text : undefined),
+  read: (text) => (domainPattern.test(text) ? text : undefined),
   print: String,
 };
 
@@ -88,7 +92,7 @@ export const nodeName: ValueType<string> = {
 /** The kind of storage of a volume: `nvme`, `disk`, `hdfs`. */
 export const storageKind: ValueType<string> = {
   form: 'KIND',
-  read: (text) => (/^[a-z0-9-]{1,32}$/.test(text) && text !== 'any' ? text : undefined),
+  read: (text) => (storageKindPattern.test(text) ? text : undefined),
   print: String,
 };
 
@@ -131,7 +135,7 @@ export const catalogUrl: ValueType<string> = {
   form: 'postgres://…|etcd://…|managed',
   advice: seeChangelog,
   read: (text) => (text === managedCatalog || databaseUrl.test(text) ? text : undefined),
-  print: (url) => url.replace(/:\/\/[^/]*@/, '://'),
+  print: (url) => printUrl(url),
 };
 
 /** The value of the option `catalog` for the etcd that the nodes run themselves. */
@@ -163,7 +167,7 @@ export const cacheUrls: ValueType<readonly string[]> = {
 
 /** Returns the URL without its user name, password and query parameters. */
 export function printCacheUrl(url: string): string {
-  return url.replace(/:\/\/[^/]*@/, '://').replace(/\/?(\?.*)?$/s, '');
+  return printUrl(url).replace(/\/?(\?.*)?$/s, '');
 }
 
 export const secretKey: ValueType<string> = {
@@ -221,12 +225,12 @@ export const patterns: ValueType<readonly OrderedPattern[]> = {
   isOrdered: true,
 };
 
-/** A comma-separated list. An empty string is an empty list. */
+/** A comma-separated list, with or without spaces after the commas. An empty string is an empty list. */
 export function list<T>(item: ValueType<T>): ValueType<readonly T[]> {
   return {
     form: `${item.form},...`,
     read: (given) => {
-      const items = given === '' ? [] : given.split(',').map((each) => item.read(each));
+      const items = given === '' ? [] : given.split(',').map((each) => item.read(each.trim()));
       return items.every((each) => each !== undefined) ? items : undefined;
     },
     print: (values) => values.map((each) => item.print(each)).join(),

@@ -1,6 +1,7 @@
 /** `copyset catalog recover` changes nothing. Each step that it names is a command of its own. */
 import { resolve } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
+import { hasPassword } from '../../base/without-passwords.ts';
 import { countDevSites, devSiteDirectory, devSiteNames } from '../../clients/admin/dev-site.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { storeFlags } from '../connect-admin.ts';
@@ -40,7 +41,7 @@ export const catalogRecover = defineCommand({
 
 /** A URL with a password becomes a placeholder. */
 function printableUrl(url = ''): string {
-  return /\/\/[^/:]*:[^/]*@|password=/.test(url) ? 'DATABASE_URL' : url;
+  return hasPassword(url) ? 'DATABASE_URL' : url;
 }
 
 function describe({ message, steps }: Advice): string {

@@ -1,5 +1,5 @@
 /** The `copyset target` commands, and the lines of `status` about foreign targets. */
-import { resolve } from 'node:path';
+import { isAbsolute, resolve } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -7,6 +7,7 @@ import type { TargetStatus } from '../../clients/admin/target-service.ts';
 import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { printTime } from '../../clients/terminal/describe-links.ts';
 import { printBytes, printLine } from '../../clients/terminal/print.ts';
+import { locationOnServer } from '../connect-admin.ts';
 import { parseS3Location, prefixBelow } from '../s3-location.ts';
 import { rateArgument, readRate } from './sites.ts';
 
@@ -21,13 +22,16 @@ const add = defineCommand({
     { name: 'url', text: 'a directory, hdfs://HOST:PORT/PATH, or s3://BUCKET[/PREFIX] at --to-endpoint' },
   ],
   options: ['toEndpoint', 'toCredentials', 'delete', 'overwrite', 'plainText', 'bandwidth', 'dir', 'json'],
-  run: async ({ args: [name = '', from = '', to = ''], options }, { connect, output }) => {
+  run: async ({ args: [name = '', from = '', to = ''], options }, context) => {
+    const { connect, output } = context;
     const { bucket, key } = parseS3Location(from);
+    // Any node may use the path, so an absolute one is right with several --admin-url too.
+    const locate = (path: string) => (isAbsolute(path) ? resolve(path) : locationOnServer(path, context));
     const target = await connect(options.dir).addTarget({
       name,
       bucket,
       prefix: prefixBelow(key),
-      url: urlOf(to, options.toEndpoint, options.toCredentials),
+      url: urlOf(to, options.toEndpoint, options.toCredentials, locate),
       deletes: options.delete,
       overwrites: options.overwrite,
       plainText: options.plainText,
@@ -41,9 +45,14 @@ const add = defineCommand({
 });
 
 /** The server reads the file with the credentials, so the command only passes on its path. */
-function urlOf(to: string, endpoint: string | undefined, credentials: string | undefined): string {
+function urlOf(
+  to: string,
+  endpoint: string | undefined,
+  credentials: string | undefined,
+  locate: (path: string) => string,
+): string {
   if (!to.startsWith('s3://')) {
-    if ((endpoint ?? credentials) === undefined) return to.includes('://') ? to : resolve(to);
+    if ((endpoint ?? credentials) === undefined) return locate(to);
     throw new CopysetError('request.invalid', '--to-endpoint and --to-credentials need a URL that begins with s3://');
   }
   const [place, query] = to.split('?');
@@ -52,7 +61,7 @@ function urlOf(to: string, endpoint: string | undefined, credentials: string | u
   const file = credentials ?? given.get('credentials');
   if (file === null || !given.has('endpoint'))
     throw new CopysetError('request.invalid', 'a target in S3 needs --to-endpoint URL and --to-credentials FILE');
-  given.set('credentials', resolve(file));
+  given.set('credentials', locate(file));
   return `${place}?${given.toString().replaceAll('%2F', '/').replaceAll('%3A', ':')}`;
 }
 

@@ -4,6 +4,7 @@
  */
 
 import * as v from 'valibot';
+import { domainPattern, storageKindPattern } from '../../base/config/value.ts';
 import { lowestBandwidth } from '../../base/team.ts';
 import { hasPassword } from '../../base/without-passwords.ts';
 import { namespacePattern } from '../hub/format/namespaces.ts';
@@ -45,9 +46,9 @@ const whole = (least: number, most = Number.MAX_SAFE_INTEGER) =>
 
 /** A slash would let the name of a bucket match the resource of an object in another one. */
 const bucket = v.pipe(text, v.regex(/^[^/]+$/, 'must be the name of a bucket'));
-const kind = v.pipe(text, v.regex(/^(?!any$)[a-z0-9-]{1,32}$/, 'must be 1–32 of a-z, 0-9 and -, and not "any"'));
+const kind = v.pipe(text, v.regex(storageKindPattern, 'must be 1–32 of a-z, 0-9 and -, and not "any"'));
 const targetName = v.pipe(text, v.regex(/^\w[\w.-]{0,62}$/, 'must be 1–63 letters, digits, dots and hyphens'));
-const domain = v.pipe(text, v.regex(/^[^/\s]+(?:\/[^/\s]+){4}$/, 'must be SITE/ZONE/RACK/NODE/DISK'));
+const domain = v.pipe(text, v.regex(domainPattern, 'must be SITE/ZONE/RACK/NODE/DISK'));
 const volume = v.pipe(text, v.description('The id of a volume.'));
 /** A relative path would depend on the directory in which the server is started. */
 const path = v.pipe(

@@ -7,6 +7,7 @@ import { systemClock } from '../../../base/clock.ts';
 import { flagOf } from '../../../base/config/options.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
+import { printUrl } from '../../../base/without-passwords.ts';
 import type { RestoreRequest } from '../../../clients/admin/backup-service.ts';
 import type { AdminService } from '../../../clients/admin/contract.ts';
 import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../../clients/terminal/command.ts';
@@ -113,7 +114,7 @@ function nextSteps({ options, origins }: RestoreCall, keyFlags: readonly string[
   const { dir, catalog, rootAccessKeyId, rootSecretKeyFile, masterKeyFile, kmsUrl, kmsTokenFile } = options;
   const given = {
     dir,
-    catalog: catalog?.replace(/:\/\/[^/]*@/, '://USER:PASSWORD@'),
+    catalog: catalog && printUrl(catalog, 'USER:PASSWORD@'),
     rootAccessKeyId,
     rootSecretKeyFile,
     masterKeyFile,

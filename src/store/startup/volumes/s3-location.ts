@@ -1,8 +1,10 @@
 /**
- * Volumes at an S3 endpoint. Their URL is described in clients/s3/location.ts; `capacity` is in GiB, and
- * config/volume-location.ts reads `copies`. The catalog records the URL, so the files that it names must exist on every
+ * Volumes at an S3 endpoint. Their URL is described in clients/s3/location.ts; config/volume-location.ts
+ * reads `capacity` and `copies`. The catalog records the URL, so the files that it names must exist on every
  * server of the store.
  */
+
+import { configuredCapacityOf } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { GiB } from '../../../base/units.ts';
 import { checkS3Url, openS3Url, parseS3Url } from '../../../clients/s3/location.ts';
@@ -14,8 +16,7 @@ const defaultCapacityGiB = 2 ** 20;
 /** Rejects mistakes in the URL of a new volume. Existing volumes must still open, so they are not checked. */
 export function checkS3Location(path: string): void {
   checkS3Url(path);
-  const capacity = capacityGiBOf(path);
-  if (Number.isFinite(capacity) && capacity > 0) return;
+  if (!parseS3Url(path).searchParams.has('capacity') || configuredCapacityOf(path) !== undefined) return;
   throw new CopysetError('request.invalid', `${path}: capacity must be a number of GiB, such as capacity=500`);
 }
 
@@ -24,10 +25,6 @@ export async function openS3Location(path: string): Promise<Located<VolumePlace>
   const { client, bucket, folder } = await openS3Url(path);
   return {
     place: placeVolume(client, bucket, folder),
-    capacityBytes: (capacityGiBOf(path) || defaultCapacityGiB) * GiB,
+    capacityBytes: configuredCapacityOf(path) ?? defaultCapacityGiB * GiB,
   };
-}
-
-function capacityGiBOf(path: string): number {
-  return Number(parseS3Url(path).searchParams.get('capacity') ?? defaultCapacityGiB);
 }
