@@ -19,6 +19,7 @@ import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import { plainAddress } from '../../base/ip-range.ts';
 import { systemRandom } from '../../base/random.ts';
+import { cmd } from '../../base/shell.ts';
 import { MiB } from '../../base/units.ts';
 import { maxDocumentBytes } from '../../clients/hub/format/documents.ts';
 import { hubEndpoint } from '../../clients/hub/format/layout.ts';
@@ -185,7 +186,7 @@ export class Hub implements HubApi {
   async #findSites(bucket: string, { head: { forwarded }, signal }: SideCall): Promise<BucketInfo> {
     const info = await this.#options.store.headBucket(bucket, { signal }).catch((error: unknown) => {
       if (!isCopysetError(error, 'not_found')) throw error;
-      throw hubError('RepoNotFound', `There is no bucket ${bucket}. Create it with \`copyset mb s3://${bucket}\``);
+      throw hubError('RepoNotFound', `There is no bucket ${bucket}. Create it with ${cmd`copyset mb s3://${bucket}`}`);
     });
     const isFromStranger = forwarded && forwarded.edge === undefined && info.sites?.includes(forwarded.site) !== true;
     if (isFromStranger) throw hubError('Forbidden', `Bucket ${bucket} is not replicated to site ${forwarded.site}`);

@@ -7,7 +7,7 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { shellWord } from '../../../src/base/shell-word.ts';
+import { sh } from '../../../src/base/shell.ts';
 import { awsEnvironment, type PythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient, type Missing, output } from '../../api/s3/stock-clients/support/presence.ts';
 import { edited, examples, exampleWith } from '../../clients/python/guide.ts';
@@ -50,13 +50,13 @@ const withKeyOf = `with_key_of() {
 }`;
 
 function pythonCommand(code: string, tools: Tools): string {
-  if (code.startsWith('# train.py')) return `printf %s ${shellWord(code)} > train.py`;
+  if (code.startsWith('# train.py')) return sh`printf %s ${code} > train.py`;
   const library = (['datasets', 'orbax', 'ray'] as const).find((name) =>
     new RegExp(`^(from|import) ${name}`, 'm').test(code),
   );
   const { python } = tools[library ?? 'transformers'];
   const twoRanks = `${python} -m torch.distributed.run --standalone --nproc-per-node 2 --no-python`;
-  const command = `${code.includes('TrainingArguments') ? twoRanks : ''} ${python} -c ${shellWord(code)}`;
+  const command = `${code.includes('TrainingArguments') ? twoRanks : ''} ${python} ${sh`-c ${code}`}`;
   const run = /s3:\/\/runs\/(\w+)/.exec(code)?.[1];
   return run === undefined ? command : `with_key_of ${run} ${command}`;
 }
@@ -66,7 +66,7 @@ function runSteps(steps: readonly string[], { transformers }: Tools, env: NodeJS
     'cd',
     withKeyOf,
     `torchrun() { with_key_of large ${transformers.python} -m torch.distributed.run "$@"; }`,
-    `copyset() { node ${shellWord(join(root, 'src/cli/main.ts'))} "$@"; }`,
+    sh`copyset() { node ${join(root, 'src/cli/main.ts')} "$@"; }`,
     ...steps,
   ];
   return output('bash', ['-euxc', script.join('\n')], env);
