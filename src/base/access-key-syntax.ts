@@ -31,9 +31,15 @@ const wellKnownSecret =
   /^(minio)?(admin|root|user|test|access|secret|supersecret|verysecret|changeme)?(key|pass|password|passwd)?\d*$/;
 const amazonExample = 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY';
 
+/** Whether the text is a variable of a shell, of Kubernetes or of a template, which nothing has expanded. */
+export function isPlaceholder(secret: string): boolean {
+  return /^(?:\$\{.*\}|\$\(.*\)|\$[A-Z_][A-Z\d_]*|\{\{.*\}\}|%[A-Z_]+%)$/.test(secret);
+}
+
 /** Whether attackers would try this secret first. */
 export function isWellKnown(accessKeyId: string, secret: string): boolean {
   const plain = secret.toLowerCase().replaceAll(/[-_!@ ]/g, '');
   // The id is no secret, because every signed URL shows it. A long number may well be random.
-  return secret === accessKeyId || secret === amazonExample || (wellKnownSecret.test(plain) && !/\d{11}/.test(plain));
+  if (secret === accessKeyId || secret === amazonExample || isPlaceholder(secret)) return true;
+  return wellKnownSecret.test(plain) && !/\d{11}/.test(plain);
 }

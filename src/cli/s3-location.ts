@@ -20,6 +20,10 @@ export function parseLocation(text: string): Location {
       'request.invalid',
       `${text} can only be the source of \`copyset cp\`; \`hf upload\` writes there`,
     );
+  if (/^(?:[a-z][a-z\d+.-]*:\/\/|s3:\/|~[\w-]*(?:\/|$))/i.test(text)) {
+    const advice = text.startsWith('~') ? 'Copyset does not expand ~' : 'objects are at s3://BUCKET/KEY';
+    throw new CopysetError('request.invalid', `"${text}": ${advice}. For a local path of that name, put ./ before it`);
+  }
   if (text === '' || text.includes('\0'))
     throw new CopysetError('request.invalid', 'a path must not be empty or contain NUL');
   return { kind: 'local', path: text };

@@ -14,6 +14,7 @@ test.for([
   ['Password1!', true],
   ['minio-secret-key', true],
   ['12345678', true],
+  ['$ROOT_SECRET', true],
   ['the-same-as-the-id', true],
   ['minio-7f3a9c1e', false],
   ['40817263549081726354', false],

@@ -2,6 +2,7 @@
 
 import { isSecretKey, secretKeyRules } from '../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
+import { refuseUnexpandedSecret } from '../../base/config/unexpanded.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { AccessKeyService } from '../../clients/admin/contract.ts';
 import { type Issue, issue } from '../../clients/admin/issues.ts';
@@ -60,6 +61,7 @@ function checkSecret(
   secret: string | undefined,
   site: { readonly hasNodes: boolean; readonly isInGroup: boolean; readonly isConfigured: boolean },
 ) {
+  refuseUnexpandedSecret(secret);
   // The catalog stores the data key encrypted with this secret, even if no server can ever be started with it.
   if (secret !== undefined && !isSecretKey(secret))
     throw new CopysetError('request.invalid', `secretAccessKey must have ${secretKeyRules}`, {

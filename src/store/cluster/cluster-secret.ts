@@ -6,12 +6,14 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
+import { refuseUnexpandedSecret } from '../../base/config/unexpanded.ts';
 import { deriveKey } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import { hasTwoRootKeys, openDataKey, readDataKey, replacesDataKey, rootKeyIdOf } from '../access/data-key.ts';
 import type { LeaseOptions } from '../catalog/lease.ts';
 import { checkRunning, findRunningNodes, readSiteState } from '../catalog/nodes.ts';
+import { dataKeyKey } from '../catalog/records/data-key.ts';
 import { nodeKeys } from '../catalog/records/lease.ts';
 
 export type ClusterKeys = {
@@ -25,6 +27,7 @@ type KeyOptions = Omit<LeaseOptions, 'keys'> & { readonly random: Random; readon
 /** Call this while the catalog is locked. Rejects if running nodes have a root key that does not go with this one. */
 export async function openClusterKeys(options: KeyOptions, call: CallOptions): Promise<ClusterKeys> {
   const { kv, rootSecret } = options;
+  if ((await kv.get(dataKeyKey, call)) === undefined) refuseUnexpandedSecret(rootSecret);
   if (await replacesDataKey(kv, rootSecret, call)) await refuseRunningNodes(options, call);
   const { nodes } = await readSiteState(kv, call);
   const differing = nodes.filter(({ isLive, heartbeat }) => isLive && heartbeat.rootKeyId !== rootKeyIdOf(rootSecret));

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { placesOf } from '../../base/config/initial-volumes.ts';
+import { refuseUnexpandedSecret } from '../../base/config/unexpanded.ts';
 import type { Jobs } from '../../base/jobs/jobs.ts';
 import type { AccessKey } from '../access/credentials.ts';
 import { isReplacedKey, openDataKey, readDataKey } from '../access/data-key.ts';
@@ -36,6 +37,7 @@ export async function openLocalStore(
   const { own, jobs, copies } = options;
   const directory = await openDirectory(own, call);
   stack.defer(() => directory.close());
+  if (!directory.initialised) refuseUnexpandedSecret(options.rootKey?.secretAccessKey);
   const { clock, random, log } = own;
   const parts: OpenCatalogOptions = {
     directory,

@@ -15,6 +15,7 @@ import { join } from 'node:path';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { refuseUnexpandedSecret } from '../../../base/config/unexpanded.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { silentLog } from '../../../base/observe/log.ts';
@@ -111,7 +112,10 @@ async function check(options: InitOptions): Promise<Plan> {
 async function rootKeyFor({ directory, rootKey: given }: InitOptions, hasStore: boolean): Promise<AccessKey> {
   const stored = await readRootKey(openOsDisk(directory));
   const key = given ?? stored;
-  if (!hasStore) return key ?? newAccessKey(systemRandom);
+  if (!hasStore) {
+    refuseUnexpandedSecret(given?.secretAccessKey);
+    return key ?? newAccessKey(systemRandom);
+  }
   if (key === undefined) {
     const advice = "Name the server's file with --config, or give --root-access-key-id and --root-secret-key-file";
     throw new CopysetError('request.invalid', `${directory} has a store, but not its root key. ${advice}`);

@@ -6,6 +6,7 @@
 
 import { access, chown, constants, mkdir, readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { refuseUnexpandedPath } from '../../../base/config/unexpanded.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { makeDirectory } from './make-directory.ts';
@@ -49,6 +50,7 @@ export function actAs(owner: FileOwner | undefined): Disposable | undefined {
 
 /** Creates the directory if it is missing. If there is an owner, root gives it to that user. */
 export async function makeDirectoryFor(path: string, owner: FileOwner | undefined): Promise<void> {
+  refuseUnexpandedPath(path);
   // `makeDirectory` would create parents that only root can enter.
   if (owner !== undefined) await mkdir(dirname(path), { recursive: true, mode: 0o755 });
   await makeDirectory(path);

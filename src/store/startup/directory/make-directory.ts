@@ -1,11 +1,13 @@
 /** Creates directories so that they survive a power failure: the entry in the parent directory must be synced, too. */
 import { access, constants, mkdir, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { refuseUnexpandedPath } from '../../../base/config/unexpanded.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 
 /** Creates the directory and its missing parents with mode 0700. All of them are durable afterwards. */
 export async function makeDirectory(path: string): Promise<void> {
+  refuseUnexpandedPath(path);
   const topmost = await make(path);
   // If the directory already existed and its parent is unreadable, another process created it.
   if (topmost === undefined && !(await isReadable(dirname(path)))) return;

@@ -1,0 +1,82 @@
+/** What people type or paste is understood or refused, and never becomes something else. */
+import { execFileSync } from 'node:child_process';
+import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { TestSite } from '../support/joined-sites.ts';
+import { runHere, runWithText } from '../support/run-command.ts';
+
+const variable = ['$', '{ROOT_SECRET}'].join('');
+
+async function scratch(): Promise<string> {
+  const folder = await mkdtemp(join(tmpdir(), 'copyset-typed-'));
+  onTestFinished(() => rm(folder, { recursive: true, force: true }));
+  return folder;
+}
+
+/** Resolves with a site that has never started. */
+async function emptySite(): Promise<TestSite> {
+  const site = await TestSite.start('a');
+  await site.stop();
+  await site.erase();
+  return site;
+}
+
+test('a shorthand never becomes a new directory, but an existing directory keeps its name', async () => {
+  const folder = await scratch();
+  await using site = await emptySite();
+  for (const name of ['disk{1...4}', `a ${folder}/b`, '~/x', variable, 'disk*', 'S3://bucket'])
+    await expect(site.start({ volumes: `${folder}/${name}` }), name).rejects.toThrow('would create a directory');
+  expect(await readdir(folder)).toEqual([]);
+  await mkdir(join(folder, 'disk{1...4}'));
+  await site.start({ volumes: join(folder, 'disk{1...4}') });
+  await site.stop();
+  await site.start();
+  const added = await runHere('volume', 'add', `${folder}/disk{5...8}`, '--dir', site.directory);
+  expect(added.err).toContain('not expand patterns');
+  expect((await runHere('serve', '--dir', `${folder}/~/x`)).err).toContain('not expand ~');
+});
+
+test('the name of a variable never becomes the secret of a new store', async () => {
+  await using site = await emptySite();
+  await expect(site.start({ rootAccessKeyId: 'root', rootSecretKey: variable })).rejects.toThrow('name of a variable');
+  await site.start({ rootSecretKey: 'a-real-secret' });
+  await expect(site.admin.replaceRootKey({ secretAccessKey: variable })).rejects.toThrow('name of a variable');
+});
+
+test('a secret and a policy may have a byte order mark, and UTF-16 is named', async () => {
+  const folder = await scratch();
+  const [secret, policy] = [join(folder, 'secret'), join(folder, 'policy')];
+  await using site = await emptySite();
+  await writeFile(secret, '\ufeffa-real-secret\r\n', 'utf16le');
+  await expect(site.start({ rootAccessKeyId: 'root', rootSecretKeyFile: secret })).rejects.toThrow('is in UTF-16');
+  await writeFile(secret, '\ufeffa-real-secret\r\n');
+  await site.start();
+  expect(site.server.credentials.secretAccessKey).toBe('a-real-secret');
+  const Statement = [{ Effect: 'Allow', Action: 's3:GetObject', Resource: 'arn:aws:s3:::models/*' }];
+  await writeFile(policy, `\ufeff${JSON.stringify({ Version: '2012-10-17', Statement })}`);
+  const created = await runHere('key', 'create', 'reader', '--policy', policy, '--dir', site.directory);
+  expect(created).toMatchObject({ code: 0 });
+});
+
+test.each(['$(echo x)', 'a\u001b`b`'])('the hint of `cat` keeps the name %j', async (name) => {
+  await using site = await TestSite.start('a', { buckets: 'models' });
+  const folder = `s3://models/${name}/`;
+  const { err } = await runHere('cat', `${folder}missing`, '--dir', site.directory);
+  const [, line] = /`(copyset ls [^`]*)`/.exec(err) ?? expect.unreachable(err);
+  expect(execFileSync('bash', ['-c', `copyset() { printf %s "$2"; }; ${line}`], { encoding: 'utf8' })).toBe(folder);
+});
+
+test('a relative directory of this machine never becomes a target on another one', async () => {
+  await using site = await TestSite.start('a');
+  const add = ['target', 'add', 'nas', 's3://models', 'copies', '--admin-url', site.server.endpoint];
+  const { err } = await runWithText(add, { AWS_ACCESS_KEY_ID: 'root', AWS_SECRET_ACCESS_KEY: 'a-real-secret' });
+  expect(err).toContain('it must be absolute');
+});
+
+test('`config show` reads a list with spaces, and hides a password among the parameters', async () => {
+  const { out } = await runHere('config', 'show', '--buckets', 'a1a, b2b', '--catalog', 'postgres://h/db?password=xyz');
+  expect(out).toContain('"a1a,b2b"');
+  expect(out).toContain('"postgres://h/db?password=…"');
+});
