@@ -127,8 +127,8 @@ export async function checkStop(parts: ServiceParts, call: CallOptions): Promise
     return { waitFor: `${ofData} ${waitingAdvice}` };
   // A restart of the node does not stop the servers of an external database.
   const ofCatalog = database?.managed && whyCatalogNeeds(name, database, without);
-  if (ofCatalog !== undefined && (database?.managed?.voters ?? 0) > 1)
-    return { waitFor: whyCatalogStops(database, without) };
+  const { voters = 0, wantedVoters = 0 } = database?.managed ?? {};
+  if (ofCatalog !== undefined && voters > 1 && wantedVoters > 2) return { waitFor: whyCatalogStops(database, without) };
   const lasting = 'Waiting does not help, because copies, nodes or space are missing. To stop it anyway, add --force.';
   return { refusal: ofData === undefined ? ofCatalog : `${ofData} ${lasting}` };
 }

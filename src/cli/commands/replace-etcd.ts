@@ -44,13 +44,15 @@ export const catalogReplaceEtcd = defineCommand({
     output.progress('Waiting for this node to serve');
     const isServing = await untilServing(context.connect(options.dir));
     output.progress('');
-    const result = { recovered: true, cluster, source, mayBeLost: describeLoss(source.copy), lost, isServing };
+    const result = { recovered: true, cluster, source, mayBeLost: describeLoss(source.copy, site), lost, isServing };
     output.value(result, () => describeResult(result, command));
     return exitCodes.ok;
   },
 });
 
-function findingsOf({ answering, silent, plan: { voters, copies } }: SurveyedSite) {
+function findingsOf(site: SurveyedSite) {
+  const { answering, silent, plan } = site;
+  const { voters, copies } = plan;
   const [damage] = answering.flatMap((survey) => survey.damage ?? []);
   return {
     answering: answering.map(({ name }) => name),
@@ -59,7 +61,7 @@ function findingsOf({ answering, silent, plan: { voters, copies } }: SurveyedSit
     voters,
     copies,
     problems: answering.flatMap(({ problems }) => problems),
-    mayBeLost: describeLoss(voters.length > 0 && damage === undefined ? undefined : copies[0]?.copy),
+    mayBeLost: describeLoss(voters.length > 0 && damage === undefined ? undefined : copies[0]?.copy, site),
   };
 }
 
@@ -82,12 +84,13 @@ function describeSource({ node, copy }: Pick<Source, 'node' | 'copy'>): string {
   return `the copy of ${new Date(copy.atMs).toISOString()} in ${copy.path} on node ${node}`;
 }
 
-function describeLoss(copy: Source['copy']): string {
-  const changes =
-    copy === undefined
-      ? 'the changes that the member had not received, which are the last few unless it was off or cut off earlier'
-      : `all changes after ${new Date(copy.atMs).toISOString()}`;
-  return `${changes}; and objects that had copies only on lost disks.`;
+function describeLoss(copy: Source['copy'], { answering, silent }: SurveyedSite): string {
+  const objects = 'objects that had copies only on lost disks.';
+  if (copy !== undefined) return `all changes after ${new Date(copy.atMs).toISOString()}; and ${objects}`;
+  const isPair = answering.length + silent.length === 2 && answering.every(({ voterCount }) => voterCount === 2);
+  if (isPair) return `only ${objects} Each of two members has every change that was acknowledged.`;
+  const changes = 'the changes that the member had not received';
+  return `${changes}, which are the last few unless it was off or cut off earlier; and ${objects}`;
 }
 
 type Result = { source: Source; mayBeLost: string; lost: readonly string[]; isServing: boolean };

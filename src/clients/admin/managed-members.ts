@@ -63,11 +63,12 @@ function withoutRedundancy({ voters, wantedVoters, change }: ManagedMembers): Is
     voters === 1
       ? 'The catalog is on a single node. Its failure stops the site, and the loss of its data directory can lose ' +
         'the latest writes.'
-      : 'The catalog is on two nodes, and the failure of either stops the site.';
+      : 'The catalog is on two nodes. The failure of either stops the site until it returns, or until you follow ' +
+        'the steps of a recovery on the other one. No acknowledged write is lost.';
   return issue('catalog.no_redundancy', {}, (offer) =>
-    wantedVoters === 1
+    wantedVoters < 3 && voters >= wantedVoters
       ? `${risk} Add nodes until there are three; ${offer('copyset node invite')} prints the command for that.`
-      : `${risk} ${change ?? 'It spreads to three nodes by itself when they are up and out of maintenance.'}`,
+      : `${risk} ${change ?? 'It spreads to more nodes by itself when they are up and out of maintenance.'}`,
   );
 }
 

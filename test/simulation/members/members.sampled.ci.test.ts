@@ -11,7 +11,7 @@ const wipe = (site: SimulatedSite, name: string) => Object.assign(site.machine(n
 
 describe('the voters', () => {
   test.each([
-    ['a b', 'a'],
+    ['a b', 'a b'],
     ['a b c d', 'a b c'],
     ['a b c d e f', 'a b c d e'],
     ['a@x b@x c@y d@z', 'a c d'],
@@ -19,12 +19,24 @@ describe('the voters', () => {
     expect((await settledSite(nodes)).voters).toBe(voters);
   });
 
-  test('do not grow to two while the third node is down', async () => {
-    const site = await settledSite('a b');
-    site.kill(site.machine('b'));
-    site.join('c');
+  test('do not grow to four while the fifth node is down', async () => {
+    const site = await settledSite('a b c d');
+    site.kill(site.machine('d'));
+    site.join('e');
     await site.run();
-    expect(site.etcd.members).toHaveLength(1);
+    expect(site.etcd.members).toHaveLength(3);
+  });
+
+  test('stay two while the successor of a drained one is down', async () => {
+    const site = await settledSite('a b');
+    site.join('c');
+    site.kill(site.machine('c'));
+    drain(site, 'a');
+    await site.run(2 * lostAfterMs);
+    expect(site.history).toEqual([]);
+    site.start(site.machine('c'));
+    await site.run();
+    expect(site.history).toEqual(['a b c', 'b c']);
   });
 
   test('move to a new zone, and then stay', async () => {
@@ -48,7 +60,14 @@ describe('the voters', () => {
 });
 
 describe.each([
-  { name: 'growth', nodes: 'a b', begin: (site: SimulatedSite) => site.join('c'), history: ['a b', 'a b c'] },
+  { name: 'a second node', nodes: 'a', begin: (site: SimulatedSite) => site.join('b'), history: ['a b'] },
+  { name: 'a third node', nodes: 'a b', begin: (site: SimulatedSite) => site.join('c'), history: ['a b c'] },
+  {
+    name: 'a drain of one of three',
+    nodes: 'a b c',
+    begin: (site: SimulatedSite) => drain(site, 'a'),
+    history: ['b c'],
+  },
   {
     name: 'a drain',
     nodes: 'a b c d',
@@ -56,10 +75,10 @@ describe.each([
     history: ['a b c d', 'b c d'],
   },
   {
-    name: 'the drain of a sole voter',
+    name: 'a drain of one of two',
     nodes: 'a b',
     begin: (site: SimulatedSite) => drain(site, 'a'),
-    history: ['a b', 'b'],
+    history: ['b'],
   },
   { name: 'a wiped voter', nodes: 'a b c', begin: (site: SimulatedSite) => wipe(site, 'b'), history: ['a c', 'a b c'] },
 ])('$name', ({ nodes, begin, history }) => {
@@ -106,11 +125,11 @@ test.each(['commit', 'remove'])('a coordinator that pauses before its %s removes
 });
 
 test('a learner that dies while its promotion is recorded is not promoted', async () => {
-  const site = await settledSite('a b');
+  const site = await settledSite('a');
   site.onMoment = ({ action, isDone }) => {
     if (action === 'commit' && isDone && site.machine('b').member !== undefined) site.kill(site.machine('b'));
   };
-  site.join('c');
+  site.join('b');
   await site.run();
   expect(site.etcd.members.map(({ name }) => name)).toEqual(['a']);
 });

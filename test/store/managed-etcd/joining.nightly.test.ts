@@ -15,6 +15,7 @@ import { readSiteKey } from '../../../src/store/startup/site/site-key.ts';
 import { remedyByHand } from '../../support/advice.ts';
 import { allLocks, keysOf, openedBy } from './locks.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
+import { withholdMember } from './members-support.ts';
 import { hasEtcd, skipWithoutEtcd } from './needs-etcd.ts';
 
 skipWithoutEtcd();
@@ -153,6 +154,7 @@ test('a join can be repeated, and a forgotten node returns only with an invitati
   expect(program.out).toBe('');
   expect(program.err).toMatch(/b was removed from its site/);
   await b.stop();
+  await withholdMember(a, 'b');
   await site.join('b');
   expect(await read(b)).toBe('meow');
   await expect.poll(() => existsSync(join(b.root, 'disk1/root-key-shares.json')), patience).toBe(true);

@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { expect } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { MiB } from '../../../src/base/units.ts';
+import { setMaintenance } from '../../../src/store/catalog/nodes.ts';
 import { metricIn, readMetrics } from '../../../src/store/kv/etcd/metrics.ts';
 import { nodeCredentials } from '../../../src/store/startup/site/authority.ts';
 import { openCatalogOfNode } from '../../../src/store/startup/site/site-catalog.ts';
@@ -71,6 +72,13 @@ export async function untilReplaced(machine: Machine, change: (folder: string) =
   await change(`${machine.directory}/${member?.folder}`);
   await machine.start(flags);
   await expect.poll(async () => (await machine.file()).member?.id ?? member?.id, patience).not.toBe(member?.id);
+}
+
+/** Puts a node that is about to join into maintenance. It then gets no member, and the site goes on without it. */
+export async function withholdMember({ directory }: Machine, name: string): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const kv = stack.adopt(await openCatalogOfNode(directory), (each) => each.close());
+  await setMaintenance(kv, name, true, {});
 }
 
 export async function restartWithQuota(machine: Machine, quotaBytes: number): Promise<void> {

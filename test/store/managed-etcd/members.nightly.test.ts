@@ -36,13 +36,14 @@ test(
     await clientOf(site, a).createBucket(bucket);
     using writes = writeTo(site, b);
     await untilWritten(writes);
-    expect(await b.status()).toMatchObject({ hasSingleCopy: true, survives: { nodesForReads: 0 } });
+    await untilVoters(b, 'a b');
+    expect(await b.status()).toMatchObject({ hasSingleCopy: false, survives: { nodesForReads: 0 } });
 
     const c = await site.join('c');
     await untilVoters(b, 'a b c');
     expect({ ...(await a.file()).member, ages: member?.ages }).toEqual(member);
     expect((await runWithText(['node', 'ls', '--dir', b.directory])).out).toContain('Copyset runs etcd on 3 nodes.');
-    expect((await b.run('node', 'drain', 'c')).err).toContain('the catalog would be on a single node');
+    expect((await b.run('node', 'drain', 'c')).err).toContain('the catalog would be on two nodes');
 
     await untilReplaced(a, (folder) => rm(folder, { recursive: true }), newAddress);
     await untilVoters(b, 'a b c');
@@ -113,14 +114,16 @@ test(
 );
 
 test(
-  'a sole voter moves with a drain',
+  'a site of two nodes shrinks to one with a drain',
   async () => {
     await using site = await ManagedSite.create({ disks: 1 });
     const a = await site.init('a', '--replicas', '1');
     const b = await site.join('b');
     await clientOf(site, a).createBucket(bucket);
     using writes = writeTo(site, b);
-    await a.json('node', 'drain', 'a');
+    await untilVoters(b, 'a b');
+    expect((await a.run('node', 'drain', 'a')).err).toContain('would be on a single node');
+    await a.json('node', 'drain', 'a', '--force');
     await a.destroy();
     await untilVoters(b, 'b');
     await untilWritten(writes);

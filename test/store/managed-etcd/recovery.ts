@@ -11,7 +11,7 @@ export const siteOptions = { disks: 1, serve: ['--catalog-copy-period', '1s'] };
 export async function startNodes(site: ManagedSite, first: string, ...others: string[]): Promise<void> {
   const machine = await site.init(first);
   await Promise.all(others.map((name) => site.join(name)));
-  await site.untilVoters([5, 3].find((voters) => others.length + 1 >= voters) ?? 1);
+  await site.untilVoters([5, 3, 2].find((voters) => others.length + 1 >= voters) ?? 1);
   const create = () => machine.s3().send(new CreateBucketCommand({ Bucket: 'data' }));
   // An attempt that has failed may still have created the bucket.
   await expect

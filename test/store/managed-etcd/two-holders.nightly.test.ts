@@ -1,5 +1,4 @@
 /** Follows docs/operating/second-site.md. Instead of a broken network, one side is off while the other one starts. */
-
 import { cp, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PutObjectCommand } from '@aws-sdk/client-s3';
@@ -10,7 +9,7 @@ import { followAdvice, remedyByHand, untilReported } from '../../support/advice.
 import { contentOf, expectSaved, putObjectsToSave } from '../../support/save-objects.ts';
 import { whole } from '../../support/whole.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
-import { untilVoters } from './members-support.ts';
+import { untilVoters, withholdMember } from './members-support.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
 import {
   expectFenced,
@@ -226,7 +225,9 @@ test('an old copy of a voter does not vote at its own address, and is replaced',
 
 test('a forgotten node that recovers does not stop the site, and is found although it forgets the site', async () => {
   await using site = await ManagedSite.create(siteOptions);
-  const [a, b] = [await site.init('a', '--replicas', '1'), await site.join('b')];
+  const a = await site.init('a', '--replicas', '1');
+  await withholdMember(a, 'b');
+  const b = await site.join('b');
   await untilCopied(a, 2);
   await b.stop();
   await forget(a, b);
@@ -248,6 +249,7 @@ test('a node that returns after its clone has started is refused, or reported if
   await using site = await ManagedSite.create(siteOptions);
   const inDataDirectory = ['--volumes', '1'];
   const a = await site.init('a', ...inDataDirectory);
+  await withholdMember(a, 'b');
   const b = await site.join('b', ...inDataDirectory);
   const secondB = await startClone(site, b);
   b.launch();
@@ -258,7 +260,7 @@ test('a node that returns after its clone has started is refused, or reported if
   await site.join('b', ...inDataDirectory);
   await b.stop();
 
-  const secondA = await startClone(site, a);
+  const secondA = await startClone(site, a, { isMove: true });
   await a.start();
   await untilReported('site.duplicate', secondA.directory);
   await remedyByHand('site.duplicate', a.directory, () => secondA.stop());

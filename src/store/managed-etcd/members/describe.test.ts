@@ -47,12 +47,12 @@ test('a voter can move to a ready node, or go without a successor if the site sh
   for (const letters of ['Ab', 'ABCd', 'ABCDE']) expect(whyVoterStays('A', surveyOf(letters))).toBeUndefined();
 });
 
-test('only the drain that leaves a sole voter instead of three is a weakening', () => {
-  expect(['Ab', 'ABC', 'ABCd'].filter((letters) => whyWeaker('A', surveyOf(letters)))).toEqual(['ABC']);
+test('only a drain that leaves fewer than three voters is a weakening', () => {
+  expect(['AB', 'ABC', 'ABCd'].filter((letters) => whyWeaker('A', surveyOf(letters)))).toEqual(['AB', 'ABC']);
 });
 
 test('a site that cannot grow asks the nodes without a voter, and gives their reason', () => {
-  expect(['Ab', 'Abc', 'ABc', 'ABCd'].map((letters) => awaitedNodes(surveyOf(letters)).length)).toEqual([0, 2, 1, 0]);
+  expect(['Ab', 'Abc', 'ABc', 'ABCd'].map((letters) => awaitedNodes(surveyOf(letters)).length)).toEqual([1, 2, 1, 0]);
   const { managed } = describeVoters({ ...surveyOf('ABc'), failures: [{ node: 'c', reason: 'no space left' }] });
   expect(managed?.change).toContain('node c has failed: no space left');
 });

@@ -83,17 +83,19 @@ export function whyVoterStays(name: string, { nodes, database }: VoterSurvey): s
   const resting = others.find((node) => node.isInMaintenance && isVoter(node.name))?.name;
   if (resting !== undefined)
     return `${start} while node ${resting} is in maintenance. Run \`copyset node maintenance off ${resting}\`.`;
-  const needsSuccessor = voters.length % 2 === 1 && voters.length <= wantedVoters(others);
+  const needsSuccessor = (voters.length % 2 === 1 || voters.length === 2) && voters.length <= wantedVoters(others);
   const isReady = (node: ListedNode) => node.isUp && !node.isInMaintenance && !node.isLeaving && !isVoter(node.name);
   if (!needsSuccessor || others.some(isReady)) return undefined;
   return `${start}, because no node is ready to take it. Start the nodes that are down, or add one.`;
 }
 
-/** Returns a warning if the site would fall back to a sole voter without this node. */
+/** Returns a warning if the site would fall back to two voters or to one without this node. */
 export function whyWeaker(name: string, { nodes }: VoterSurvey): string | undefined {
-  if (wantedVoters(nodes) === 1 || wantedVoters(nodes.filter((node) => node.name !== name)) > 1) return undefined;
-  return (
-    `Without node ${name}, the catalog would be on a single node. The failure of that node would stop the site, and ` +
-    'could lose the latest writes. Add another node first.'
-  );
+  const left = wantedVoters(nodes.filter((node) => node.name !== name));
+  if (left >= 3 || left === wantedVoters(nodes)) return undefined;
+  const risk =
+    left === 2
+      ? 'two nodes. The failure of either would stop the site'
+      : 'a single node. The failure of that node would stop the site, and could lose the latest writes';
+  return `Without node ${name}, the catalog would be on ${risk}. Add another node first.`;
 }

@@ -17,9 +17,9 @@ export function atAddresses(file: SiteFile, addresses: NodeAddresses): SiteFile 
   };
 }
 
-/** `voters` may be outdated, so only the voter of a site with one or two nodes can be sure that it is alone. */
+/** `voters` may be outdated, so only the voter of a site with one node can be sure that it is alone. */
 export function isSurelyAlone({ voters, record }: SiteFile): boolean {
-  return voters.length <= 1 && record.nodes.length <= 2;
+  return voters.length <= 1 && record.nodes.length <= 1;
 }
 
 /**

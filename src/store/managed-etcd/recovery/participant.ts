@@ -47,6 +47,7 @@ import {
   surveyCall,
   verifyCall,
 } from './calls.ts';
+import { commitWholeLog } from './commit-log.ts';
 import { inNewCluster } from './fencing.ts';
 import type { Source } from './plan.ts';
 import { standingOf } from './standing.ts';
@@ -223,6 +224,14 @@ async function verifiedStatus({ file }: ManagedNode, kv: EtcdKv, call: CallOptio
   return await kv.status(call);
 }
 
+/**
+ * Such a member has every acknowledged commit in its log. Among more voters, the end of a log may have been overruled,
+ * and must not outrank the commits of another member. A node hears of its own promotion late, so it may know only one.
+ */
+function isOneOfTwo({ voters }: SiteFile): boolean {
+  return voters.length <= 2;
+}
+
 const loopback = '127.0.0.1';
 const copyFolder = 'member-copy';
 
@@ -242,6 +251,7 @@ async function withMemberCopy<T>(
   await copying.catch((cause: Error) => {
     throw new CopysetError('disk.io', `cannot copy ${original}: ${cause.message}`, { cause });
   });
+  if (isOneOfTwo(file)) await commitWholeLog(join(workDir, copyFolder));
   const clientPort = await freePort(loopback);
   const peerPort = await freePort(loopback, [clientPort]);
   const self = { name: file.self.name, client: `${loopback}:${clientPort}`, peer: `${loopback}:${peerPort}` };

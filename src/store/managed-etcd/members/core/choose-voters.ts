@@ -5,11 +5,14 @@ import { type Facts, type MemberFacts, type NodeFacts, votersOf } from './facts.
 /** A node whose learner was given up gets no new learner for this long. */
 const failurePauseMs = 15_000;
 
-/** An even number of voters survives no more failures than the odd number below it. */
-export function wantedVoters(nodes: readonly Pick<NodeFacts, 'isLeaving'>[]): 1 | 3 | 5 {
+/**
+ * An even number of voters keeps working through no more failures than the odd number below it. Two nodes have two
+ * voters nevertheless, because a sole voter acknowledges commits that are on only one disk.
+ */
+export function wantedVoters(nodes: readonly Pick<NodeFacts, 'isLeaving'>[]): number {
   const staying = nodes.filter(({ isLeaving }) => !isLeaving).length;
   if (staying >= 5) return 5;
-  return staying >= 3 ? 3 : 1;
+  return Math.min(Math.max(staying, 1), 3);
 }
 
 export function isLeaving({ node }: MemberFacts): boolean {
@@ -37,14 +40,15 @@ export function newcomers(facts: Facts): NodeFacts[] {
   );
   if (voters.length > wanted) return staying.length === 0 ? ready : [];
   if (voters.length % 2 === 0 || voters.some(isLeaving)) return ready;
-  if (voters.length < wanted) return ready.length >= 2 ? ready : [];
+  if (voters.length < wanted) return voters.length === 1 || ready.length >= 2 ? ready : [];
   return ready.filter((node) => staying.some((_, at) => crowding(staying.with(at, node)) < crowding(staying)));
 }
 
 /** Returns the voter to remove, if the site has one too many. */
 export function surplusVoter(facts: Facts): MemberFacts | undefined {
   const voters = votersOf(facts);
-  const hasSuccessor = voters.length % 2 === 0 && voters.some(isLeaving);
+  // One of two voters waits for a third, because the other would be alone meanwhile.
+  const hasSuccessor = voters.length > 2 && voters.length % 2 === 0 && voters.some(isLeaving);
   if (voters.length <= wantedVoters(facts.nodes) && !hasSuccessor) return undefined;
   const crowdingWithout = (voter: MemberFacts) => crowding(nodesOf(voters.filter((other) => other !== voter)));
   return voters.toSorted(
