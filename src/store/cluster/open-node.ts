@@ -17,6 +17,7 @@ import type { AccessKey } from '../access/credentials.ts';
 import { rootKeyIdOf } from '../access/data-key.ts';
 import { defaultLeaseMs as leaseMs } from '../catalog/lease.ts';
 import type { NodeState } from '../catalog/nodes.ts';
+import { storeKey } from '../catalog/records/store-entry.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BlockThreads } from '../rpc/blocks/block-threads.ts';
 import { connectRpc } from '../rpc/connect.ts';
@@ -107,6 +108,7 @@ export async function openNode(
   const process = newId<ProcessId>(random);
   const { kv: database, close } = await waitForDatabase(options, process, call);
   stack.defer(close);
+  await refuseUnfitDatabase(database, call);
   const encryptsBlocks = options.encryptBlocks === 'on' || options.tls !== undefined;
   const transport = { encryptsBlocks, memory, threads: options.blockThreads, silenceMs: leaseMs };
   const { listener, address } = await listen(options, { ...transport, callee: process });
@@ -154,6 +156,12 @@ export async function openNode(
     dataKey,
     catalog: withoutJournals({ kv: joined.kv, failed, database, log }),
   };
+}
+
+/** A store that exists starts on any database, and its `status` says what to change. */
+async function refuseUnfitDatabase(database: Database['kv'], call: CallOptions): Promise<void> {
+  if (database.refuseLossyFailover === undefined || (await database.get(storeKey, call)) !== undefined) return;
+  await database.refuseLossyFailover(call);
 }
 
 function counted(handlers: RpcHandlers, calls: Counter): RpcHandlers {

@@ -32,7 +32,7 @@ async function startPair(network: SiteNetwork) {
   const args = [findPostgres()?.postgres ?? '', source, join(standby.local, 'postgres')];
   standby.launch([...asUser, 'sh', '-c', script, 'sh', ...args]);
   await expect.poll(() => query(standby, 'SELECT 1'), patiently).toBeDefined();
-  const url = `postgres://copyset@${primary.address}:5432,${standby.address}:5432/postgres`;
+  const url = `postgres://copyset@${primary.address}:5432,${standby.address}:5432/postgres?standby=asynchronous`;
   const database = { url, machines: [primary, standby], leader: async () => primary, restart: () => undefined };
   return { primary, standby, database };
 }

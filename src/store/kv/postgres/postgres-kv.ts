@@ -7,7 +7,6 @@
  * was cut off keeps answering reads until it is stopped. Calls to a new primary wait for that time, except for
  * essential commits (failover-wait.ts). Their effects may therefore be missed by a reader of the old primary.
  */
-
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { anySignal, type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
 import { InFlight } from '../../../base/async/promises.ts';
@@ -50,7 +49,7 @@ import {
   readLog,
 } from './rows.ts';
 import { type Names, namesIn } from './schema.ts';
-import { surveyServers } from './servers.ts';
+import { refuseAsynchronousStandby, surveyServers } from './servers.ts';
 import { type Lane, openSession, type Session, type SessionOptions, type Statement } from './session.ts';
 import { verifyTables } from './verify.ts';
 
@@ -216,6 +215,10 @@ export class PostgresKv implements Kv {
 
   members(options: CallOptions = {}): Promise<DatabaseMembers> {
     return this.#admit(options, async () => surveyServers(this.#options.url, await this.#connected()));
+  }
+
+  refuseLossyFailover(options: CallOptions = {}): Promise<void> {
+    return this.#admit(options, async () => refuseAsynchronousStandby(this.#options.url, await this.#connected()));
   }
 
   close(): Promise<void> {

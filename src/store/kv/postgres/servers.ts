@@ -1,5 +1,6 @@
 /** Asks each server in the URL of PostgreSQL for its role. This needs no privileges. */
 import pg from 'pg';
+import { CopysetError } from '../../../base/errors.ts';
 import { type DatabaseMember, type DatabaseMembers, hostOf } from '../members.ts';
 import { currentInstance } from './schema.ts';
 import { type Session, serverName, serverUrls } from './session.ts';
@@ -42,6 +43,30 @@ export async function surveyServers(url: string, session: Session): Promise<Data
   // It is unknown which servers are the eligible ones, so no more may fail than there are spare ones among those.
   const needed = members.filter(isWorking).length - (eligible.length - rule.wanted);
   return { engine: 'PostgreSQL', members, needed, redundancy: rule.wanted > 0 ? 'unknown' : 'none' };
+}
+
+/** These readers of the log are never promoted: backups, archives, and subscribers of logical replication. */
+const streamingStandbys = `SELECT application_name AS name FROM pg_stat_replication
+  WHERE application_name !~ '^(pg_basebackup|pg_receivewal|barman_)'
+    AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE slot_type = 'logical' AND active)`;
+
+/**
+ * Rejects with `precondition_failed` if the primary has a standby, but waits for none, unless the URL accepts that. A
+ * standby that the URL omits counts too, because a proxy or a virtual address can lead to it after its promotion.
+ */
+export async function refuseAsynchronousStandby(url: string, session: Session): Promise<void> {
+  if (new URLSearchParams(url.split('?')[1]).get('standby') === 'asynchronous') return;
+  const { redundancy, members } = await surveyServers(url, session);
+  if (redundancy !== 'none') return;
+  const streaming = await session.read<{ readonly name: string }>({ text: streamingStandbys });
+  const [standby] = [...members.filter(({ isPrimary }) => isPrimary !== true), ...streaming];
+  if (standby === undefined) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `PostgreSQL at ${session.server} does not wait for its standby ${standby.name}, so a failover would lose ` +
+      'acknowledged writes. Set synchronous_standby_names there, or synchronous_mode in Patroni. To accept such ' +
+      'losses, add the parameter standby=asynchronous to the URL',
+  );
 }
 
 function isWorking({ state, counts }: DatabaseMember): boolean {

@@ -20,6 +20,11 @@ export type SharedKv = Kv & {
   lastRoom?(): number | undefined;
   /** Asks the database's servers for their state, which takes as long as a call's timeout if one of them hangs. */
   members?(options: CallOptions): Promise<DatabaseMembers>;
+  /**
+   * Rejects with `precondition_failed` if a failover would lose commits. Call it only before a catalog is created: a
+   * tool such as Patroni stops waiting for a standby that has failed, and the nodes must still start then.
+   */
+  refuseLossyFailover?(options: CallOptions): Promise<void>;
 };
 
 /**

@@ -1,5 +1,4 @@
 /** The catalog in PostgreSQL or etcd, which the nodes of a site share. */
-
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
@@ -73,6 +72,7 @@ export async function openExclusively(
   await using stack = new AsyncDisposableStack();
   const { kv, close } = await openDatabase(url, directory);
   stack.defer(close);
+  if (options.copyOf !== undefined) await kv.refuseLossyFailover?.(call);
   const holder = { kv, clock: systemClock, process: newId<ProcessId>(systemRandom), durationMs: defaultLeaseMs };
   const lock = await lockCatalog({ ...holder, ...options }, call);
   let flags: { readonly movedTo?: string } = {};
