@@ -56,6 +56,8 @@ export class Store {
         'node',
         'init',
         ...place,
+        '--tls',
+        'off',
         '--dir',
         this.directory,
         '--no-start',

@@ -22,8 +22,8 @@ metrics-listen: 127.0.0.1:9101
 # The nodes call each other on this port. Without the option, each node chooses a free one.
 # node-listen: 0.0.0.0:9001
 
-# A site with its own etcd can sign the certificates of the S3 API and the console itself.
-# tls: site
+# After `copyset node init`, the site signs the certificates of the S3 API and the console. This turns that off.
+# tls: off
 
 # The keys for encryption at rest and for backups. All nodes need the same files, which must belong to the user copyset.
 # Keep copies away from the site, because nothing can replace them. These commands create them:

@@ -511,6 +511,15 @@ groups:
           description: "Give them the same values, and restart the nodes that you have changed."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#nodesettings_differ
 
+      - alert: CopysetNodeUnencrypted
+        expr: max by (code, job) (copyset_issue{code="node.unencrypted"}) > 0
+        for: 15m
+        labels: { severity: info }
+        annotations:
+          summary: "A site with its own etcd sends objects over the network readable, and nobody has chosen that."
+          description: "Set the options that the message names on every node, and restart the nodes one at a time."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#nodeunencrypted
+
       - alert: CopysetNodeSlow
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="node.slow"}) > 0
         for: 15m

@@ -11,7 +11,7 @@ export function managedOptions(values: ServerValues): Pick<ServerOptions, 'catal
   const catalog = values.catalog ?? (values.nodePeers.length > 0 ? managedCatalog : undefined);
   const isManaged = catalog === managedCatalog;
   // A node keeps the site's authority when its catalog moves to an external database.
-  if (values.tls !== undefined && !isManaged && !existsSync(resolve(values.dir, 'site.json')))
+  if ((values.tls ?? 'off') !== 'off' && !isManaged && !existsSync(resolve(values.dir, 'site.json')))
     refuse('`tls` needs a site that runs its own etcd. Run `copyset node init`, or set tls-cert and tls-key');
   return { catalog, peerSettings: isManaged ? peerSettingsOf(values) : undefined, siteTls: siteTlsOf(values) };
 }
@@ -41,8 +41,11 @@ function peerSettingsOf(values: ServerValues): PeerSettings | undefined {
 
 function siteTlsOf(values: ServerValues): SiteTls | undefined {
   const { tls, tlsNames, hostDomains, listen, adminListen, s3Url, consoleUrl } = values;
-  if (tls === undefined) return tlsNames.length === 0 ? undefined : refuse('tls-names also needs `tls: site`');
-  if ((values.tlsCert ?? values.tlsKey) !== undefined) refuse(`set either \`tls: ${tls}\`, or tls-cert and tls-key`);
+  if (tls === undefined || tls === 'off')
+    return tlsNames.length === 0 ? undefined : refuse('tls-names also needs `tls: site`');
+  // `node init` writes `tls: site` by itself, so a certificate that the operator adds later takes precedence.
+  if ((values.tlsCert ?? values.tlsKey) !== undefined)
+    return tls === 'site' ? undefined : refuse(`set either \`tls: ${tls}\`, or tls-cert and tls-key`);
   const ofUrls = [s3Url, consoleUrl].flatMap((url) => (url ? new URL(url).hostname.replace(/^\[|\]$/g, '') : []));
   const ofBuckets = hostDomains.flatMap((domain) => [domain, `*.${domain}`]);
   const names = [...tlsNames, ...ofUrls, ...ofBuckets, listen.host, adminListen.host];

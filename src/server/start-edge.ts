@@ -1,5 +1,4 @@
 /** Starts the process of an edge: its directory, its S3 API, its metrics, and the admin API on a Unix socket. */
-
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { Writable } from 'node:stream';
@@ -9,6 +8,7 @@ import { BlockMemory, trimPauseMs } from '../base/block-memory.ts';
 import { fromUtf8, utf8 } from '../base/bytes.ts';
 import { steadyClock, systemClock } from '../base/clock.ts';
 import { edgeOptions } from '../base/config/edge-options.ts';
+import { type BlockEncryption, encryptsBlocks } from '../base/config/node-options.ts';
 import type { Address } from '../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { lowestFormatLevel, requireReleasedLevel } from '../base/format-level.ts';
@@ -58,7 +58,7 @@ export type EdgeServerOptions = Pick<ServerOptions, Shared | Operating> & {
   readonly memberListen?: Address | undefined;
   readonly memberAddress?: Address | undefined;
   readonly machine?: string | undefined;
-  readonly encryptBlocks?: 'auto' | 'on' | undefined;
+  readonly encryptBlocks?: BlockEncryption | undefined;
   readonly logTo?: Writable | undefined;
 };
 
@@ -137,9 +137,9 @@ export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge
 }
 
 function memberOf(options: EdgeServerOptions): MemberSettings | undefined {
-  const { memberListen, memberAddress: address, machine: name = hostname(), encryptBlocks, tls } = options;
+  const { memberListen, memberAddress: address, machine: name = hostname() } = options;
   const listen = memberListen ?? (address && { ...address, host: address.host.includes(':') ? '::' : '0.0.0.0' });
-  return listen && { name, listen, address, encryptsBlocks: encryptBlocks === 'on' || tls !== undefined };
+  return listen && { name, listen, address, encryptsBlocks: encryptsBlocks(options) };
 }
 
 /** Combines the options with those of the last start, migrates an old directory, and stores the result. */

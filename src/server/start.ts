@@ -236,6 +236,7 @@ async function startInto(
     signOn: options.signOn,
     kubernetes: options.kubernetes,
     settings: options.siteSettings && { ...comparedSettings(options.siteSettings), ...comparedBackupKey(options) },
+    hasPeers: options.peerSettings !== undefined,
     memory: () => ({
       availableBytes: availableMemory(),
       budgetBytes: options.memoryBytes,

@@ -24,7 +24,10 @@ const start = (machine: Machine) => machine.start(['--config', configOf(machine)
 const clientOf = ({ rootKey }: ManagedSite, { endpoint }: Machine) => new S3Client({ ...rootKey, endpoint });
 
 /** The machines of a test share their host name and ports, so each needs a name and an address. */
-async function configure(machine: Machine, text = `listen: ${new URL(machine.endpoint).host}\n`): Promise<void> {
+async function configure(
+  machine: Machine,
+  text = `listen: ${new URL(machine.endpoint).host}\ntls: off\n`,
+): Promise<void> {
   for (const disk of ['disk1', 'disk2']) await mkdir(join(machine.root, disk), { recursive: true });
   const metrics = text.includes('metrics-listen') ? '' : `metrics-listen: ${machine.host}:0\n`;
   await writeFile(configOf(machine), `${text}${metrics}node-name: ${machine.name}\n`);

@@ -1,5 +1,4 @@
 /** Implements the store's own operations of the admin API (src/clients/admin/contract.ts). Features add the others. */
-
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { JobControl, JobRequest } from '../../base/jobs/jobs.ts';
@@ -57,6 +56,7 @@ import {
 } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
+import { plainTrafficIssues } from './plain-traffic.ts';
 import { describeLoss, possibleCopies, storeProblems } from './problems.ts';
 import { RangeSummary } from './range-summary.ts';
 import { rootKeyProblems } from './replace-root-key.ts';
@@ -329,14 +329,16 @@ async function siteStatus(
 
 function siteIssues(
   parts: ServiceParts,
-  { database, volumes }: Pick<StoreStatus, 'database' | 'volumes'>,
+  { database, volumes, endpoint, nodes = [] }: Pick<StoreStatus, 'database' | 'volumes' | 'endpoint' | 'nodes'>,
   reports: ReadonlyMap<string, NodeReport>,
 ): Issue[] {
   if (parts.cluster === undefined) return jobIssues(parts.failingJobs());
   const all = withOwnReport(parts, reports);
   const failing = [...all].flatMap(([node, { failingJobs = [] }]) => failingJobs.map((job) => ({ ...job, node })));
+  const addresses = nodes.map(({ address }) => address);
   return [
     ...(database === undefined ? [] : databaseIssues(database)),
+    ...(database?.managed === undefined ? [] : plainTrafficIssues(parts, endpoint, addresses)),
     ...clonedNodes(all, volumes),
     ...jobIssues(failing),
   ];

@@ -66,6 +66,8 @@ export type ServiceParts = {
   /** Says why the audit log cannot be written, if that is so. */
   readonly auditTrouble?: () => string | undefined;
   readonly settings?: ComparedSettings | undefined;
+  /** Whether the site forms from `node-peers`, as in Kubernetes and Compose. */
+  readonly hasPeers?: boolean;
   /** What each team has asked of this node in the last minute. */
   readonly teamUsage: () => readonly TeamUsage[];
   /** Opens the volume in a directory. Creates the volume, unless the directory already has a volume of this store. */

@@ -14,6 +14,7 @@ export const keptOptionNames = [
   'adminListen',
   'metricsListen',
   'tls',
+  'encryptBlocks',
 ] as const satisfies readonly OptionName[];
 
 export type KeptOptionName = (typeof keptOptionNames)[number];

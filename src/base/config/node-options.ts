@@ -59,11 +59,22 @@ export const nodeOptions = {
   ),
   firstRootSecretKey: optional(secretKey, 'secret key for `first-root-access-key-id`'),
   encryptBlocks: option(
-    oneOf('auto', 'on'),
+    oneOf('auto', 'on', 'off'),
     'auto',
-    'encrypt large blocks between nodes or members; `auto` does so if the S3 API uses TLS. All else always is',
+    'encrypt large blocks between nodes or members; `auto` does so if the S3 API uses TLS. `node init` sets `on`',
   ),
   noStart: option(switchValue, false, 'do not start the service; `copyset serve --dir` runs the node'),
   lost: optional(list(nodeName), 'the nodes that do not answer; confirms that they are switched off'),
   undo: option(switchValue, false, 'stop the drain, and move copies back to the node'),
 };
+
+export type BlockEncryption = 'auto' | 'on' | 'off';
+
+/** Whether a server wants large blocks encrypted. A connection is encrypted if either end wants that. */
+export function encryptsBlocks(options: {
+  readonly encryptBlocks?: BlockEncryption | undefined;
+  readonly tls?: object | undefined;
+}): boolean {
+  const { encryptBlocks = 'auto', tls } = options;
+  return encryptBlocks === 'auto' ? tls !== undefined : encryptBlocks === 'on';
+}

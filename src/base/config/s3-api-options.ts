@@ -20,8 +20,8 @@ export const s3ApiOptions = {
     'accept presigned URLs in Signature Version 2, which boto3 and the AWS CLI create by default',
   ),
   tls: optional(
-    oneOf('site', 'site-admin'),
-    "use HTTPS with certificates from the site's own authority; `site-admin` leaves the S3 API on HTTP",
+    oneOf('site', 'site-admin', 'off'),
+    "use HTTPS from the site's own authority, as after `node init`; `site-admin` leaves the S3 API on HTTP",
   ),
   tlsNames: option(list(hostName), [], 'further host names and IPv4 addresses for the certificate of `tls: site`'),
   tlsCert: optional(path, 'certificate of the S3 API with its chain (PEM); with it, the S3 API uses HTTPS'),

@@ -118,6 +118,8 @@ export type InheritedValues = Partial<ServerValues>;
 /** The options that must be equal, by their keys in a configuration file. The texts contain no secrets. */
 export type ComparedSettings = Readonly<Record<string, string>>;
 
+export const notSet = 'not set';
+
 export const inheritedNames = serverOptionNames.filter((name) => ['site', 'file', 'preset'].includes(scopes[name]));
 
 export function filesAmong(values: InheritedValues): InheritedValues {
@@ -127,7 +129,7 @@ export function filesAmong(values: InheritedValues): InheritedValues {
 export function comparedSettings(values: InheritedValues): ComparedSettings {
   // The master key also has a default place, so `status` compares the keys themselves.
   const names = inheritedNames.filter((name) => scopes[name] !== 'preset' && name !== 'masterKeyFile');
-  return Object.fromEntries(names.map((name) => [keyOf(name), textOf(name, values[name]) || 'not set']));
+  return Object.fromEntries(names.map((name) => [keyOf(name), textOf(name, values[name]) || notSet]));
 }
 
 /**

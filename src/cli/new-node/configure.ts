@@ -26,7 +26,7 @@ catalog: ${managedCatalog}
 const print = (name: OptionName, value: unknown) => (table[name] as Option).type.print(value);
 
 /** The options that are in no file yet. */
-function chosen({ options, origins }: Given): Map<OptionName, unknown> {
+export function chosen({ options, origins }: Given): Map<OptionName, unknown> {
   const names = keptOptionNames.filter((name) => [flagOf(name), variableOf(name)].includes(origins[name]));
   return new Map<OptionName, unknown>([
     ['catalog', managedCatalog],

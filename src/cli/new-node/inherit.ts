@@ -27,11 +27,11 @@ export type Inheritance = {
 };
 
 /** Reads the files that the server will read. The variables of this shell do not count, because it will lack them. */
-export async function readOwnSettings(place: Place, { tls }: InheritedValues): Promise<OwnSettings> {
+export async function readOwnSettings(place: Place, given: InheritedValues): Promise<OwnSettings> {
   const paths = [join(place.directory, nodeConfigName), place.config ?? ''].filter((path) => existsSync(path));
   const files = await Promise.all(paths.map((path) => readConfigFile(path, serverOptionNames)));
   const entries = files.flatMap((file) => [...file.entries].map(([name, { value }]) => [name, value]));
-  return { ...place, values: { ...Object.fromEntries(entries), ...(tls && { tls }) } };
+  return { ...place, values: { ...Object.fromEntries(entries), ...given } };
 }
 
 /** Files are never copied: a certificate fits one machine, and an invitation must not lead to the master key. */
@@ -51,6 +51,14 @@ export async function refuseMissingFiles(own: OwnSettings, files: InheritedValue
     `The site uses files that the server cannot read on this machine: ${missing.join(', ')}. Put them there, or set ` +
       `these options to other paths in ${own.config ?? 'a file that you name with --config'}. Then join again`,
   );
+}
+
+/** Returns what the first node of a site adds to its own settings, so that nothing crosses the network readable. */
+export function firstSettings({ values }: OwnSettings): InheritedValues {
+  return {
+    ...((values.tls ?? values.tlsCert) === undefined && { tls: 'site' }),
+    ...(values.encryptBlocks === undefined && { encryptBlocks: 'on' }),
+  };
 }
 
 export function inherit(own: OwnSettings, site: Pick<Admission, 'settings' | 'defaultMasterKey'>): Inheritance {
@@ -74,7 +82,7 @@ export function inherit(own: OwnSettings, site: Pick<Admission, 'settings' | 'de
 
 function namesToTake(own: OwnSettings, offered: InheritedValues): Name[] {
   const { tls, tlsCert } = own.values;
-  // A server refuses to start with both kinds of certificates.
+  // A node that has one kind of certificate does not take the other.
   const replaced: Partial<Record<Name, boolean>> = {
     tls: tlsCert !== undefined,
     tlsNames: tlsCert !== undefined,

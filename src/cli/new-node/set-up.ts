@@ -1,5 +1,5 @@
 /** The work of `node init` and `node join`. It is loaded on demand, because etcd's libraries delay every command. */
-import { resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { present } from '../../base/assert.ts';
 import type { KeptOptionName } from '../../base/config/node-file.ts';
 import type { InheritedValues } from '../../base/config/site-settings.ts';
@@ -17,20 +17,29 @@ import { parseInvitation } from '../../store/managed-etcd/admission/invitation.t
 import { type JoinOptions, joinSite } from '../../store/managed-etcd/admission/join-site.ts';
 import { fileOwnerBelowRoot, makeDirectoryFor } from '../../store/startup/directory/file-owner.ts';
 import { pathsOf } from '../../store/startup/directory/open-directory.ts';
-import { checkConfiguration, writeConfiguration } from './configure.ts';
-import { type Inheritance, inherit, type OwnSettings, readOwnSettings, refuseMissingFiles } from './inherit.ts';
+import { checkConfiguration, chosen, writeConfiguration } from './configure.ts';
+import {
+  firstSettings,
+  type Inheritance,
+  inherit,
+  type OwnSettings,
+  readOwnSettings,
+  refuseMissingFiles,
+} from './inherit.ts';
 import { type Service, serviceOf, startService } from './service.ts';
 
 type SharedName = KeptOptionName | 'dir' | 'config' | 'nodeName' | 'noStart';
 type InitName = SharedName | 'replicas' | 'rootAccessKeyId' | 'rootSecretKey' | 'rootSecretKeyFile';
 
-type Machine = NewNode &
+type Machine = Omit<NewNode, 'configure'> &
   Call<SharedName>['options'] & { readonly service: Service | undefined; readonly own: OwnSettings };
 
 export async function runInit(call: Call<InitName>, { output }: CommandContext): Promise<void> {
   const { options } = call;
   const machine = await machineOf(call);
-  const store = { copies: options.replicas, rootKey: await rootKeyOf(options) };
+  const added = firstSettings(machine.own);
+  const configure: NewNode['configure'] = (place) => writeConfiguration(machine.directory, call, place, added);
+  const store = { copies: options.replicas, rootKey: await rootKeyOf(options), configure };
   const onProgress = ({ done }: { readonly done: number }) =>
     output.progress(`Moving the catalog to etcd: ${printCount(done)} records read`);
   const site = await untilInterrupted((signal) => initSite({ ...machine, ...store, onProgress }, { signal }));
@@ -40,9 +49,9 @@ export async function runInit(call: Call<InitName>, { output }: CommandContext):
     output.note('Writes need two volumes, so they fail until another node has joined.');
   const { self, rootKey, invitation, expiresAtMs } = site;
   await start(machine, (isStarted) => {
-    const node = describe(machine, self, machine.own.values);
+    const node = describe(machine, self, { ...machine.own.values, ...added });
     output.value({ ...node, isStarted, invitation, expiresAtMs, ...rootKey }, () =>
-      welcome(site, node.endpoint, next(machine, isStarted)),
+      welcome(site, node, next(machine, isStarted)),
     );
   });
 }
@@ -72,6 +81,9 @@ export async function runJoin(
     const node = describe(machine, self, { ...own.values, ...values });
     const lines = [
       `Node ${self.name} has joined the site. Its endpoint is ${node.endpoint}`,
+      ...(node.authority === undefined
+        ? []
+        : [`Clients must trust ${node.authority}, which is the same on all nodes.`]),
       ...(inherited.length > 0 ? [`It has inherited these options: ${inherited.join(', ')}.`] : []),
       ...warnings.map((warning) => `Warning: ${warning}`),
       next(machine, isStarted),
@@ -94,9 +106,8 @@ async function machineOf(call: Call<SharedName>): Promise<Machine> {
   const config = service?.config ?? call.options.config;
   await checkConfiguration(call, config);
   const owner = service?.user ?? (await fileOwnerBelowRoot(directory));
-  const configure: NewNode['configure'] = (place) => writeConfiguration(directory, call, place);
-  const own = await readOwnSettings({ directory, config, owner }, call.options);
-  return { ...call.options, directory, service, owner, own, configure };
+  const own = await readOwnSettings({ directory, config, owner }, Object.fromEntries(chosen(call)));
+  return { ...call.options, directory, service, owner, own };
 }
 
 /** `report` is called even if the start fails, because the node exists by then. */
@@ -120,7 +131,21 @@ function describe(
 ) {
   const host = ['0.0.0.0', '::'].includes(listen.host) ? parseAddress(address).host : listen.host;
   const endpoint = urlOf({ host, port: listen.port }, tls === 'site' || tlsCert !== undefined ? 'https' : 'http');
-  return { node: name, directory, address, endpoint };
+  const authority = tls === 'site' && tlsCert === undefined ? join(directory, 'tls/authority.pem') : undefined;
+  return { node: name, directory, address, endpoint, authority };
+}
+
+function howToTrust(authority: string | undefined): string {
+  if (authority === undefined) return '';
+  return `The site signs its own certificates. Each node writes this file when it starts; copy it to your clients:
+
+  ${authority}
+
+There, name it in the variables that the AWS CLI, boto3, Node.js and \`copyset\` read:
+
+  export AWS_CA_BUNDLE="$PWD/authority.pem" NODE_EXTRA_CA_CERTS="$PWD/authority.pem"
+
+`;
 }
 
 function next({ directory, config, service, owner }: Machine, isStarted: boolean): string {
@@ -131,7 +156,8 @@ function next({ directory, config, service, owner }: Machine, isStarted: boolean
   return `Start this node with:\n\n  ${service?.canStart === true ? 'systemctl enable --now copyset' : serve}`;
 }
 
-function welcome({ self, rootKey, invitation, hadStore }: NewSite, endpoint: string, nextStep: string): string {
+function welcome(site: NewSite, { endpoint, authority }: ReturnType<typeof describe>, nextStep: string): string {
+  const { self, rootKey, invitation, hadStore } = site;
   const where = isLoopback(parseAddress(self.address).host)
     ? 'This node listens on loopback, so only this machine can have more nodes.\n' +
       'For each, with its own --dir and --listen'
@@ -144,7 +170,7 @@ function welcome({ self, rootKey, invitation, hadStore }: NewSite, endpoint: str
 
 Keep this root key away from the site. You need it if only the disks are left.
 
-${nextStep}
+${howToTrust(authority)}${nextStep}
 
 ${where}, run this within an hour:
 

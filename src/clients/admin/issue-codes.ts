@@ -185,6 +185,11 @@ export const issueCodes = {
     'Give them the same values, and restart the nodes that you have changed.',
     { after: '1h', see: 'change-nodes.md#settings-of-the-site' },
   ),
+  'node.unencrypted': warning(
+    'A site with its own etcd sends objects over the network readable, and nobody has chosen that.',
+    'Set the options that the message names on every node, and restart the nodes one at a time.',
+    { alert: 'info', per: [], see: 'configure.md#certificates-from-the-site' },
+  ),
   'node.slow': warning('A node is much slower than the others.', 'Check its network, its CPU load and its disks.', {
     see: 'monitor.md#a-slow-disk-or-node',
   }),

@@ -91,7 +91,10 @@ export function nodeTls(pool: Pool, settings: Settings): { readonly name: string
   if (!pool.usesTls) return undefined;
   const name =
     settings.nodeCertName ??
-    refuse('the nodes use TLS: give --node-cert-name with a name that all their certificates contain');
+    refuse(
+      'the nodes use TLS: give --node-cert-name with a name that all their certificates contain. With `tls: site`, ' +
+        'that is localhost, and --node-ca is a copy of tls/authority.pem from a data directory',
+    );
   return { name, ca: quoted(settings.nodeCa) };
 }
 

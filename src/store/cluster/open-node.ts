@@ -2,11 +2,11 @@
  * Makes this process a node of the site whose catalog is at a given URL: opens the database and the node port, and
  * joins.
  */
-
 import { hostname } from 'node:os';
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
+import { type BlockEncryption, encryptsBlocks } from '../../base/config/node-options.ts';
 import { type Address, address as addressType, managedCatalog } from '../../base/config/value.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { supportedFormatLevel } from '../../base/format-level.ts';
@@ -51,7 +51,7 @@ export type NodeSettings = NodeLabels & {
   /** The time after which a node that is down is given up. By default, ten minutes, or `lostAfterMs` if longer. */
   readonly nodeLostAfterMs?: number | undefined;
   /** Whether large blocks are encrypted between nodes; `auto` means if the S3 API uses TLS. */
-  readonly encryptBlocks: 'auto' | 'on';
+  readonly encryptBlocks: BlockEncryption;
 };
 
 export type NodeOptions = NodeSettings &
@@ -109,8 +109,12 @@ export async function openNode(
   const { kv: database, close } = await waitForDatabase(options, process, call);
   stack.defer(close);
   await refuseUnfitDatabase(database, call);
-  const encryptsBlocks = options.encryptBlocks === 'on' || options.tls !== undefined;
-  const transport = { encryptsBlocks, memory, threads: options.blockThreads, silenceMs: leaseMs };
+  const transport = {
+    encryptsBlocks: encryptsBlocks(options),
+    memory,
+    threads: options.blockThreads,
+    silenceMs: leaseMs,
+  };
   const { listener, address } = await listen(options, { ...transport, callee: process });
   stack.defer(() => listener.close());
   const member = await join({ ...options, own }, { database, process, address, key }, call);

@@ -195,7 +195,7 @@ export class Deployment {
 async function foundSite(nodes: readonly Node[]): Promise<void> {
   let invitation: string | undefined;
   for (const node of nodes) {
-    const verb = invitation === undefined ? 'init' : `join ${invitation}`;
+    const verb = invitation === undefined ? 'init --tls off' : `join ${invitation}`;
     const flags = `--node-listen ${node.host.address}:9001 --no-start --json`;
     const { code, out, err } = await node.paste(`copyset node ${verb} ${flags}`, 180_000);
     if (code !== 0) throw new Error(`copyset node ${verb} failed on ${node.name}: ${err}`);

@@ -28,11 +28,19 @@ describe.skipIf(missing !== undefined)(
 
     const on = (machine: string, command: string) => daemon.docker('exec', machine, 'bash', '-euc', command);
 
-    async function aws(machine: string, scheme: string, ...args: readonly string[]): Promise<string> {
-      const endpoint = `${scheme}://${await on(machine, 'hostname -I')}:9000`;
+    async function aws(machine: string, ...args: readonly string[]): Promise<string> {
+      const endpoint = `https://${await on(machine, 'hostname -I')}:9000`;
       const client = await pythonTool('awscli');
       if ('missing' in client) throw new Error(client.missing);
-      const command = ['-m', 'awscli', '--endpoint-url', endpoint, ...args];
+      const command = [
+        '-m',
+        'awscli',
+        '--endpoint-url',
+        endpoint,
+        '--ca-bundle',
+        join(folder, 'authority.pem'),
+        ...args,
+      ];
       return daemon.run(client.python, command, awsEnvironment({ ...site, endpoint }));
     }
 
@@ -63,26 +71,19 @@ describe.skipIf(missing !== undefined)(
       site = JSON.parse(await on('node1', `${documented('copyset node init')} --json`));
       for (const machine of machines.slice(1))
         await on(machine, documented('copyset node join').replace('INVITATION', site.invitation));
-      await aws('node1', 'http', 's3', 'mb', 's3://models');
-      await aws('node3', 'http', 's3', 'cp', '/etc/os-release', 's3://models/');
+      await daemon.docker('cp', 'node3:/var/lib/copyset/tls/authority.pem', join(folder, 'authority.pem'));
+      await aws('node1', 's3', 'mb', 's3://models');
+      await aws('node3', 's3', 'cp', '/etc/os-release', 's3://models/');
       await expectSafe();
       expect(await on('node3', `${documented('copyset doctor')} || true`)).toContain('libexec/etcd');
     });
 
     test('it serves while the first machine is off, which returns by itself', async () => {
       await daemon.docker('kill', 'node1');
-      await vi.waitFor(() => aws('node2', 'http', 's3', 'cp', '/etc/os-release', 's3://models/second'), patience);
-      expect(await aws('node2', 'http', 's3', 'cp', 's3://models/os-release', '-')).toContain('PRETTY_NAME');
+      await vi.waitFor(() => aws('node2', 's3', 'cp', '/etc/os-release', 's3://models/second'), patience);
+      expect(await aws('node2', 's3', 'cp', 's3://models/os-release', '-')).toContain('PRETTY_NAME');
       await daemon.docker('start', 'node1');
       await expectSafe();
-    });
-
-    test('one option turns on TLS', async () => {
-      await on('node3', 'echo "tls: site" >> /etc/copyset.yaml && copyset node wait && systemctl restart copyset');
-      await expectSafe();
-      const authority = join(folder, 'authority.pem');
-      await daemon.docker('cp', 'node3:/var/lib/copyset/tls/authority.pem', authority);
-      expect(await aws('node3', 'https', '--ca-bundle', authority, 's3', 'ls', 's3://models')).toContain('second');
     });
   },
 );

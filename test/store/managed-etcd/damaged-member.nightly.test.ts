@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { expectDiagnosis } from '../../support/advice.ts';
 import { flipBitInEtcd } from '../../support/etcd-damage.ts';
-import { type Machine, ManagedSite } from './managed-site.ts';
+import { type Machine, ManagedSite, plainHttp } from './managed-site.ts';
 import { leaderFirst, untilReplaced, untilVoters } from './members-support.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
 import { expectObject, patience, put, siteOptions, startNodes, untilCopied, untilStatusFails } from './recovery.ts';
@@ -40,7 +40,7 @@ test('three nodes replace a leader with a flipped bit, and keep its folder', asy
 test('a member whose folder is from its time as the sole voter is replaced', async () => {
   await using site = await ManagedSite.create({ disks: 1 });
   const a = site.machine('a');
-  site.invitation = (await a.json('node', 'init', ...a.flags)).invitation ?? '';
+  site.invitation = (await a.json('node', 'init', ...a.flags, ...plainHttp)).invitation ?? '';
   const old = join(site.root, 'old');
   await cp(await folderOf(a), old, { recursive: true });
   await a.start();

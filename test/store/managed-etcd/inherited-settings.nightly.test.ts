@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { remedyByHand } from '../../support/advice.ts';
 import { ManagedSite } from './managed-site.ts';
+import { withholdMember } from './members-support.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
 
 skipWithoutEtcd();
@@ -13,7 +14,7 @@ test('a node inherits the settings of its site, needs its files, and is reported
   await using site = await ManagedSite.create({ disks: 1 });
   const [a, b] = [site.machine('a'), site.machine('b')];
   const [token, config] = [join(site.root, 'token'), join(site.root, 'b.yaml')];
-  const { invitation = '' } = await a.json('node', 'init', ...a.flags, '--tls', 'site');
+  const { invitation = '' } = await a.json('node', 'init', ...a.flags);
   await writeFile(token, 'hf_token');
   const lines = [
     'region: eu-1',
@@ -28,6 +29,7 @@ test('a node inherits the settings of its site, needs its files, and is reported
   await writeFile(join(site.root, 'ci'), `whsec_${Buffer.alloc(32).toString('base64')}`);
   await appendFile(join(a.directory, 'node.yaml'), `${lines.join('\n')}\n`);
   await a.start();
+  await withholdMember(a, 'b');
 
   await rename(token, `${token}-b`);
   expect((await b.run('node', 'join', invitation, ...b.flags)).err).toContain(`${token} (hub-token-file)`);
@@ -37,7 +39,7 @@ test('a node inherits the settings of its site, needs its files, and is reported
   const joinSite = () => b.json('node', 'join', invitation, ...b.flags, '--config', config);
   expect(await joinSite()).toMatchObject({
     endpoint: expect.stringMatching(/^https:/),
-    inherited: ['undo-window', 'host-domains', 'tls', 'webhooks', 'webhook-secrets', 'hub-upstream'],
+    inherited: ['encrypt-blocks', 'undo-window', 'host-domains', 'tls', 'webhooks', 'webhook-secrets', 'hub-upstream'],
     warnings: ['The option region is eu-2 on this machine, but eu-1 in the site.'],
   });
   expect(await readFile(join(b.directory, 'node.yaml'), 'utf8')).toContain('hunter2');

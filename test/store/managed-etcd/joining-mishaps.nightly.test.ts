@@ -9,8 +9,8 @@ import { CopysetProgram, copyset } from '../../support/dev-process.ts';
 import { fakeTimeVariables } from '../../support/faketime.ts';
 import { until } from '../../support/until.ts';
 import { allLocks, keysOf, openedBy } from './locks.ts';
-import { type Machine, ManagedSite } from './managed-site.ts';
-import { etcdOf } from './members-support.ts';
+import { type Machine, ManagedSite, plainHttp } from './managed-site.ts';
+import { etcdOf, withholdMember } from './members-support.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
 
 skipWithoutEtcd();
@@ -54,7 +54,7 @@ test('a single server becomes the first node, although `node init` is killed at 
     a.volumes.join(),
   ];
   const killInitWhen = async (isReached: () => Promise<boolean>) => {
-    const init = new CopysetProgram(['node', 'init', '--dir', a.directory, ...a.flags]);
+    const init = new CopysetProgram(['node', 'init', '--dir', a.directory, ...a.flags, ...plainHttp]);
     await until('the step', async () => init.err !== '' || (await isReached()), { pollMs: 1 });
     init.signal('SIGKILL');
     await init.ended;
@@ -145,7 +145,7 @@ test('a node that was off for twelve years rejoins', async () => {
   const past = { under: ['env', ...fakeTimeVariables(), 'FAKETIME=-12y'] };
   const [a, b, c] = [site.machine('a'), site.machine('b'), site.machine('c')];
   for (const machine of [a, b, c]) {
-    const command = machine === a ? ['init'] : ['join', site.invitation];
+    const command = machine === a ? ['init', ...plainHttp] : ['join', site.invitation];
     const program = new CopysetProgram(['node', ...command, '--dir', machine.directory, ...machine.flags], past);
     expect(await program.ended, program.err).toBe(0);
     if (machine === a) {
@@ -169,6 +169,7 @@ test('a node finds voters that it has never heard of, and is recognized by its d
   await using site = await ManagedSite.create();
   const a = await site.init('a');
   await store(a);
+  await withholdMember(a, 'b');
   const b = await site.join('b');
   await b.stop();
   const outdated = { format: lowestFormatLevel, ...(await b.file()), voters: [`${site.machine('gone').host}:9004`] };

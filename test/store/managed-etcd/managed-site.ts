@@ -121,6 +121,9 @@ export class Machine {
 
 const s3Port = 19_000;
 
+/** The flags with which `node init` suits the clients of these tests. */
+export const plainHttp = ['--tls', 'off'] as const;
+
 export type SiteOptions = {
   /** The number of disks of each node; by default 2. */
   readonly disks?: number;
@@ -163,7 +166,7 @@ export class ManagedSite {
       invitation = '',
       accessKeyId = '',
       secretAccessKey = '',
-    } = await machine.json('node', 'init', ...machine.flags, ...flags);
+    } = await machine.json('node', 'init', ...machine.flags, ...plainHttp, ...flags);
     this.invitation = invitation;
     this.rootKey = { accessKeyId, secretAccessKey };
     await machine.start();

@@ -2,7 +2,7 @@
 import { expect } from 'vitest';
 import { CopysetProgram } from '../../support/dev-process.ts';
 import type { Network } from '../cluster/machines/network.ts';
-import type { ManagedSite } from './managed-site.ts';
+import { type ManagedSite, plainHttp } from './managed-site.ts';
 
 /** Adds an empty machine. `copyset` runs a command there that must succeed, and returns its output. */
 export async function addToNetwork(network: Network, site: ManagedSite, name: string) {
@@ -22,7 +22,9 @@ export async function startOnNetwork(network: Network, site: ManagedSite, name: 
   const node = await addToNetwork(network, site, name);
   const flags = ['--node-name', name, '--listen', '0.0.0.0:19000', '--volumes', '1'];
   if (site.invitation === '') {
-    const { invitation, accessKeyId, secretAccessKey } = JSON.parse(await node.copyset('node', 'init', ...flags));
+    const { invitation, accessKeyId, secretAccessKey } = JSON.parse(
+      await node.copyset('node', 'init', ...flags, ...plainHttp),
+    );
     site.invitation = invitation;
     site.rootKey = { accessKeyId, secretAccessKey };
   } else await node.copyset('node', 'join', site.invitation, ...flags);

@@ -1,12 +1,11 @@
 /** The rarer recoveries of a site with managed etcd. recovery.ci.test.ts has the usual one. */
-
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { recoverSite, surveySite } from '../../../src/store/managed-etcd/recovery/recover-site.ts';
 import { followAdvice, followDiagnosis } from '../../support/advice.ts';
 import { whole } from '../../support/whole.ts';
-import { ManagedSite } from './managed-site.ts';
+import { ManagedSite, plainHttp } from './managed-site.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
 import {
   expectFenced,
@@ -69,14 +68,16 @@ test('a damaged member is given up only with --force, and a copy takes its place
   await startNodes(site, 'a', 'b');
   await put(a, 'before');
   await untilCopied(a, 2);
-  await a.stop();
-  const wal = join(a.directory, (await a.file()).member?.folder ?? '', 'member/wal');
-  for (const name of await readdir(wal)) await writeFile(join(wal, name), 'damaged'.repeat(1_000));
-  a.launch();
-  await untilStatusFails(a, 'Its own member of etcd has failed');
+  for (const machine of [a, b]) {
+    await machine.stop();
+    const wal = join(machine.directory, (await machine.file()).member?.folder ?? '', 'member/wal');
+    for (const name of await readdir(wal)) await writeFile(join(wal, name), 'damaged'.repeat(1_000));
+    machine.launch();
+    await untilStatusFails(machine, 'Its own member of etcd has failed');
+  }
   await expect
     .poll(async () => (await b.run('catalog', 'replace-etcd', '--yes')).err, patience)
-    .toContain('on node a cannot be read');
+    .toMatch(/on node [ab] cannot be read/);
   expect(await b.json('catalog', 'replace-etcd', '--yes', '--force')).toHaveProperty('source.copy.atMs');
   for (const machine of [a, b]) await expectObject(machine, 'before');
   await put(a, 'after');
@@ -138,7 +139,8 @@ test('a site returns from its disks and its root key alone', async () => {
   await wipe(c);
 
   await followDiagnosis('no_store', b.directory, { VOLUME: disk });
-  site.invitation = (await b.json('node', 'init', '--listen', new URL(b.endpoint).host, '--no-start')).invitation ?? '';
+  site.invitation =
+    (await b.json('node', 'init', '--listen', new URL(b.endpoint).host, '--no-start', ...plainHttp)).invitation ?? '';
   await b.start();
   await Promise.all([site.join('a'), site.join('c')]);
   await site.untilVoters(3);

@@ -15,7 +15,7 @@ import { openEntrance } from '../../../src/store/managed-etcd/site-calls.ts';
 import { nodeIdentity } from '../../../src/store/rpc/handshake.ts';
 import { openRpcPort } from '../../../src/store/rpc/listen.ts';
 import { readStoreFile, writeStoreFile } from '../../../src/store/startup/directory/store-file.ts';
-import { type Machine, ManagedSite } from './managed-site.ts';
+import { type Machine, ManagedSite, plainHttp } from './managed-site.ts';
 import { hasEtcd, skipWithoutEtcd } from './needs-etcd.ts';
 
 skipWithoutEtcd();
@@ -27,7 +27,7 @@ beforeAll(async () => {
   site = await ManagedSite.create();
   if (!hasEtcd) return;
   first = site.machine('a');
-  await first.json('node', 'init', ...first.flags);
+  await first.json('node', 'init', ...first.flags, ...plainHttp);
 });
 afterAll(() => site[Symbol.asyncDispose]());
 

@@ -20,7 +20,7 @@ const sectorBytes = 512;
 type State = { readonly term: bigint; readonly vote: bigint; readonly commit: bigint };
 type LogEnd = { readonly offset: number; readonly crc: number; readonly state?: State; readonly lastIndex?: bigint };
 
-/** `folder` is a copy of a stopped member's folder. Rejects with `catalog.damaged` if its newest log file is damaged. */
+/** `folder` is a copy of a stopped member. Rejects with `catalog.damaged` if its newest log file is damaged. */
 export async function commitWholeLog(folder: string): Promise<void> {
   const logs = join(folder, 'member/wal');
   const names = (await readdir(logs)).filter((name) => name.endsWith('.wal'));

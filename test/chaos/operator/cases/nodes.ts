@@ -1,5 +1,4 @@
 /** The commands for the nodes of a site. */
-
 import type { VolumeStatus } from '../../../../src/clients/admin/contract.ts';
 import type { NodeStatus } from '../../../../src/clients/admin/site-status.ts';
 import { stopSpareNodes } from '../../checks/survival.ts';
@@ -187,7 +186,7 @@ export const nodes: Topic = {
   },
 };
 
-/** A small site of its own costs less than changing the deployment, and may lose its only member. */
+/** A small site of its own costs less than changing the deployment, and may lose its quorum. */
 const smallSite = { options: { replicas: 1, 'catalog-copy-period': '2s' } };
 
 function setUpLine({ node }: Desk, verb: string): string {
@@ -196,7 +195,7 @@ function setUpLine({ node }: Desk, verb: string): string {
 
 async function foundSite(desk: Desk) {
   const first = await installGuest(desk, smallSite);
-  const { invitation } = await first.value<{ invitation: string }>(setUpLine(first, 'init'));
+  const { invitation } = await first.value<{ invitation: string }>(setUpLine(first, 'init --tls off'));
   await first.start();
   return { first, invitation };
 }
@@ -207,6 +206,7 @@ async function siteOfTwo(desk: Desk) {
   await second.start();
   const fixture = await first.until('a second disk', () => newFixture(first, someFiles(), { copies: 2 }));
   await first.until('all copies', () => checkCopies(first, fixture));
+  await first.untilStatus('two members', ({ database }) => database?.managed?.voters === 2);
   return { first, second, fixture };
 }
 
@@ -220,7 +220,7 @@ export const managed: Topic = {
         const fixture = await newFixture(guest);
         await guest.refused(setUpLine(guest, 'init'), /running|in use|stop/i);
         await guest.stop();
-        await guest.change(setUpLine(guest, 'init'));
+        await guest.change(setUpLine(guest, 'init --tls off'));
         await guest.start();
         await guest.untilStatus('its own etcd', ({ database }) => database?.managed?.voters === 1);
         await checkFixture(guest, fixture);
@@ -260,11 +260,12 @@ export const managed: Topic = {
         const { first, second, fixture } = await siteOfTwo(desk);
         const { siteKey } = await first.value<{ siteKey: string }>('node rekey');
         await first.stop();
-        await first.start();
-        await first.until('the exclusion of the old key', async () => (await entryOf(first, second))?.state === 'down');
-        check(
-          (await second.send('GET', `${fixture.bucket}/a/1`)).status !== 200,
-          'the node with the old key serves nothing',
+        first.disturb(`The operator starts ${first.node.name}.`);
+        first.node.host.boot();
+        // The two members refuse each other, so neither node has a catalog.
+        await second.until(
+          'the exclusion of the old key',
+          async () => (await second.send('GET', `${fixture.bucket}/a/1`)).status !== 200,
         );
         await second.change(`node rekey ${siteKey}`);
         await second.stop();
@@ -273,7 +274,7 @@ export const managed: Topic = {
       }),
     },
     'catalog replace-etcd': {
-      'after the loss of the only member': onlyInDrills(async (desk) => {
+      'after the loss of one of two members': onlyInDrills(async (desk) => {
         const { first, second, fixture } = await siteOfTwo(desk);
         const writtenMs = now();
         const line = `catalog replace-etcd --lost ${first.node.name} --yes`;

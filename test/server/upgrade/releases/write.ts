@@ -4,7 +4,7 @@ import { present } from '../../../../src/base/assert.ts';
 import { until } from '../../../support/until.ts';
 import { type Deployment, type Key, type Member, rootKey } from './deployment.ts';
 import { bytesOf, fill, fillLarge, type Kept, masterKeyOf, takeLock } from './fill.ts';
-import { isBefore } from './releases.ts';
+import { isBefore, releases } from './releases.ts';
 import { assumeRole } from './requests.ts';
 import { takeView, type View, Viewer } from './view.ts';
 
@@ -42,7 +42,10 @@ async function createManagedNodes(all: Deployment): Promise<void> {
     const addresses = ['--listen', `${all.host(node)}:19000`, '--node-listen', `${all.host(node)}:19001`];
     return ['--node-name', node, ...addresses, '--volumes', '2', '--no-start'];
   };
-  const first = await all.run<{ invitation: string }>('a', 'node', 'init', ...flagsOf('a'), ...all.rootKeyFlags);
+  // The known releases use HTTP by themselves, and have no value `off`.
+  const http = releases.some((each) => each === all.release) ? [] : ['--tls', 'off'];
+  const flags = [...flagsOf('a'), ...all.rootKeyFlags, ...http];
+  const first = await all.run<{ invitation: string }>('a', 'node', 'init', ...flags);
   await all.start('a');
   for (const node of all.nodes.slice(1)) {
     await all.run(node, 'node', 'join', first.invitation, ...flagsOf(node));

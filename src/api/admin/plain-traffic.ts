@@ -1,0 +1,32 @@
+/** Tells a site that `node init` has not given TLS, such as an older one, how to encrypt its traffic. */
+import { notSet } from '../../base/config/site-settings.ts';
+import { type Issue, issue } from '../../clients/admin/issues.ts';
+import { isLoopback } from '../../clients/admin/wire.ts';
+import { hostOf } from '../../store/kv/members.ts';
+import type { ServiceParts } from './service-parts.ts';
+
+/**
+ * `endpoint` is the URL of this node's S3 API, and `addresses` are the node ports of all nodes. The value `off` is the
+ * operator's choice, and gets no warning. Nor does HTTP in containers, whose clients come through a proxy or Service.
+ */
+export function plainTrafficIssues(
+  { settings = {}, hasPeers = false }: Pick<ServiceParts, 'settings' | 'hasPeers'>,
+  endpoint: string,
+  addresses: readonly string[],
+): Issue[] {
+  const { protocol, hostname } = new URL(endpoint);
+  if (protocol === 'https:') return [];
+  const crossesNetwork = addresses.length > 1 && !addresses.map(hostOf).every(isLoopback);
+  const findings = [
+    settings.tls === notSet &&
+      !hasPeers &&
+      !isLoopback(hostname) &&
+      'The S3 API uses plain HTTP. Set `tls: site`, after which clients need https:// and the file tls/authority.pem ' +
+        'of a data directory; or set `tls: off` to keep HTTP.',
+    settings['encrypt-blocks'] === 'auto' &&
+      crossesNetwork &&
+      'Large blocks cross between the nodes readable. Set `encrypt-blocks: on`, or `off` to keep that.',
+  ].filter((finding) => finding !== false);
+  if (findings.length === 0) return [];
+  return [issue('node.unencrypted', {}, `${findings.join(' ')} Do so on every node, and restart one at a time.`)];
+}
