@@ -1,6 +1,7 @@
 /** The checkpoint rules of a bucket, and the checkpoints as the server judges them. */
 import type { UseQueryResult } from '@tanstack/react-query';
 import { mapBounded } from '../../src/base/async/promises.ts';
+import { markKey } from '../../src/base/checkpoints/commit-keys.ts';
 import {
   type CheckpointPage,
   type CheckpointProgress,
@@ -77,25 +78,30 @@ export function useCheckpoints(
 
 /** Does what `copyset checkpoint keep` does. `key` is that of the checkpoint's object, or its folder. */
 export async function setKept({ bucket, key }: ObjectRef, isKept: boolean, signal: AbortSignal): Promise<void> {
-  const readProgress = async () => {
-    const query = { 'copyset-checkpoints': '', prefix: key, view: 'one' };
-    return (await (await s3('GET', { bucket, query, headers: atHome, signal })).json()) as CheckpointProgress;
-  };
-  const mark = async (file: { readonly key: string }) => {
+  const tag = async (file: { readonly key: string }) => {
     const object = { bucket, key: file.key };
     const tags = await getTags(object, signal);
     const others = tags.filter(({ Key }) => Key !== keepTag);
     if (isKept) await putTags(object, [...others, { Key: keepTag, Value: 'true' }]);
     else if (others.length < tags.length) await putTags(object, others);
   };
-  const { firstKey } = await readProgress();
-  if (firstKey === undefined) throw new CopysetError('not_found', 'The files of this checkpoint have been deleted.');
-  await mark({ key: firstKey });
-  // Other tools may have tagged any file of the folder.
-  if (isKept || !key.endsWith('/') || (await readProgress()).checkpoint?.isTagged !== true) return;
+  const mark = { bucket, key: markKey(key), signal };
+  if (isKept) {
+    const query = { 'copyset-checkpoints': '', prefix: key, view: 'one' };
+    const response = await s3('GET', { bucket, query, headers: atHome, signal });
+    const { firstKey, problemOfKeeping } = (await response.json()) as CheckpointProgress;
+    if (firstKey === undefined) throw new CopysetError('not_found', 'The files of this checkpoint have been deleted.');
+    if (problemOfKeeping !== undefined) throw new CopysetError('request.invalid', problemOfKeeping);
+    await tag({ key: firstKey });
+    await s3('PUT', mark);
+    return;
+  }
+  // Any file may have the tag. The tags go first, because the store would turn them into a mark again.
   for (let after: Cursor | undefined = {}; after !== undefined;) {
     const page: Listing = await listObjects({ bucket, prefix: key, after }, signal);
-    await mapBounded(page.objects, tagsAtOnce, mark);
+    const files = page.objects.filter((file) => key.endsWith('/') || file.key === key);
+    await mapBounded(files, tagsAtOnce, tag);
     after = page.next;
   }
+  await s3('DELETE', mark);
 }

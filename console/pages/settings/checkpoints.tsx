@@ -46,13 +46,14 @@ export function CheckpointRules({ bucket }: BucketProps) {
   );
 }
 
-function describeRule({ pattern, keep, every, sites, graceMs = defaultGraceMs }: CheckpointRule) {
+function describeRule({ pattern, keep, every, sites, graceMs = defaultGraceMs, allowsSmaller }: CheckpointRule) {
   const multiples = every === undefined ? '' : ` and the multiples of ${printCount(every)}`;
   const sentences = [
     keep === undefined
       ? 'The rule deletes nothing.'
       : `The rule keeps the newest ${keep}${multiples}, with a grace period of ${printDuration(graceMs)}.`,
     sites && `A checkpoint must be in ${counted(sites, 'site')}.`,
+    allowsSmaller && 'A checkpoint may be smaller than the previous one.',
   ];
   return { title: printLine(pattern), text: sentences.filter(Boolean).join(' ') };
 }

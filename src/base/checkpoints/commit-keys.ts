@@ -1,4 +1,8 @@
-/** Where the commits of a run are. Their names count down, so that listings and copies meet the newest one first. */
+/**
+ * Where the commits and the marks of a run are. The names of commits count down, so that listings and copies meet the
+ * newest one first.
+ */
+import { parentFolder } from '../last-files/names.ts';
 
 /** This folder of a run belongs to the store. */
 export const ownFolder = '.copyset/';
@@ -20,6 +24,15 @@ export function parseCommitKey(key: string): { readonly run: string; readonly nu
   if (!key.endsWith('.json')) return undefined;
   const [, run, name] = /^(.*\/|)\.copyset\/commits\/(\d{12})\.json$/s.exec(key) ?? [];
   return run === undefined ? undefined : { run, number: maxCommitNumber - Number(name) };
+}
+
+/**
+ * No rule deletes the checkpoint at `path` while this empty object exists. It sorts before the commits, so that a copy
+ * in the order of the keys never has a commit without its mark.
+ */
+export function markKey(path: string): string {
+  const run = parentFolder(path);
+  return `${run}${ownFolder}always-keep/${path.slice(run.length).replace(/\/$/, '')}`;
 }
 
 /** Returns the subfolder of the run that contains the key, or else the key itself. */

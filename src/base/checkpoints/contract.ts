@@ -12,11 +12,16 @@ export type CheckpointRule = {
   readonly sites?: number | undefined;
   /** How long the superseding checkpoints must have been durable, and the old one unchanged, before a deletion. */
   readonly graceMs?: number | undefined;
+  /** Whether a commit may have far fewer bytes than the previous one. */
+  readonly allowsSmaller?: boolean | undefined;
 };
 
 export const defaultGraceMs = 10 * 60_000;
 
-/** No rule deletes a checkpoint if one of its files has this tag. */
+/**
+ * This tag on one of its files keeps a checkpoint, as its mark does. Clients set it before the mark, because that
+ * either stops a deletion or fails, and because earlier releases know only the tag.
+ */
 export const keepTag = 'copyset-keep';
 
 /** `put` replaces the rule that has the same pattern. `remove` is a pattern. */
@@ -26,7 +31,7 @@ export type CheckpointRuleChange = { readonly put: CheckpointRule } | { readonly
 export const keepReasons = {
   'no-keep': 'no rule with --keep',
   every: 'multiple of --every',
-  tag: 'has the tag copyset-keep',
+  tag: 'marked to be kept',
   locked: 'protected by object lock',
   'has-run': 'contains another run',
   unreadable: 'the run has an unreadable commit',
@@ -53,7 +58,7 @@ export type CheckpointInfo = {
   /** How many of them no longer exist. */
   readonly missingFiles: number;
   readonly committedAtMs: number;
-  /** Whether one of its files has the tag `copyset-keep`. */
+  /** Whether it is marked to be kept, or one of its files has the tag `copyset-keep`. */
   readonly isTagged: boolean;
   /** The sites that are known to have its files and its commit. The list is empty if the bucket is not replicated. */
   readonly durableIn: readonly string[];
@@ -129,6 +134,12 @@ export type CheckpointProgress = {
   readonly checkpoint?: CheckpointInfo | undefined;
   /** The key of the file with which a deletion would begin. A tag there either stops that deletion, or fails. */
   readonly firstKey?: string | undefined;
+  /** Why a mark would not save it, and what to do instead. Clients then refuse to mark it. */
+  readonly problemOfKeeping?: string | undefined;
+  /** The key of its commit. */
+  readonly commitKey?: string | undefined;
+  /** The run accepts no commit with fewer bytes after this one, unless the request allows that. */
+  readonly minNextBytes?: number | undefined;
   /** What the run's rules require. Without a rule, it is 2 in a replicated bucket, and otherwise 1. */
   readonly requiredSites: number;
   /** The number of sites that have the bucket. */
@@ -143,14 +154,20 @@ export type CommitRequest = { readonly path: string } & (
       readonly step: number;
       /** Allows a step below the one from which a job would resume. */
       readonly isRollback?: boolean | undefined;
+      /** Allows less than 99 % of the bytes of the previous checkpoint. */
+      readonly allowsSmaller?: boolean | undefined;
       /** The checkpoint must have exactly this many files and bytes. Folder markers do not count. */
       readonly expected?: FileCount | undefined;
       /** The folder must have a file of this name, and no newer file unless `isAnyOrder` is set. */
       readonly lastFile?: string | undefined;
       readonly isAnyOrder?: boolean | undefined;
     }
-  /** Renews the ETags in the checkpoint's commit, whose files must all have their sizes. The commit keeps its place. */
-  | { readonly isCopied: true }
+  /**
+   * Renews the ETags in the checkpoint's commit, whose files must all have their sizes. The commit keeps its place.
+   * Comparing the content can take hours, so the client does that. `etags` says what it has compared: the SHA-256, in
+   * hex, of the files' present ETags in the order of the commit, each followed by a newline.
+   */
+  | { readonly isCopied: true; readonly etags?: string | undefined }
 );
 
 export type CommitResult = {
@@ -173,8 +190,9 @@ export type CheckpointCalls<Options = CallOptions, CommitOptions = Options> = {
   /**
    * Records the files that the checkpoint has now. Only the bucket's home does that. Repeating the request is harmless.
    *
-   * Rejects with `request.invalid` and the reason if the checkpoint is empty, is not as the request describes it, or
-   * would turn the run back. A fence whose lock is lost causes `precondition_failed`.
+   * Rejects with `request.invalid` and the reason if the checkpoint is empty, is not as the request describes it, has
+   * shrunk, would turn the run back, or would give up a kept one. A fence whose lock is lost causes
+   * `precondition_failed`.
    */
   readonly commitCheckpoint: (bucket: string, request: CommitRequest, options?: CommitOptions) => Promise<CommitResult>;
 };

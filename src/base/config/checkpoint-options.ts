@@ -10,11 +10,8 @@ export const checkpointOptions = {
   rollback: option(switchValue, false, 'turn the run back to this step, and give up the higher ones'),
   each: optional(anyText('NAME'), "commit the run's checkpoints that have such names, as in `step-{step}/`"),
   lastFile: optional(anyText('NAME'), 'the file that a save writes after all others, such as `.metadata`'),
-  copied: option(
-    switchValue,
-    false,
-    'after a copy that has changed ETags, renew the commits whose files have their sizes',
-  ),
+  copied: option(switchValue, false, 'after a copy that has changed ETags, renew the commits whose checksums match'),
+  allowSmaller: option(switchValue, false, 'accept a checkpoint with less than 99 % of the bytes of the previous one'),
   keep: optional(integer(2, 1000), 'number of intact checkpoints that each run keeps; by default all'),
   every: optional(integer(1, 10 ** 15), 'also keep the checkpoints whose step is a multiple of this number'),
   ruleSites: {
@@ -23,5 +20,5 @@ export const checkpointOptions = {
   },
   graceMs: option(duration(0, 30 * day), defaultGraceMs, 'how long a superseded checkpoint stays for its readers'),
   off: option(switchValue, false, 'remove the rule; other rules still apply'),
-  keepOff: { ...option(switchValue, false, 'remove the mark from all files of the checkpoint'), flag: 'off' },
+  keepOff: { ...option(switchValue, false, 'remove the mark of the checkpoint'), flag: 'off' },
 };

@@ -5,11 +5,13 @@ import type { CommitRequest } from '../../base/checkpoints/contract.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { parentFolder } from '../../base/last-files/names.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { cmd } from '../../base/shell.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { defineCommand, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { type Output, printBytes, printLine } from '../../clients/terminal/print.ts';
 import { firstObject } from '../../clients/transfer/first-object.ts';
+import { compareCopy, comparisonsAtOnce } from '../checkpoints/compare-copy.ts';
+import { redirectDeepSpeed } from '../checkpoints/deepspeed.ts';
 import { stepReader } from '../checkpoints/step-names.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { parseS3Location, prefixBelow, printS3Location } from '../s3-location.ts';
@@ -17,15 +19,15 @@ import { listRuns } from './checkpoints.ts';
 
 type Session = { readonly client: S3Client; readonly output: Output; readonly bucket: string };
 
-type Checks = { readonly lastFile: string | undefined; readonly isAnyOrder: boolean };
+type Checks = { readonly lastFile: string | undefined; readonly isAnyOrder: boolean; readonly allowsSmaller: boolean };
 
 export const checkpointCommit = defineCommand({
   name: 'checkpoint commit',
   text: 'say that a save has succeeded, so that jobs resume from it and rules count it',
   arguments: [{ name: 'url', text: "the checkpoint's folder or object; with --each or --copied, the run" }],
-  options: ['step', 'rollback', 'each', 'lastFile', 'copied', 'force', ...endpointOptionNames],
+  options: ['step', 'rollback', 'each', 'lastFile', 'copied', 'allowSmaller', 'force', ...endpointOptionNames],
   run: async (call, context) => {
-    const { step, rollback, each, lastFile, copied, force } = call.options;
+    const { step, rollback, each, lastFile, copied, allowSmaller, force } = call.options;
     const { bucket, key } = parseS3Location(call.args[0] ?? '');
     if ([step !== undefined, each !== undefined, copied].filter(Boolean).length !== 1)
       throw invalid('give --step for one checkpoint, or either --each or --copied for a run');
@@ -34,36 +36,47 @@ export const checkpointCommit = defineCommand({
       throw invalid('--each needs --last-file, the file that a save writes after all others, such as .metadata');
     if (lastFile !== undefined && (copied || each?.endsWith('/') === false))
       throw invalid('only a folder that is committed has a last file; leave out --last-file');
-    using client = await connectS3(call, context, 1);
+    using client = await connectS3(call, context, comparisonsAtOnce);
     const session = { client, bucket, output: context.output };
-    const checks = { lastFile, isAnyOrder: force };
+    const checks = { lastFile, isAnyOrder: force, allowsSmaller: allowSmaller };
     if (step === undefined) {
       const run = { bucket, key: prefixBelow(key) };
-      return each === undefined ? await renewEach(session, run) : await commitEach(session, run, each, checks);
+      return each === undefined
+        ? await renewEach(session, run, { force })
+        : await commitEach(session, run, each, checks);
     }
     if (rollback && !force) await requireAllCommitted(client, { bucket, key: parentFolder(key) }, key);
-    await commit(session, { path: key, step, isRollback: rollback, ...checks });
+    const url = await commit(session, { path: key, step, isRollback: rollback, ...checks });
+    if (rollback) await redirectDeepSpeed(client, parseS3Location(url), context.output);
     return exitCodes.ok;
   },
 });
 
-/** `--each` passes over the abandoned saves that have commits, but could not tell the others from new ones. */
+/**
+ * `--each` passes over the abandoned saves that have commits, but could not tell the others from new ones. It takes
+ * only names with a number, and either folders or objects. So logs, and DeepSpeed's `latest` and `zero_to_fp32.py`, are
+ * no saves.
+ */
 async function requireAllCommitted(client: S3Client, run: S3Path, target: string): Promise<void> {
   const url = printS3Location({ ...run, key: target });
-  const { entries = [] } = (await readRun(client, run))?.run.uncommitted ?? {};
-  const other = entries.find(
-    (entry) => ![url, `${url}/`].includes(entry.url) && parentFolder(entry.url) === printS3Location(run),
-  );
+  const runUrl = printS3Location(run);
+  const listed = await readRun(client, run);
+  const entries = listed?.run.uncommitted.entries ?? [];
+  const isFolder = url.endsWith('/') || ![...entries, ...(listed?.checkpoints ?? [])].some((each) => each.url === url);
+  const other = entries
+    .filter((entry) => ![url, `${url}/`].includes(entry.url) && parentFolder(entry.url) === runUrl)
+    .find((entry) => entry.url.endsWith('/') === isFolder && /\d/.test(entry.url.slice(runUrl.length)));
   if (other === undefined) return;
   throw new CopysetError(
     'precondition_failed',
     `${printLine(other.url)} is not committed. If it is a save that you give up, --each would commit it later, and ` +
-      `so undo this rollback. Remove such saves first; \`copyset checkpoint ls ${shellWord(printS3Location(run))}\` ` +
+      `so undo this rollback. Remove such saves first; ${cmd`copyset checkpoint ls ${runUrl}`} ` +
       'prints the commands. If you do not use --each, add --force',
   );
 }
 
-async function commit({ client, bucket, output }: Session, request: CommitRequest): Promise<void> {
+/** Returns the URL of the checkpoint. */
+async function commit({ client, bucket, output }: Session, request: CommitRequest): Promise<string> {
   const { checkpoint, isWritten, warnings } = await client.commitCheckpoint(bucket, request);
   const { url, step, files, bytes } = checkpoint;
   const what = `${printLine(url)} as step ${step}: ${counted(files, 'file')}, ${printBytes(bytes)}`;
@@ -72,18 +85,13 @@ async function commit({ client, bucket, output }: Session, request: CommitReques
     () => `${isWritten ? 'Committed' : 'Already committed'} ${what}\n`,
   );
   for (const warning of warnings) output.note(`warning: ${warning}`);
+  return url;
 }
 
-/** Resolves with false, and says why, if the store refuses this checkpoint. */
-async function tryCommit(session: Session, request: CommitRequest): Promise<boolean> {
-  try {
-    await commit(session, request);
-    return true;
-  } catch (error) {
-    if (!isCopysetError(error, 'request.invalid')) throw error;
-    session.output.note(`skipped: ${error.message}`);
-    return false;
-  }
+/** Says why one checkpoint was refused, so that the command can go on with the others. */
+function skip({ output }: Session, error: unknown): void {
+  if (!isCopysetError(error, 'request.invalid')) throw error;
+  output.note(`skipped: ${error.message}`);
 }
 
 /** A save that is still running is no failure, so the exit code says only whether a job can resume afterwards. */
@@ -103,7 +111,8 @@ async function commitEach(session: Session, run: S3Path, template: string, check
   for (const [at, { path, step }] of candidates.entries()) {
     const earlier = committed[at];
     if (earlier?.missingFiles) output.note(`skipped: ${earlier.url} lacks a file of its earlier commit`);
-    else if (earlier?.state !== 'intact') await tryCommit(session, { path, step, ...checks });
+    else if (earlier?.state !== 'intact')
+      await commit(session, { path, step, ...checks }).catch((error: unknown) => skip(session, error));
   }
   if (found.length === 0) output.note(`warning: nothing in ${printS3Location(run)} is named like ${template}`);
   return await reportLatest(session, run);
@@ -144,10 +153,14 @@ async function findNamed(client: S3Client, { bucket, key: run }: S3Path, templat
   return found.sort((left, right) => left.step - right.step);
 }
 
-async function renewEach(session: Session, run: S3Path): Promise<ExitCode> {
+async function renewEach(session: Session, run: S3Path, options: { readonly force: boolean }): Promise<ExitCode> {
   const { checkpoints = [] } = (await readRun(session.client, run)) ?? {};
-  for (const { url } of checkpoints.filter(({ state }) => state === 'changed'))
-    await tryCommit(session, { path: parseS3Location(url).key, isCopied: true });
+  for (const { url } of checkpoints.filter(({ state }) => state === 'changed')) {
+    const checkpoint = parseS3Location(url);
+    await compareCopy(session.client, checkpoint, options)
+      .then((etags) => commit(session, { path: checkpoint.key, isCopied: true, etags }))
+      .catch((error: unknown) => skip(session, error));
+  }
   return await reportLatest(session, run);
 }
 

@@ -1,5 +1,7 @@
-/** Exempts a checkpoint from rules, with a tag on one of its files. That needs only a trainer's permissions. */
+/** Exempts a checkpoint from rules, with a mark beside its commit. That needs only a trainer's permissions. */
 import { mapBounded } from '../../base/async/promises.ts';
+import { emptyBytes } from '../../base/bytes.ts';
+import { markKey } from '../../base/checkpoints/commit-keys.ts';
 import { keepTag } from '../../base/checkpoints/contract.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
@@ -20,21 +22,34 @@ export const checkpointKeep = defineCommand({
     const { bucket } = path;
     const isKept = !call.options.keepOff;
     using client = await connectS3(call, context, tagsAtOnce);
-    const { checkpoint, firstKey } = await client.checkpointProgress(bucket, path.key, { atHome: true });
-    if (checkpoint === undefined || firstKey === undefined) {
+    const progress = await client.checkpointProgress(bucket, path.key, { atHome: true });
+    const { checkpoint, firstKey, problemOfKeeping } = progress;
+    if (checkpoint === undefined || (isKept && firstKey === undefined)) {
       const error = new CopysetError('not_found', `${printS3Location(path)} has no committed files`);
       throw withHint(error, '`copyset checkpoint ls` prints the URLs of the checkpoints');
     }
+    if (isKept && problemOfKeeping !== undefined) throw new CopysetError('request.invalid', problemOfKeeping);
     const { url, state, change } = checkpoint;
-    const mark = async ({ key }: { readonly key: string }) => {
+    const { key: committed } = parseS3Location(url);
+    const tag = async ({ key }: { readonly key: string }) => {
       const { [keepTag]: value, ...others } = await client.getTags({ bucket, key });
       if (isKept) await client.putTags({ bucket, key }, { ...others, [keepTag]: value ?? 'true' });
       else if (value !== undefined) await client.putTags({ bucket, key }, others);
     };
-    if (isKept || !url.endsWith('/')) await mark({ key: firstKey });
-    else
-      for await (const { objects } of client.list(bucket, { prefix: parseS3Location(url).key }))
-        await mapBounded(objects, tagsAtOnce, mark);
+    const mark = { bucket, key: markKey(committed) };
+    if (isKept && firstKey !== undefined) {
+      await tag({ key: firstKey });
+      await client.put(mark, emptyBytes);
+    } else {
+      // The tags go first, because the store would turn them into a mark again.
+      for await (const { objects } of client.list(bucket, { prefix: committed }))
+        await mapBounded(
+          objects.filter(({ key }) => url.endsWith('/') || key === committed),
+          tagsAtOnce,
+          tag,
+        );
+      await client.delete(mark);
+    }
     if (isKept && change !== undefined) context.output.note(`warning: the checkpoint has changed: ${change}`);
     const result = isKept ? 'is marked to be kept' : 'is no longer marked, so a rule may delete it';
     context.output.value({ url, state, isKept }, () => `${printLine(url)} ${result}\n`);

@@ -19,19 +19,20 @@ export const checkpointRule = defineCommand({
   name: 'checkpoint rule',
   text: 'say how many checkpoints some runs keep; without --yes, only show what the rule would delete',
   arguments: [{ name: 'pattern', text: "the runs, such as 's3://runs/*/'; s3://BUCKET alone lists its rules" }],
-  options: ['keep', 'every', 'ruleSites', 'graceMs', 'off', 'yes', 'force', ...endpointOptionNames],
+  options: ['keep', 'every', 'ruleSites', 'graceMs', 'allowSmaller', 'off', 'yes', 'force', ...endpointOptionNames],
   question: () => 'Turn this rule on?',
   previews: () => true,
   run: async (call, context) => {
     const { bucket, key } = parseS3Location(call.args[0] ?? '');
     const pattern = prefixBelow(key);
     const { keep, every, ruleSites: sites, graceMs, off, yes, force } = call.options;
-    const isChange = off || graceMs !== defaultGraceMs || (keep ?? every ?? sites) !== undefined;
+    const allowsSmaller = call.options.allowSmaller || undefined;
+    const isChange = off || graceMs !== defaultGraceMs || (keep ?? every ?? sites ?? allowsSmaller) !== undefined;
     using client = await connectS3(call, context, 1);
     const session = { ...context, client, bucket, force };
     if (pattern === '' && !isChange) await listRules(session);
     else if (off) await removeRule(session, pattern);
-    else await putRule(session, { pattern, keep, every, sites, graceMs }, { yes });
+    else await putRule(session, { pattern, keep, every, sites, graceMs, allowsSmaller }, { yes });
     return exitCodes.ok;
   },
 });
@@ -42,6 +43,7 @@ const columns: readonly Column<CheckpointRule & { readonly url: string }>[] = [
   { head: 'EVERY', cell: ({ every }) => String(every ?? '-'), right: true },
   { head: 'SITES', cell: ({ sites }) => String(sites ?? 'default'), right: true },
   { head: 'GRACE', cell: ({ graceMs = defaultGraceMs }) => printDuration(graceMs), right: true },
+  { head: 'SMALLER', cell: ({ allowsSmaller }) => (allowsSmaller ? 'allowed' : 'refused') },
 ];
 
 async function listRules({ client, bucket, output }: Session): Promise<void> {

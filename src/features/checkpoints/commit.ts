@@ -1,41 +1,56 @@
 /**
- * Writes a commit. The files are scanned twice, once to check them and once to list them, so that no list is held in
- * memory. The commit takes the next number with a conditional create, so each one was checked against its predecessor.
+ * Writes a commit. The files are scanned twice, once to check them and once to list them, so that only their
+ * checksums are held in memory. The commit takes the next number with a conditional create, so each one was checked
+ * against its predecessor.
  */
 import type { PooledBuffer } from '../../base/byte-source.ts';
 import { utf8 } from '../../base/bytes.ts';
+import {
+  checksumsHeader,
+  type Header,
+  maxFiles,
+  printChecksum,
+  printFile,
+  printHeader,
+  problemOfName,
+  trailer,
+} from '../../base/checkpoints/commit-file.ts';
 import { checkpointField, commitKey, maxCommitNumber, parseCommitKey } from '../../base/checkpoints/commit-keys.ts';
 import type { CommitRequest } from '../../base/checkpoints/contract.ts';
 import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { startHash } from '../../base/hash.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { cmd } from '../../base/shell.ts';
 import { KiB } from '../../base/units.ts';
 import { printBytes } from '../../clients/terminal/print.ts';
 import { planFences } from '../../store/catalog/fences.ts';
 import { findCurrent, stillCurrent } from '../../store/catalog/find-version.ts';
-import type { VersionRecord } from '../../store/catalog/records/version.ts';
+import { type VersionRecord, versionCodec } from '../../store/catalog/records/version.ts';
 import { requireHome } from '../../store/catalog/replicated.ts';
 import type { Expectation } from '../../store/kv/kv.ts';
 import { putObject } from '../../store/object/objects.ts';
 import type { CommitOptions, WriteCondition } from '../../store/object/store.ts';
-import { type Header, maxFiles, printFile, printHeader, problemOfName, trailer } from './commit-file.ts';
-import { isSmaller } from './judge.ts';
+import { isSmaller, minBytesAfter, retentionOf } from './judge.ts';
 import { choose } from './latest.ts';
-import { type Checkpoint, type Commit, printable, type RunReader } from './run-reader.ts';
+import { requireNoneKeptAbove } from './marks.ts';
+import { type Checkpoint, printable, type RunReader } from './run-reader.ts';
+import { wholeChecksumOf } from './whole-checksum.ts';
 
 export type Committed = { readonly checkpoint: Checkpoint; readonly isWritten: boolean; readonly warnings: string[] };
 
 type NewCommit = Extract<CommitRequest, { step: number }>;
+type Renewal = Extract<CommitRequest, { isCopied: true }>;
 
 /** Yields the files to commit. Each call reads them again. */
 type Files = () => AsyncIterable<VersionRecord>;
 
-/** `digest` and `listBytes` describe the list as it will be written. */
+/** `digest` and `listBytes` describe the list as it will be written. `etags` is as in a `Renewal`. */
 type Survey = Pick<Header, 'fileCount' | 'bytes'> & {
   readonly digest: string;
   readonly listBytes: number;
+  readonly etags: string;
+  readonly checksumLines: readonly string[];
   readonly newest: VersionRecord | undefined;
 };
 
@@ -54,7 +69,7 @@ export async function commit(run: RunReader, request: CommitRequest, options: Co
   if (options.fence !== undefined) await planFences(context.kv, bucket, [options.fence], run.call);
   for (let races = 0; races < maxRaces; races++) {
     try {
-      return await ('isCopied' in request ? renew(run, request.path, options) : add(run, request, options));
+      return await ('isCopied' in request ? renew(run, request, options) : add(run, request, options));
     } catch (error) {
       if (!isCopysetError(error, 'precondition_failed') || !String(error.details.condition).startsWith('If-'))
         throw error;
@@ -77,42 +92,58 @@ async function add(run: RunReader, request: NewCommit, options: CommitOptions): 
   const { newest, chosen } = await choose(run, run.commits());
   if (chosen === newest && chosen?.path === path && chosen.step === header.step && chosen.fileCount === fileCount)
     return { checkpoint: chosen, isWritten: false, warnings: [] };
-  const previous = chosen ?? (await newestHeader(run));
+  const previous = chosen ?? (await run.newestHeader());
   const expect = request.isRollback === true ? await expectNoDeletion(run, path) : [];
   if (request.isRollback !== true && previous !== undefined && header.step < previous.step)
     throw refusal(
       `The run ${run.urlOf(run.folder)} has reached step ${previous.step}, so step ${header.step} would turn it ` +
         'back. If another job writes to it, stop one of the two. To roll it back on purpose, run ' +
-        `\`copyset checkpoint commit ${shellWord(run.urlOf(path))} --step ${header.step} --rollback\``,
+        cmd`copyset checkpoint commit ${run.urlOf(path)} --step ${header.step} --rollback`,
     );
+  if (request.isRollback === true) await requireNoneKeptAbove(run, { path, step: header.step });
+  else if (previous !== undefined && request.allowsSmaller !== true) requireSize(run, header, previous);
   const key = commitKey(run.folder, Math.min(number, maxCommitNumber));
   if (number > maxCommitNumber) throw refusal(`No number is left after ${run.urlOf(key)}. Remove that object`);
 
   const checkpoint = await write(run, { key, header, files, survey, expect, condition: { ifNoneMatch: '*' } }, options);
   const hasShrunk = previous !== undefined && request.isRollback !== true && isSmaller(header, previous);
-  return { checkpoint, isWritten: true, warnings: hasShrunk ? [describeShrinking(header, previous)] : [] };
+  const advice = 'Check that the save has succeeded. No rule deletes a checkpoint for a smaller one.';
+  return { checkpoint, isWritten: true, warnings: hasShrunk ? [`${compareSizes(header, previous)}. ${advice}`] : [] };
+}
+
+function requireSize(run: RunReader, header: Header, previous: Header): void {
+  if (header.bytes >= minBytesAfter(previous, retentionOf(run.bucket, run.folder))) return;
+  const url = run.urlOf(run.folder + header.checkpoint);
+  throw new CopysetError(
+    'request.invalid',
+    `${compareSizes(header, previous)}, so its save may be incomplete. If it is whole, run ` +
+      cmd`copyset checkpoint commit ${url} --step ${header.step} --allow-smaller` +
+      '. If the sizes of this run vary, give its checkpoint rule that option',
+    { details: { what: 'checkpoint_size' } },
+  );
 }
 
 /** Gives the commit of a copied checkpoint the ETags of the copies. */
-async function renew(run: RunReader, path: string, options: CommitOptions): Promise<Committed> {
+async function renew(run: RunReader, { path, etags }: Renewal, options: CommitOptions): Promise<Committed> {
   const found = await inspectCommitted(run, path);
   if (found === undefined) throw refusal(`${run.urlOf(path)} has no readable commit to renew`);
   if (found.change === undefined) return { checkpoint: found, isWritten: false, warnings: [] };
   async function* files(copied: Checkpoint) {
-    for await (const { listed, file } of run.pairs(copied)) {
+    for await (const { listed, file } of run.pairs(copied, versionCodec)) {
       if (listed === undefined) continue;
       if (file?.record.bytes === listed.bytes) yield file.record;
       else throw refusal(`${printable(listed.name)} ${file ? 'has another size than in its commit' : 'is missing'}`);
     }
   }
   const survey = await surveyFiles(run, () => files(found));
+  if (etags !== undefined && etags !== survey.etags) throw hasChanged(run, found.path);
   const { key, etag } = found.commit;
   const renewal = { key, header: found, files: () => files(found), survey, condition: { ifMatch: [etag] } };
   return { checkpoint: await write(run, renewal, options), isWritten: true, warnings: [] };
 }
 
 async function* filesToCommit(run: RunReader, path: string): AsyncGenerator<VersionRecord> {
-  for await (const { record } of run.files(path)) {
+  for await (const { record } of run.files(path, versionCodec)) {
     if (parseCommitKey(record.key) !== undefined)
       throw refusal(`${run.urlOf(path)} contains commits, so it is a run. Commit one of its objects or subfolders`);
     if (!isFolderMarker(record)) yield record;
@@ -124,18 +155,21 @@ function lineOf({ folder }: RunReader, { key, bytes, etag }: VersionRecord, inde
 }
 
 async function surveyFiles(run: RunReader, files: Files): Promise<Survey> {
-  const hash = startHash('sha256');
+  const [hash, etags] = [startHash('sha256'), startHash('sha256')];
+  const checksumLines: string[] = [];
   let [fileCount, bytes, listBytes] = [0, 0, 0];
   let newest: VersionRecord | undefined;
   for await (const file of files()) {
     const line = lineOf(run, file, fileCount++);
     if (fileCount > maxFiles) throw refusal(`A checkpoint has at most ${maxFiles} files. Combine small ones`);
     hash.update(line);
+    etags.update(`${file.etag}\n`);
+    checksumLines.push(printChecksum(await wholeChecksumOf(run, file), checksumLines.length));
     bytes += file.bytes;
     listBytes += Buffer.byteLength(line);
     if (file.modifiedAtMs > (newest?.modifiedAtMs ?? 0)) newest = file;
   }
-  return { fileCount, bytes, listBytes, newest, digest: hash.digest('hex') };
+  return { fileCount, bytes, listBytes, newest, checksumLines, digest: hash.digest('hex'), etags: etags.digest('hex') };
 }
 
 /** Throws unless the checkpoint is as the request describes it. */
@@ -177,11 +211,6 @@ async function inspectCommitted(run: RunReader, path: string): Promise<Checkpoin
   return typeof checkpoint === 'object' ? checkpoint : undefined;
 }
 
-async function newestHeader(run: RunReader): Promise<Commit['header']> {
-  for await (const { header } of run.commits()) if (header !== undefined) return header;
-  return undefined;
-}
-
 type Writing = {
   readonly key: string;
   readonly header: Header;
@@ -196,7 +225,8 @@ async function write(run: RunReader, writing: Writing, options: CommitOptions): 
   const { key, header, survey, condition } = writing;
   const { fence, encryption, origin } = options;
   const path = `${run.folder}${header.checkpoint}`;
-  const declaredBytes = Buffer.byteLength(printHeader(header) + trailer) + survey.listBytes;
+  const frameBytes = Buffer.byteLength(printHeader(header) + trailer + checksumsHeader + trailer);
+  const declaredBytes = survey.checksumLines.reduce((sum, { length }) => sum + length, frameBytes + survey.listBytes);
   const buffers = contentOf(run, writing, () => hasChanged(run, path));
   const body = { buffers, declaredBytes, md5: undefined, seal: async () => ({ checksum: undefined }) };
   const metadata = { [checkpointField]: encodeURIComponent(header.checkpoint) };
@@ -223,6 +253,13 @@ async function* contentOf(run: RunReader, writing: Writing, changed: () => Error
     text = '';
   }
   if (hash.digest('hex') !== survey.digest) throw changed();
+  text += trailer + checksumsHeader;
+  for (const line of survey.checksumLines) {
+    text += line;
+    if (text.length < chunkCharacters) continue;
+    yield { bytes: utf8(text), release: () => undefined };
+    text = '';
+  }
   yield { bytes: utf8(text + trailer), release: () => undefined };
 }
 
@@ -230,12 +267,9 @@ function hasChanged(run: RunReader, path: string): CopysetError {
   return refusal(`${run.urlOf(path)} has changed during its commit. Commit it when all processes have finished saving`);
 }
 
-function describeShrinking(header: Header, previous: Header): string {
+function compareSizes(header: Header, previous: Header): string {
   const sizeOf = ({ fileCount, bytes }: Header) => `${counted(fileCount, 'file')} with ${printBytes(bytes)}`;
-  return (
-    `Step ${header.step} has ${sizeOf(header)}, but step ${previous.step} has ${sizeOf(previous)}. ` +
-    'Check that the save has succeeded. No rule deletes a checkpoint for a smaller one.'
-  );
+  return `Step ${header.step} has ${sizeOf(header)}, but step ${previous.step} has ${sizeOf(previous)}`;
 }
 
 async function firstOf<T>(items: AsyncIterable<T>): Promise<T | undefined> {

@@ -9,11 +9,12 @@
  * 4. The commit goes last, so the next pass continues a deletion that was interrupted.
  *
  * Every transaction expects that the bucket's record, with its rules and its home, and the commits of the checkpoint
- * and its successors are unchanged, and that the run has got no further commit. Replicas apply them in the same order.
+ * and its successors are unchanged, that it has got no mark, and that the run has got no further commit. Replicas apply
+ * them in the same order.
  */
 import { assert } from '../../base/assert.ts';
 import { eachBounded } from '../../base/async/promises.ts';
-import { commitKey, maxCommitNumber } from '../../base/checkpoints/commit-keys.ts';
+import { commitKey, markKey, maxCommitNumber } from '../../base/checkpoints/commit-keys.ts';
 import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
 import { isLastFile } from '../../base/last-files/names.ts';
 import { MiB } from '../../base/units.ts';
@@ -69,8 +70,8 @@ async function readBasis(run: RunReader, { checkpoint, witnesses, newestCommit }
     next = Math.max(next, number + 1);
   }
   const basis: Expectation[] = [];
-  if (next <= maxCommitNumber) {
-    const found = await findCurrent(run.context.kv, run.bucket, commitKey(run.folder, next), run.call);
+  for (const absent of [markKey(checkpoint.path), ...(next <= maxCommitNumber ? [commitKey(run.folder, next)] : [])]) {
+    const found = await findCurrent(run.context.kv, run.bucket, absent, run.call);
     if (found.current?.record.isDeleteMarker === false) return undefined;
     basis.push(...stillCurrent(run.bucket, found));
   }

@@ -6,7 +6,7 @@ import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isHome, isReplicated, readLinkReports } from '../../store/catalog/replicated.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { sitesWith } from '../../store/object/replication-info.ts';
-import type { Checkpoint } from './run-reader.ts';
+import { type Checkpoint, isKept } from './run-reader.ts';
 
 export type Describe = (checkpoint: Checkpoint) => CheckpointInfo;
 
@@ -34,7 +34,7 @@ export async function readDurability(kv: Kv, bucket: BucketRecord, { signal }: C
       bytes: checkpoint.bytes,
       missingFiles: checkpoint.missingFiles,
       committedAtMs: checkpoint.commit.modifiedAtMs,
-      isTagged: checkpoint.isTagged,
+      isTagged: isKept(checkpoint),
       durableIn: durableIn(checkpoint),
     }),
     absentSite: absentSiteOf(bucket, reports),

@@ -11,7 +11,7 @@ import { matchesRun } from '../../base/checkpoints/pattern.ts';
 import { patternOf } from '../../store/catalog/checkpoints.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import { isReplicated } from '../../store/catalog/replicated.ts';
-import type { Checkpoint } from './run-reader.ts';
+import { type Checkpoint, isKept } from './run-reader.ts';
 
 /** What all rules that name a run demand together. `keep` is undefined if nothing may be deleted. */
 export type Retention = {
@@ -20,13 +20,17 @@ export type Retention = {
   readonly every: readonly number[];
   readonly sites: number;
   readonly graceMs: number;
+  readonly allowsSmaller: boolean;
 };
 
 /** A rule that keeps more than this many gets its other successors checked only by the judgment. */
 const maxWitnesses = 8;
 const minShareOfBytes = 0.99;
 
-type Judged = Pick<Checkpoint, 'step' | 'fileCount' | 'bytes' | 'change' | 'isTagged' | 'isLocked' | 'hasRun'>;
+type Judged = Pick<
+  Checkpoint,
+  'step' | 'fileCount' | 'bytes' | 'change' | 'hasMark' | 'taggedKey' | 'isLocked' | 'hasRun'
+>;
 
 export type Verdict<C = Checkpoint> = {
   readonly checkpoint: C;
@@ -51,6 +55,7 @@ export function retentionOf(bucket: BucketRecord, folder: string): Retention {
     every: rules.flatMap(({ every }) => every ?? []),
     sites: rules.length === 0 ? defaultSites : Math.max(...rules.map(({ sites = defaultSites }) => sites)),
     graceMs: Math.max(0, ...rules.map(({ graceMs = defaultGraceMs }) => graceMs)),
+    allowsSmaller: rules.some(({ allowsSmaller }) => allowsSmaller === true),
   };
 }
 
@@ -94,10 +99,15 @@ export function isSmaller(later: Size, earlier: Size): boolean {
   return later.fileCount < earlier.fileCount || later.bytes < minShareOfBytes * earlier.bytes;
 }
 
+/** Returns how many bytes a commit needs after this checkpoint. */
+export function minBytesAfter({ bytes }: Size, { allowsSmaller }: Retention): number {
+  return allowsSmaller ? 0 : Math.ceil(minShareOfBytes * bytes);
+}
+
 function exemptionOf(checkpoint: Judged, { keep, every }: Pick<Retention, 'keep' | 'every'>): KeepReason | undefined {
   if (keep === undefined) return 'no-keep';
   if (every.some((interval) => checkpoint.step % interval === 0)) return 'every';
-  if (checkpoint.isTagged) return 'tag';
+  if (isKept(checkpoint)) return 'tag';
   if (checkpoint.isLocked) return 'locked';
   return checkpoint.hasRun ? 'has-run' : undefined;
 }

@@ -7,6 +7,7 @@ import { type Deletion, deleteCheckpoint, deleteReplaced, revisionOfUploads } fr
 import { readDurability } from './describe.ts';
 import { Grace, type Sightings } from './grace.ts';
 import { judgeRun, type Verdict } from './judge.ts';
+import { markTagged } from './marks.ts';
 import { type Run, readRun } from './read-run.ts';
 import type { RequireReadable } from './readable.ts';
 import { type Checkpoint, RunReader } from './run-reader.ts';
@@ -36,6 +37,7 @@ export async function pruneRun(pruning: Pruning, state: RunState): Promise<Run |
   const reached = await readReached(pruning);
   const durability = await readDurability(context.kv, bucket.record, { signal });
   const run = await readRun(reader, durability);
+  for (const checkpoint of run?.checkpoints ?? []) await markTagged(reader, checkpoint);
   if (run?.retention.keep === undefined || run.info.problem !== undefined) return run;
   const deletion = { ...pruning, run: reader };
   if (!(await deleteReplacedCommits(deletion, run)) || !run.verdicts.some(isDue)) return run;

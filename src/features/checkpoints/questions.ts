@@ -22,8 +22,9 @@ import type { Charged, StoreCheckpointCalls } from '../../store/object/store.ts'
 import { commit } from './commit.ts';
 import { readDurability } from './describe.ts';
 import { findRuns } from './find-runs.ts';
-import { retentionOf } from './judge.ts';
+import { minBytesAfter, retentionOf } from './judge.ts';
 import { findLatest } from './latest.ts';
+import { problemOfKeeping } from './marks.ts';
 import { readRun } from './read-run.ts';
 import { RunReader } from './run-reader.ts';
 
@@ -149,10 +150,14 @@ async function progress(run: RunReader, path: string): Promise<CheckpointProgres
   const inspected = found && (await run.inspect(found));
   const checkpoint = typeof inspected === 'object' ? inspected : undefined;
   const { describe, absentSite } = await readDurability(context.kv, bucket, run.call);
+  const retention = retentionOf(bucket, folder);
   return {
     checkpoint: checkpoint && describe(checkpoint),
     firstKey: checkpoint?.firstKey,
-    requiredSites: retentionOf(bucket, folder).sites,
+    problemOfKeeping: checkpoint && (await problemOfKeeping(run, checkpoint)),
+    commitKey: checkpoint?.commit.key,
+    minNextBytes: checkpoint && minBytesAfter(checkpoint, retention),
+    requiredSites: retention.sites,
     siteCount: 1 + (bucket.sites?.replicas.length ?? 0),
     absentSite,
   };

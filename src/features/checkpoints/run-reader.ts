@@ -6,13 +6,22 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { Steps } from '../../base/async/steps.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { compareBytes, hex, utf8 } from '../../base/bytes.ts';
-import { commitsFolder, parseCommitKey } from '../../base/checkpoints/commit-keys.ts';
+import {
+  type CommittedFile,
+  type Header,
+  maxFiles,
+  maxLineBytes,
+  readFiles,
+  readHeader,
+} from '../../base/checkpoints/commit-file.ts';
+import { commitsFolder, markKey, parseCommitKey } from '../../base/checkpoints/commit-keys.ts';
 import { keepTag } from '../../base/checkpoints/contract.ts';
 import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { sha256, startHash } from '../../base/hash.ts';
 import { isLastFile, rankOf } from '../../base/last-files/names.ts';
 import { memoize } from '../../base/memoize.ts';
+import { findCurrent } from '../../store/catalog/find-version.ts';
 import { withoutParts } from '../../store/catalog/listing.ts';
 import { protectionOf } from '../../store/catalog/object-lock.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
@@ -21,7 +30,6 @@ import { type Scanned, scanRecords } from '../../store/catalog/stored.ts';
 import type { Revision } from '../../store/kv/kv.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { getObject } from '../../store/object/objects.ts';
-import { type CommittedFile, type Header, maxFiles, maxLineBytes, readFiles, readHeader } from './commit-file.ts';
 
 export type File = Scanned<VersionRecord>;
 
@@ -46,7 +54,8 @@ type Comparison = {
   readonly revision: Revision;
   /** The matching file with which a deletion begins. It is a last file such as `.metadata`, if there is one. */
   readonly firstKey: string | undefined;
-  readonly isTagged: boolean;
+  /** A file that has the tag `copyset-keep`, if there is one. */
+  readonly taggedKey: string | undefined;
   readonly isLocked: boolean;
   /** Whether the folder contains commits of its own. */
   readonly hasRun: boolean;
@@ -57,7 +66,12 @@ type Comparison = {
 type OtherFile = Pick<VersionRecord, 'key' | 'bytes' | 'modifiedAtMs'>;
 
 /** `path` is the key of the checkpoint's object, or its folder with the final slash. */
-export type Checkpoint = Header & Comparison & { readonly path: string; readonly commit: CommitObject };
+export type Checkpoint = Header &
+  Comparison & { readonly path: string; readonly commit: CommitObject; readonly hasMark: boolean };
+
+export function isKept({ hasMark, taggedKey }: Pick<Checkpoint, 'hasMark' | 'taggedKey'>): boolean {
+  return hasMark || taggedKey !== undefined;
+}
 
 /** A committed file and the current object of that name. One of the two may be missing. */
 type Pair = { readonly listed?: CommittedFile; readonly file?: File; readonly isMatch: boolean };
@@ -105,11 +119,11 @@ export class RunReader {
   }
 
   /** Yields the current versions in a folder, or the current version of one object. Folder markers are among them. */
-  async *files(path: string): AsyncGenerator<File> {
+  async *files(path: string, decoder = withoutParts): AsyncGenerator<File> {
     const { id } = this.bucket;
     const range = path === '' || path.endsWith('/') ? versionsIn(id, path) : versionsOf(id, path);
     let previousKey: string | undefined;
-    for await (const version of scanRecords(this.context.kv, withoutParts, range, this.call)) {
+    for await (const version of scanRecords(this.context.kv, decoder, range, this.call)) {
       await this.step();
       if (version.record.key !== previousKey && !version.record.isDeleteMarker) yield version;
       previousKey = version.record.key;
@@ -156,12 +170,23 @@ export class RunReader {
       known ?? (await this.#compare(commit, path).catch((error: unknown) => this.#classify(commit, error)));
     if (typeof comparison === 'string') return comparison;
     comparisons.set(commit.id, comparison);
-    return { ...header, ...comparison, path, commit };
+    return { ...header, ...comparison, path, commit, hasMark: await this.hasMark(path) };
+  }
+
+  /** Returns the header of the newest commit that can be read. */
+  async newestHeader(): Promise<Header | undefined> {
+    for await (const { header } of this.commits()) if (header !== undefined) return header;
+    return undefined;
+  }
+
+  async hasMark(path: string): Promise<boolean> {
+    const { current } = await findCurrent(this.context.kv, this.bucket, markKey(path), this.call);
+    return current?.record.isDeleteMarker === false;
   }
 
   /** Joins the commit's list with the current files of its checkpoint. Both are sorted. */
-  async *pairs({ commit, path }: Pick<Checkpoint, 'commit' | 'path'>): AsyncGenerator<Pair> {
-    const files = this.files(path);
+  async *pairs({ commit, path }: Pick<Checkpoint, 'commit' | 'path'>, decoder = withoutParts): AsyncGenerator<Pair> {
+    const files = this.files(path, decoder);
     let { value: file } = await files.next();
     for await (const listed of readFiles(await this.#open(commit))) {
       await this.step();
@@ -238,14 +263,14 @@ class Tally {
     this.#run = run;
     this.#nowMs = run.context.stamps.passedMs();
     this.#hash.update(`${id} ${revision}`);
-    const marks = { isTagged: false, isLocked: false, hasRun: false };
+    const marks = { taggedKey: undefined, isLocked: false, hasRun: false };
     this.#result = { ...marks, revision, change: undefined, firstKey: undefined, missingFiles: 0 };
   }
 
   addFile({ record: { key, etag, tags, lock }, revision }: File): void {
     const isLocked = protectionOf(lock, { nowMs: this.#nowMs }) !== undefined;
     this.#hash.update(`${key}\0${etag} ${revision} ${isLocked}\0`);
-    this.#result.isTagged ||= tags?.[keepTag] !== undefined;
+    if (tags?.[keepTag] !== undefined) this.#result.taggedKey ??= key;
     this.#result.isLocked ||= isLocked;
     this.#result.hasRun ||= parseCommitKey(key) !== undefined;
     if (++this.#count <= 10 * maxFiles) return;

@@ -2,6 +2,7 @@
 import { successor } from '../../base/bytes.ts';
 import { entryOf, ownFolder, parseCommitKey } from '../../base/checkpoints/commit-keys.ts';
 import type { Uncommitted } from '../../base/checkpoints/contract.ts';
+import { isLatestFile } from '../../base/checkpoints/deepspeed.ts';
 import { isFolderMarker } from '../../base/checkpoints/folder-marker.ts';
 import { type ListedVersion, listedVersionDecoder, versionsIn } from '../../store/catalog/records/version.ts';
 import { type Checkpoint, type Commit, maxCommits, type RunReader } from './run-reader.ts';
@@ -17,7 +18,10 @@ const maxRecords = 100_000;
 const recordsPerPage = { afterSeek: 4, max: 256 };
 const maxEntries = 100;
 
-/** `commits` are all those of the run. A subfolder that contains another run is left out. */
+/**
+ * `commits` are all those of the run. A subfolder that contains another run is left out, and so is DeepSpeed's file
+ * `latest`, without which its job would start from scratch.
+ */
 export async function findOutside(run: RunReader, commits: readonly Commit[]): Promise<Outside> {
   const entries: Uncommitted['entries'][number][] = [];
   const sum = { files: 0, bytes: 0, newBytes: 0, oldestMs: Number.POSITIVE_INFINITY, entries };
@@ -93,7 +97,7 @@ async function* filesOutside(run: RunReader, skipped: ReadonlySet<string>): Asyn
       previousKey = version.key;
       if (skipped.has(entryOf(folder, version.key))) continue;
       records++;
-      if (isCurrent && !isFolderMarker(version)) yield version;
+      if (isCurrent && !isFolderMarker(version) && !isLatestFile(folder, version)) yield version;
     }
     if (!more) return;
     const entry = entryOf(folder, previousKey);

@@ -1,4 +1,8 @@
-import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
+import { commitKey } from '../../../src/base/checkpoints/commit-keys.ts';
 import { parsePattern } from '../../../src/base/checkpoints/pattern.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { findRuns } from '../../../src/features/checkpoints/find-runs.ts';
@@ -86,14 +90,114 @@ test('latest has its exit codes, and its advice to roll back works', async () =>
   expect(await latest('a')).toMatchObject({ code: 0, out: 's3://bucket/a/step-1/\n' });
 });
 
-test('--copied renews the commits whose files have their sizes, in their order', async () => {
+/** Writes the files as multipart objects, which gives them other ETags. */
+async function copyIn(keys: readonly string[], content = 'data') {
+  for (const key of keys) {
+    const id = /<UploadId>(.*?)</.exec((await api.ask({ method: 'POST', target: `/bucket/${key}?uploads` })).text)?.[1];
+    const etag = (await api.put(`/bucket/${key}?partNumber=1&uploadId=${id}`, content)).headers.get('etag');
+    const part = `<Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
+    const body = `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
+    expect((await api.ask({ method: 'POST', target: `/bucket/${key}?uploadId=${id}`, body })).status).toBe(200);
+  }
+}
+
+test('--copied renews the commits whose files have their checksums, in their order', async () => {
   await save(1, 2, 3);
   await run('checkpoint commit s3://bucket/a/step-2/ --step 2 --rollback');
-  await write(filesOf(1, 2, 3), 'copy');
+  await copyIn(filesOf(1, 2, 3));
   await write(['a/step-1/shard'], 'cut');
   const { code, err } = await paste((await latest('a')).err, '--copied');
   expect([code, err]).toEqual([0, expect.stringContaining('step-1/shard has another size')]);
   expect(await list()).toEqual(['1 changed no-keep', '3 intact no-keep', '2 intact no-keep']);
+});
+
+test('--copied never renews a step that was half overwritten', async () => {
+  await save(1, 2);
+  await copyIn(filesOf(1, 2));
+  await copyIn(['a/step-2/shard'], 'next');
+  const { err } = await run('checkpoint commit s3://bucket/a/ --copied --force');
+  expect(err).toMatch(/step-2\/shard has other content.*resumes from step 1/s);
+  expect(await list()).toEqual(['1 intact no-keep', '2 changed no-keep']);
+});
+
+test('--copied needs --force for the commit of an earlier release', async () => {
+  await save(1);
+  const target = `/bucket/${commitKey('a/', 0)}`;
+  await api.put(target, (await api.get(target)).text.split('{"checksums"')[0] ?? '');
+  await copyIn(filesOf(1));
+  const line = 'checkpoint commit s3://bucket/a/ --copied';
+  expect(await run(line)).toMatchObject({ code: 3, err: expect.stringContaining('add --force') });
+  expect((await run(`${line} --force`)).code).toBe(0);
+  expect((await api.get(target)).text).toContain('"crc64nvme:');
+});
+
+test('--each skips a file that was cut short, until the caller or the rule allows it', async () => {
+  const line = 'checkpoint commit s3://bucket/a/ --each {step}.pt --force';
+  await write(['a/1.pt']);
+  await write(['a/2.pt'], 'cut');
+  const { err } = await run(line);
+  expect(err).toMatch(/skipped: Step 2.*resumes from step 1/s);
+  expect((await paste(err, '--allow-smaller')).code).toBe(0);
+  await write(['a/3.pt'], 'c');
+  await run(`${ruleLine} --allow-smaller --yes`);
+  expect((await run(line)).err).toContain('resumes from step 3');
+});
+
+test('a mark outlasts a second upload, and a copy through a directory', async () => {
+  await save(1, 2, 3);
+  await run(`${ruleLine} --yes`);
+  await run('checkpoint keep s3://bucket/a/step-1');
+  await write(filesOf(1));
+  expect(await list('a')).toContain('1 intact tag');
+  const folder = await mkdtemp(join(tmpdir(), 'copyset-marks-'));
+  onTestFinished(() => rm(folder, { recursive: true }));
+  for (const line of [`sync s3://bucket/a/ ${folder}`, `sync ${folder} s3://bucket/b/`]) await run(line);
+  expect(await list('b')).toContain('1 intact tag');
+});
+
+test.each(['a/step-%/', 'a/step-%.pt'])('a rollback says how to move a kept %s out of the way', async (name) => {
+  const pathOf = (step: number) => name.replace('%', `${step}`);
+  const fileOf = (step: number) => pathOf(step).replace(/\/$/, '/shard');
+  const commit = (step: number, flags = '') =>
+    run(`checkpoint commit s3://bucket/${pathOf(step)} --step ${step}${flags}`);
+  await write([fileOf(40)]);
+  await commit(40);
+  for (const content of ['best', 'next']) {
+    await write([fileOf(50)], content);
+    await commit(50);
+    await run(`checkpoint keep s3://bucket/${pathOf(50)}`);
+    const { code, err } = await commit(40, ' --rollback --force');
+    expect([code, (await latest('a')).out]).toEqual([2, `s3://bucket/${pathOf(50)}\n`]);
+    for (const [, line = ''] of err.matchAll(/copyset ([^`&]*)[`&]/g)) expect((await run(line.trim())).code).toBe(0);
+    expect((await commit(40, ' --rollback')).code).toBe(0);
+  }
+  const read = async (folder: string) => (await api.get(`/bucket/${fileOf(50).replace('a/', `a/${folder}/`)}`)).text;
+  expect([await read('kept-1'), await read('kept-3')]).toEqual(['best', 'next']);
+  expect((await latest('a/kept-1')).code).toBe(0);
+});
+
+test('a step that a rollback has given up is kept by moving it aside', async () => {
+  await save(40, 50);
+  await run('checkpoint commit s3://bucket/a/step-40 --step 40 --rollback');
+  const { code, err } = await run('checkpoint keep s3://bucket/a/step-50');
+  expect(code).toBe(2);
+  for (const [, line = ''] of err.matchAll(/copyset ([^`&]*)[`&]/g)) expect((await run(line.trim())).code).toBe(0);
+  expect((await latest('a/kept-1')).out).toBe('s3://bucket/a/kept-1/step-50/\n');
+});
+
+test.each([
+  ['step-2', 'step-1'],
+  ['some text', 'some text'],
+])("a rollback works beside DeepSpeed's files, and turns a `latest` with %j into %j", async (before, after) => {
+  await save(1, 2);
+  await write(['a/latest', 'a/zero_to_fp32.py', 'a/logs/events'], before);
+  expect((await run('checkpoint commit s3://bucket/a/step-1 --step 1 --rollback')).code).toBe(0);
+  expect([(await latest('a')).out, (await api.get('/bucket/a/latest')).text]).toEqual([
+    's3://bucket/a/step-1/\n',
+    after,
+  ]);
+  const entries = ['logs/', 'zero_to_fp32.py'].map((name) => ({ url: `s3://bucket/a/${name}` }));
+  expect((await run('checkpoint ls s3://bucket/a/')).last).toMatchObject({ uncommitted: { entries } });
 });
 
 test('--each takes in the finished saves, and never rolls back', async () => {
@@ -137,7 +241,7 @@ test('a rollback needs --force while --each could bring back a save that it give
   await run(eachLine);
   expect((await run(rollback)).code).toBe(0);
   expect((await run(eachLine)).err).toContain('resumes from step 1');
-  await write(['a/log']);
+  await write(filesOf(4));
   expect((await run(`${rollback} --force`)).code).toBe(0);
 });
 

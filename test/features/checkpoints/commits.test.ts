@@ -13,7 +13,7 @@ import { findObject } from '../../../src/store/object/objects.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { bodyOf } from '../../support/bodies.ts';
 import { startMemoryStorage } from '../../support/memory-storage.ts';
-import { commitStep, filesOf, putFiles, saveSteps } from './support.ts';
+import { commitStep, filesOf, putFiles, putRule, saveSteps } from './support.ts';
 
 const lostBlock = `${'0'.repeat(64)}1e` as BlockName;
 
@@ -78,7 +78,7 @@ test('only a run without files starts from scratch, and none during a restore', 
   expect(await answer(store)).toBe('unclear');
 });
 
-test('a commit is a JSON document, and repeating it changes nothing', async () => {
+test('a commit is two JSON documents, and repeating it changes nothing', async () => {
   const { store } = await start();
   // JavaScript sorts these two names in another order than their bytes.
   await putFiles(store, ['run/step-1/\uffff', 'run/step-1/\u{10000}"\n']);
@@ -87,7 +87,14 @@ test('a commit is a JSON document, and repeating it changes nothing', async () =
   const { key, isWritten } = await store.commitCheckpoint('runs', request);
   expect([key, isWritten]).toEqual(['run/.copyset/commits/999999999999.json', true]);
   const pieces = await Array.fromAsync((await store.get('runs', key)).buffers, ({ bytes }) => Buffer.from(bytes));
-  expect(JSON.parse(Buffer.concat(pieces).toString())).toMatchObject({ checkpoint: 'step-1/', files: [{}, {}] });
+  const documents = Buffer.concat(pieces)
+    .toString()
+    .split(/(?<=^\]\}\n)/m);
+  const checksum = `md5:${(await store.head('runs', 'run/step-1/\uffff')).etag}`;
+  expect(documents.map((text) => JSON.parse(text) as unknown)).toMatchObject([
+    { checkpoint: 'step-1/', files: [{}, {}] },
+    { checksums: [checksum, checksum] },
+  ]);
   expect(await store.commitCheckpoint('runs', request)).toMatchObject({ key, isWritten: false });
 });
 
@@ -115,11 +122,40 @@ test('a run from which no job can resume is not turned back either', async () =>
   await expect(commitStep(store, 1)).rejects.toThrow('has reached step 3');
 });
 
-test('a commit warns of a checkpoint that has shrunk', async () => {
+test('15 of 16 shards are refused, but 99 % of the bytes only get a warning', async () => {
+  const { store } = await start();
+  const shards = (step: number, length: number) => Array.from({ length }, (_, at) => `run/step-${step}/${at}`);
+  await putFiles(store, [...shards(1, 16), ...shards(2, 15)], 100);
+  await commitStep(store, 1);
+  await expect(commitStep(store, 2)).rejects.toThrow('Step 2 has 15 files');
+  await putFiles(store, ['run/step-2/0'], 183);
+  await expect(commitStep(store, 2)).rejects.toThrow('--allow-smaller');
+  expect(await answer(store)).toBe('step 1');
+  await putFiles(store, ['run/step-2/0'], 184);
+  expect((await commitStep(store, 2)).warnings).toEqual([expect.stringContaining('step 1 has 16 files')]);
+});
+
+test.each([
+  ['its caller', { allowsSmaller: true }, 'other/'],
+  ['a rollback', { isRollback: true }, 'other/'],
+  ['the rule of its run', {}, 'run/'],
+])('a checkpoint may shrink if %s says so', async (_, options, pattern) => {
   const { store } = await start();
   await saveSteps(store, [1]);
   await putFiles(store, filesOf(2), 6);
-  expect((await commitStep(store, 2)).warnings).toEqual([expect.stringContaining('step 1 has 4 files')]);
+  await putRule(store, { pattern: 'other/', allowsSmaller: true });
+  await expect(commitStep(store, 2)).rejects.toThrow('--allow-smaller');
+  await putRule(store, { pattern, allowsSmaller: true });
+  await commitStep(store, 2, options);
+  expect(await answer(store)).toBe('step 2');
+});
+
+test('a commit is not renewed for other files than those that were compared', async () => {
+  const { store } = await start();
+  await saveSteps(store, [1]);
+  await overwrite(store, 1);
+  const renewal = store.commitCheckpoint('runs', { path: 'run/step-1/', isCopied: true, etags: 'others' });
+  await expect(renewal).rejects.toThrow('has changed during its commit');
 });
 
 test('a commit that loses the race against a higher step is refused', async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import type { BlockName } from '../../../src/base/block-name.ts';
-import { commitKey } from '../../../src/base/checkpoints/commit-keys.ts';
+import { commitKey, markKey } from '../../../src/base/checkpoints/commit-keys.ts';
 import type { CheckpointRule } from '../../../src/base/checkpoints/contract.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
@@ -90,6 +90,7 @@ describe.each([{}, { versioning: 'enabled' }] as const)('in a bucket with %o', (
     ['a successor loses its last file', (store) => store.delete('runs', 'run/step-2/meta.pt')],
     ['a successor loses its commit', (store) => store.delete('runs', commitKey('run/', 2))],
     ['it is tagged', (store) => store.changeObject('runs', 'run/step-1/meta.pt', { tags: { 'copyset-keep': '' } })],
+    ['it is marked', (store) => putFiles(store, [markKey('run/step-1/')], 0)],
     ['the run is rolled back to it', (store) => commitStep(store, 1, { isRollback: true })],
     ['the rule changes', (store) => putRule(store, { keep: 3 })],
   ])('a checkpoint stays if %s just before the deletion', async (_, act) => {
@@ -158,7 +159,7 @@ test.each<[string, (store: ObjectStore) => Promise<unknown>]>([
 
 test.each<[string, (store: ObjectStore, step: number) => Promise<unknown>]>([
   ['are not committed', (store, step) => putFiles(store, filesOf(step))],
-  ['were cut short', (store, step) => saveSteps(store, [step], { bytes: 6 })],
+  ['were cut short', (store, step) => saveSteps(store, [step], { bytes: 6, allowsSmaller: true })],
   ['lack a shard', (store, step) => putFiles(store, filesOf(step).slice(1), 20).then(() => commitStep(store, step))],
   ['have changed', (store, step) => saveSteps(store, [step]).then(() => putFiles(store, filesOf(step), 10, 1))],
 ])('saves that %s replace no good one', async (_, saveBadly) => {
@@ -297,6 +298,25 @@ test('waiting causes no warning, an idle pass writes nothing, and the summary go
   await store.changeBucket('runs', { checkpointRules: { remove: '*/' } });
   await passAfter();
   expect((await context.kv.range({ ...allCheckpointPasses, limit: 1 })).entries).toEqual([]);
+});
+
+test('the tag of an earlier release becomes a mark, which outlasts a second upload', async () => {
+  const { store, save, keys, passAfter } = await start();
+  await save(1, 2, 3);
+  await store.changeObject('runs', 'run/step-1/z', { tags: { 'copyset-keep': 'true' } });
+  await passAfter();
+  await putFiles(store, filesOf(1));
+  await passAfter(1000);
+  expect(await keys()).toEqual(whole(1, 2, 3));
+});
+
+test('a full bucket stops no deletion, although a tag cannot become a mark', async () => {
+  const { store, context, save, keys, passAfter } = await start();
+  await save(1, 2, 3, 4);
+  await store.changeObject('runs', 'run/step-1/z', { tags: { 'copyset-keep': 'true' } });
+  await setQuota(context.kv, 'runs', 1, context);
+  await passAfter();
+  expect(await keys()).toEqual(whole(1, 3, 4));
 });
 
 test('a checkpoint stays if the record with its tag is hidden', async () => {

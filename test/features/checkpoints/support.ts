@@ -18,15 +18,23 @@ export async function putFiles(store: ObjectStore, keys: readonly string[], byte
     await store.put('runs', key, { headers: { metadata: {} }, body: bodyOf(new Uint8Array(bytes).fill(fill)) });
 }
 
-export function commitStep(store: ObjectStore, step: number, { run = 'run', isRollback = false } = {}) {
-  return store.commitCheckpoint('runs', { path: `${run}/step-${step}/`, step, isRollback });
+export function commitStep(
+  store: ObjectStore,
+  step: number,
+  { run = 'run', isRollback = false, allowsSmaller = false } = {},
+) {
+  return store.commitCheckpoint('runs', { path: `${run}/step-${step}/`, step, isRollback, allowsSmaller });
 }
 
 /** Saves and commits each step. */
-export async function saveSteps(store: ObjectStore, steps: readonly number[], { run = 'run', bytes = 10 } = {}) {
+export async function saveSteps(
+  store: ObjectStore,
+  steps: readonly number[],
+  { run = 'run', bytes = 10, allowsSmaller = false } = {},
+) {
   for (const step of steps) {
     await putFiles(store, filesOf(step, run), bytes);
-    await commitStep(store, step, { run });
+    await commitStep(store, step, { run, allowsSmaller });
   }
 }
 

@@ -1,7 +1,7 @@
 /** The button that protects a checkpoint from all rules, or ends that protection. */
 import { Text } from '@mantine/core';
 import { useState } from 'react';
-import { type CheckpointInfo, keepTag } from '../../../../src/base/checkpoints/contract.ts';
+import type { CheckpointInfo } from '../../../../src/base/checkpoints/contract.ts';
 import { setKept } from '../../../api/checkpoints.ts';
 import { useNewSignal } from '../../../api/signal.ts';
 import { ActionDialog } from '../../../ui/action-dialog.tsx';
@@ -19,7 +19,7 @@ export function KeepButton({ bucket, checkpoint }: Props) {
       label={checkpoint.isTagged ? 'Stop keeping' : 'Keep'}
       look="small"
       needs={{ action: 's3:PutObjectTagging', bucket, key: key.endsWith('/') ? `${key}*` : key }}
-      applies={checkpoint.missingFiles < checkpoint.files}
+      applies={checkpoint.isTagged || checkpoint.missingFiles < checkpoint.files}
       dialog={(onClose) => <KeepDialog {...{ bucket, checkpoint, onClose }} />}
     />
   );
@@ -42,7 +42,7 @@ function KeepDialog({ bucket, checkpoint: { url, isTagged }, onClose }: Props & 
     >
       <Text>
         {isKept
-          ? `No checkpoint rule will delete this checkpoint. One of its files gets the tag ${keepTag}.`
+          ? 'No checkpoint rule will delete this checkpoint, here or in a copy of the run.'
           : 'A rule may delete this checkpoint as soon as the run has enough later ones.'}
       </Text>
     </ActionDialog>

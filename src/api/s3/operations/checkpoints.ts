@@ -83,7 +83,7 @@ const commit = {
   level: 'bucket',
   method: 'POST',
   when: { query: { 'copyset-commit': true } },
-  query: ['any-order', 'bytes', 'copied', 'files', 'last-file', 'prefix', 'rollback', 'step'],
+  query: ['allow-smaller', 'any-order', 'bytes', 'copied', 'etags', 'files', 'last-file', 'prefix', 'rollback', 'step'],
   headers: [fenceHeader, ...encryptionHeaderNames],
   action: 's3:ListBucket',
   additionalPermissions: (headers, query, { bucket }) => [
@@ -119,10 +119,14 @@ function parseCommit(query: ReadonlyMap<string, string>): CommitRequest {
   };
   const [path = '', lastFile] = [query.get('prefix'), query.get('last-file')];
   checkKey(`${path}${lastFile ?? ''}`);
-  if (flag('copied')) return { path, isCopied: true };
+  if (flag('copied')) {
+    if (query.has('etags')) return { path, isCopied: true, etags: query.get('etags') };
+    throw s3Error('InvalidArgument', 'copied needs the etags of the files that were compared; upgrade the client');
+  }
   const expected =
     query.has('files') || query.has('bytes') ? { files: count('files'), bytes: count('bytes') } : undefined;
-  return { path, step: count('step'), isRollback: flag('rollback'), expected, lastFile, isAnyOrder: flag('any-order') };
+  const flags = { isRollback: flag('rollback'), allowsSmaller: flag('allow-smaller'), isAnyOrder: flag('any-order') };
+  return { path, step: count('step'), expected, lastFile, ...flags };
 }
 
 async function changeRules(call: Call<BucketTarget>, change: CheckpointRuleChange): Promise<Reply> {
@@ -142,6 +146,7 @@ const ruleTypes: Readonly<Record<string, string>> = {
   every: 'number',
   sites: 'number',
   graceMs: 'number',
+  allowsSmaller: 'boolean',
 } satisfies Record<keyof CheckpointRule, string>;
 
 /** The store checks the values. Unknown fields are refused, because a misspelled `every` would delete too much. */

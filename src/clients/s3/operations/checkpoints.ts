@@ -49,9 +49,10 @@ function explain(cause: unknown): never {
 
 function commitQuery(request: CommitRequest): NonNullable<S3Request['query']> {
   const target = { 'copyset-commit': '', prefix: request.path };
-  if ('isCopied' in request) return { ...target, copied: 'true' };
-  const { step, isRollback, expected, lastFile, isAnyOrder } = request;
-  const fields = { step, rollback: isRollback, ...expected, 'last-file': lastFile, 'any-order': isAnyOrder };
+  if ('isCopied' in request) return { ...target, copied: 'true', etags: request.etags };
+  const { step, isRollback, expected, lastFile, isAnyOrder, allowsSmaller } = request;
+  const flags = { rollback: isRollback, 'any-order': isAnyOrder, 'allow-smaller': allowsSmaller || undefined };
+  const fields = { step, ...expected, 'last-file': lastFile, ...flags };
   return { ...target, ...Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, value?.toString()])) };
 }
 

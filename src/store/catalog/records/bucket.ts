@@ -72,6 +72,7 @@ const checkpointRuleCodec = defineRecord('checkpoint rule', 1, {
   every: optional(4, uintField),
   sites: optional(5, uintField),
   graceMs: optional(6, uintField),
+  allowsSmaller: optional(7, flagField),
 });
 
 const fields = {

@@ -84,6 +84,11 @@ export function successorsOf(old: Checkpoint, checkpoints: readonly Checkpoint[]
   );
 }
 
-export function isProtected({ step, path }: Checkpoint, files: Files, { every }: Rule): boolean {
-  return step % every === 0 || filesAt(files, path).some(([, { isTagged }]) => isTagged);
+export function isKept({ path, name }: Checkpoint, files: Files): boolean {
+  const mark = `${runOf(path)}.copyset/always-keep/${name.replace('/', '')}`;
+  return files.has(mark) || filesAt(files, path).some(([, { isTagged }]) => isTagged);
+}
+
+export function isProtected(checkpoint: Checkpoint, files: Files, { every }: Rule): boolean {
+  return checkpoint.step % every === 0 || isKept(checkpoint, files);
 }

@@ -12,7 +12,17 @@ import { RolesStory } from '../roles-story.ts';
 import { contentOf } from '../story.ts';
 import { bucket } from '../world.ts';
 import { Checker } from './checker.ts';
-import { type Answer, bytesOf, type Checkpoint, type Files, filesAt, latestOf, type Rule, runOf } from './model.ts';
+import {
+  type Answer,
+  bytesOf,
+  type Checkpoint,
+  type Files,
+  filesAt,
+  isKept,
+  latestOf,
+  type Rule,
+  runOf,
+} from './model.ts';
 
 export const graceMs = 3_000;
 export const wholeSave: Readonly<Record<string, number>> = { a: 100, b: 100, 'sub/c': 100, z: 100 };
@@ -90,14 +100,19 @@ export class Training extends RolesStory {
     const files = new Map(filesAt(this.files(), path).map(([key, file]) => [key.slice(run.length), file]));
     const checkpoints = this.checkpoints(run);
     const latest = latestOf(this.files(), run, checkpoints);
-    const limit = latest.outcome === 'found' ? latest.checkpoint.step : (checkpoints[0]?.step ?? 0);
+    const previous = latest.outcome === 'found' ? latest.checkpoint : checkpoints[0];
+    const limit = previous?.step ?? 0;
     const earlier = checkpoints.find((each) => each.path === path);
     const isWhole = earlier?.files.keys().every((name) => files.has(name)) ?? true;
-    const isAllowed = files.size > 0 && (isRollback ? isWhole : step >= limit);
+    const losesKept = checkpoints.some((each) => each.step > step && each !== earlier && isKept(each, this.files()));
+    // Most saves that were cut short get through, because the rule must withstand them too.
+    const allowsSmaller = step % 4 !== 0;
+    const isLargeEnough = allowsSmaller || 100 * bytesOf(files.values()) >= 99 * (previous?.bytes ?? 0);
+    const isAllowed = files.size > 0 && (isRollback ? isWhole && !losesKept : step >= limit && isLargeEnough);
     // The rule may be deleting an earlier save of this checkpoint, and the test must know what it has committed.
     const expected = earlier && files.size > 0 ? { files: files.size, bytes: bytesOf(files.values()) } : undefined;
     this.checker.pending = { name: path.slice(run.length), step, files };
-    const isAccepted = await this.#send({ path, step, isRollback, expected });
+    const isAccepted = await this.#send({ path, step, isRollback, allowsSmaller, expected });
     const hasLostFiles = filesAt(this.files(), path).length < files.size;
     if (isAccepted ? !isAllowed : isAllowed && !hasLostFiles)
       throw new Error(`${path} was ${isAccepted ? 'accepted' : 'refused'} as step ${step}, with a limit of ${limit}`);

@@ -1,19 +1,25 @@
 /**
- * The content of a commit. It is one JSON document, with a line for each file so that it can be read in steps:
+ * The content of a commit. It is two JSON documents, with a line for each file so that they can be read in steps:
  *
  *     {"checkpoint":"step-2/","step":2,"fileCount":2,"bytes":7,"files":[
  *     ["step-2/.metadata",3,"ETAG"],
  *     ["step-2/shard",4,"ETAG"]
  *     ]}
+ *     {"checksums":[
+ *     "md5:HEX",
+ *     null
+ *     ]}
  *
- * Names are relative to the run, and sorted by their bytes. Any writer of the run can store such an object, so a reader
- * checks all of it.
+ * Names are relative to the run, and sorted by their bytes. The checksums cover the whole files, in the same order.
+ * Earlier releases wrote none, and stop reading where they begin. Any writer of the run can store such an object, so a
+ * reader checks all that it uses.
  */
-import type { PooledBuffer } from '../../base/byte-source.ts';
-import { compareBytes, copyOf, emptyBytes, utf8 } from '../../base/bytes.ts';
-import { ownFolder } from '../../base/checkpoints/commit-keys.ts';
-import { CopysetError } from '../../base/errors.ts';
-import { KiB } from '../../base/units.ts';
+import type { PooledBuffer } from '../byte-source.ts';
+import { compareBytes, copyOf, emptyBytes, hex, utf8 } from '../bytes.ts';
+import { type ChecksumValue, checksumKinds } from '../checksum.ts';
+import { CopysetError } from '../errors.ts';
+import { KiB } from '../units.ts';
+import { ownFolder } from './commit-keys.ts';
 
 export type Header = {
   /** The name of the checkpoint's object, or of its folder with the final slash. */
@@ -53,6 +59,31 @@ export function printFile({ name, bytes, etag }: CommittedFile, index: number): 
 }
 
 export const trailer = `\n${lastLine}\n`;
+
+export const checksumsHeader = '{"checksums":[';
+
+/** Like `printFile`, for the second document. The checksum is undefined if the store knows none of the whole file. */
+export function printChecksum(checksum: ChecksumValue | undefined, index: number): string {
+  return `${index === 0 ? '' : ','}\n${checksum === undefined ? null : `"${checksum.kind}:${hex(checksum.digest)}"`}`;
+}
+
+export type CheckedFile = CommittedFile & { readonly checksum: ChecksumValue | undefined };
+
+/** Reads a whole commit, with its checksums. Rejects with `format.damaged`. */
+export async function readCheckedFiles(bytes: Uint8Array): Promise<CheckedFile[]> {
+  async function* content() {
+    yield { bytes, release: () => undefined };
+  }
+  const files = await Array.fromAsync(readFiles(content()));
+  const second = new TextDecoder().decode(bytes).split(`${trailer}${checksumsHeader}`)[1];
+  const checksums =
+    second === undefined ? [] : (parseJson(checksumsHeader + second) as { checksums: unknown[] }).checksums;
+  return files.map((file, at) => {
+    const [name, digest = ''] = String(checksums[at]).split(':');
+    const kind = checksumKinds.find((each) => each === name);
+    return { ...file, checksum: kind && { kind, digest: Buffer.from(digest, 'hex') } };
+  });
+}
 
 /** Reads only the first line. Rejects with `format.damaged` about the `commit` if that is no header. */
 export async function readHeader(content: AsyncIterable<PooledBuffer>): Promise<Header> {
