@@ -40,6 +40,25 @@ def test_latest_is_the_newest_commit(run, write, save):
     assert copyset.commit(old, step=900, rollback=True) == copyset.latest(run) == old
 
 
+def test_a_step_that_the_job_would_overwrite_cannot_be_kept_in_its_place(save):
+    old, new = save(1), save(2)
+    copyset.keep(new)
+    with pytest.raises(copyset.Refused, match="copyset mv"):
+        copyset.commit(old, step=1, rollback=True)
+    copyset.keep(new, off=True)
+    copyset.commit(old, step=1, rollback=True)
+    with pytest.raises(copyset.Refused, match="copyset mv"):
+        copyset.keep(new)
+
+
+@pytest.mark.parametrize("before, after", [(b"step-2", b"step-1"), (b"some text", b"some text")])
+def test_a_rollback_redirects_deepspeed(s3, bucket, write, save, before, after):
+    old, _ = save(1), save(2)
+    write("latest", before)
+    copyset.commit(old, step=1, rollback=True)
+    assert s3.get_object(Bucket=bucket, Key="a run+1/latest")["Body"].read() == after
+
+
 @pytest.mark.parametrize("arguments", [{"step": -1}, {"step": 1.5}, {"step": "1"}, {"step": 1, "after": object()}])
 def test_commit_checks_its_arguments_at_once(run, arguments):
     with pytest.raises(ValueError):
@@ -47,7 +66,7 @@ def test_commit_checks_its_arguments_at_once(run, arguments):
 
 
 def test_warnings_name_the_caller(run, write, save):
-    write("step-1/large", bytes(100_000))
+    write("step-1/empty", b"")
     save(1)
     with pytest.warns(copyset.ResumeWarning) as of_commit:
         save(2)
@@ -55,6 +74,16 @@ def test_warnings_name_the_caller(run, write, save):
     with pytest.warns(copyset.ResumeWarning, match="step-2") as of_latest:
         assert copyset.latest(run) == f"{run}/step-1/"
     assert of_commit[0].filename == of_latest[0].filename == __file__
+
+
+def test_a_smaller_checkpoint_needs_the_word_of_its_caller(run, write, save):
+    write("step-1/large", bytes(100_000))
+    first = save(1)
+    with pytest.raises(copyset.TooSmall):
+        save(2)
+    assert copyset.latest(run) == first
+    with pytest.warns(copyset.ResumeWarning):
+        assert copyset.commit(f"{run}/step-2", step=2, allow_smaller=True) == copyset.latest(run)
 
 
 def test_a_commit_follows_its_save(run, write):
@@ -152,7 +181,7 @@ def test_checkpoints_has_all_pages_and_no_other_run(run, write, bucket):
 
 
 @pytest.mark.parametrize("file", ["step-1/shard", "step-1.pt"])
-def test_keep_changes_nothing_but_its_own_tag(run, s3, bucket, file, add_rule):
+def test_keep_changes_nothing_but_its_own_mark(run, s3, bucket, file, add_rule):
     add_rule(pattern="*/", keep=2)
     url, target = f"{run}/{file.split('/')[0]}", {"Bucket": bucket, "Key": f"a run+1/{file}"}
     s3.put_object(**target, Body=b"data", Tagging="team=a")
@@ -162,6 +191,9 @@ def test_keep_changes_nothing_but_its_own_tag(run, s3, bucket, file, add_rule):
     before = copyset.checkpoints(run)
     copyset.keep(url)
     assert [(each.state, each.kept_because) for each in copyset.checkpoints(run)] == [("intact", "tag")]
+    s3.put_object_tagging(**target, Tagging={"TagSet": [{"Key": "team", "Value": "a"}]})
+    assert copyset.checkpoints(run)[0].kept_because == "tag"
+    copyset.keep(url)
     copyset.keep(url, off=True)
     assert copyset.checkpoints(run) == before
     assert s3.get_object_tagging(**target)["TagSet"] == [{"Key": "team", "Value": "a"}]

@@ -4,6 +4,7 @@ import socket
 import socketserver
 import threading
 import tracemalloc
+import zlib
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import count
@@ -38,18 +39,20 @@ def save(folder, files):
     return folder
 
 
-def test_all_files_arrive(run, tmp_path, stored):
+def test_all_files_arrive(run, tmp_path, stored, s3, bucket):
     files = {".metadata": b"m", "a b+%20?#&<ü\n\x01": b"odd", "model/empty": b"", "large": os.urandom(33 * MIB)}
     save(tmp_path, files)
     (tmp_path / "file-link").symlink_to(".metadata")
     (tmp_path / "folder-link").symlink_to("model")
     assert copyset.upload(tmp_path, f"{run}step-1", step=1) == copyset.latest(run) == f"{run}step-1/"
     assert stored() == {**files, "file-link": b"m", "folder-link/empty": b""}
+    commit = s3.get_object(Bucket=bucket, Key="run/.copyset/commits/999999999999.json")["Body"].read()
+    assert f'"crc32:{zlib.crc32(files["large"]):08x}"' in commit.decode()
 
 
 def test_a_last_file_never_stands_beside_the_shards_of_another_save(run, tmp_path, stored):
     old = {"_SUCCESS": b"1", "model/.metadata": b"1", "model/0": b"1", "stale": b"1"}
-    new = {"_SUCCESS": b"2", "model/.metadata": b"2", "model/0": b"2"}
+    new = {"_SUCCESS": b"2", "model/.metadata": b"2", "model/0": b"22"}
     copyset.upload(save(tmp_path / "old", old), f"{run}step-1/", step=1)
     seen = []
 
@@ -58,8 +61,9 @@ def test_a_last_file_never_stands_beside_the_shards_of_another_save(run, tmp_pat
             seen.append(stored())
         return own
 
-    copyset.upload(save(tmp_path / "new", new), f"{run}step-1/", step=1, gather=watch)
-    assert seen == [old, {"model/0": b"1"}, {"model/0": b"2"}, {"model/0": b"2", "model/.metadata": b"2"}, new]
+    with pytest.warns(copyset.ResumeWarning, match="3 files"):
+        copyset.upload(save(tmp_path / "new", new), f"{run}step-1/", step=1, gather=watch)
+    assert seen == [old, {"model/0": b"1"}, {"model/0": b"22"}, {"model/0": b"22", "model/.metadata": b"2"}, new]
 
 
 @pytest.mark.parametrize("can_resume", [True, False])
@@ -72,6 +76,49 @@ def test_a_step_that_is_too_low_replaces_nothing(run, tmp_path, s3, bucket, can_
         copyset.upload(tmp_path, f"{run}step-1/", step=1)
     assert s3.list_objects_v2(Bucket=bucket, Prefix="run/step-1/")["KeyCount"] == 1
     assert copyset.upload(tmp_path, f"{run}step-1/", step=1, rollback=True) == copyset.latest(run)
+
+
+def test_a_url_without_its_last_folder_deletes_nothing(run, tmp_path, s3, bucket):
+    keys = ["run/0", "run/data/a", "run/step-0/.metadata"]
+    for key in keys:
+        s3.put_object(Bucket=bucket, Key=key, Body=b"old")
+    with pytest.raises(ValueError, match="neither .*run/data/a"):
+        copyset.upload(save(tmp_path, {"0": b"0"}), run, step=1)
+    listed = s3.list_objects_v2(Bucket=bucket)["Contents"]
+    assert [(each["Key"], each["Size"]) for each in listed] == [(key, 3) for key in keys]
+
+
+def test_only_files_of_the_earlier_commit_are_deleted(run, tmp_path, s3, bucket, stored):
+    url = copyset.upload(save(tmp_path / "old", {"0": b"0", "1": b"1"}), f"{run}step-1/", step=1)
+    s3.put_object(Bucket=bucket, Key="run/step-1/eval.json")
+    with pytest.raises(ValueError, match=r"neither .*eval\.json"):
+        copyset.upload(save(tmp_path / "new", {"0": b"01"}), url, step=1)
+    assert stored() == {"0": b"0", "1": b"1", "eval.json": b""}
+
+
+def test_an_upload_that_was_interrupted_is_replaced_only_at_its_own_url(run, tmp_path, stored):
+    def die(own):
+        if stored():
+            raise InterruptedError
+        return own
+
+    with pytest.raises(InterruptedError):
+        copyset.upload(save(tmp_path / "old", {"first-name": b"1"}), f"{run}step-1/", step=1, gather=die)
+    new = save(tmp_path / "new", {"second-name": b"2"})
+    with pytest.raises(ValueError, match="first-name"):
+        copyset.upload(new, run, step=1)
+    copyset.upload(new, f"{run}step-1/", step=1)
+    assert stored() == {"second-name": b"2"}
+
+
+def test_a_smaller_save_does_not_replace_the_checkpoint_to_resume_from(run, tmp_path, add_rule):
+    url = copyset.upload(save(tmp_path, {"0": b"whole"}), f"{run}step-1/", step=1)
+    with pytest.raises(copyset.TooSmall):
+        copyset.upload(save(tmp_path, {"0": b"cut"}), url, step=1)
+    assert copyset.latest(run) == url
+    add_rule(pattern="run/", allowsSmaller=True)
+    with pytest.warns(copyset.ResumeWarning):
+        copyset.upload(tmp_path, url, step=1)
 
 
 def test_a_kept_checkpoint_is_not_replaced(run, tmp_path):
@@ -111,13 +158,13 @@ def test_it_needs_files_and_the_url_of_a_checkpoint(run, tmp_path, stored):
 
 
 @pytest.mark.parametrize("is_local", [True, False])
-def test_another_writer_prevents_the_commit(run, tmp_path, s3, bucket, is_local):
+def test_another_writer_prevents_the_commit(run, tmp_path, s3, bucket, stored, is_local):
     numbers = count(1)
 
     def disturb(own):
         if is_local:
             save(tmp_path, {str(next(numbers)): b""})
-        else:
+        elif stored():
             s3.put_object(Bucket=bucket, Key="run/checkpoint-1/foreign")
         return own
 

@@ -17,6 +17,7 @@ from ._errors import (
     ResumeWarning,
     SiteAbsent,
     Timeout,
+    TooSmall,
     Unavailable,
 )
 from ._locks import Lock, lock
@@ -36,6 +37,7 @@ __all__ = [
     "ResumeWarning",
     "SiteAbsent",
     "Timeout",
+    "TooSmall",
     "Unavailable",
     "checkpoints",
     "commit",

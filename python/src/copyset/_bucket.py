@@ -50,11 +50,23 @@ class Bucket:
                 return sizes
             position = {"ContinuationToken": page["NextContinuationToken"]}
 
+    def read(self, key: str) -> Any:
+        """Returns the response of `get_object`, whose `Body` is bytes."""
+
+        def once() -> Any:
+            try:
+                response = self.call_once("get_object", Key=key)
+                return {**response, "Body": response["Body"].read()}
+            except (BotoCoreError, HTTPError) as cause:
+                raise Unavailable(f"the request for s3://{self._name}/{key} failed: {cause}") from cause
+
+        return patiently(once, self._timeout)
+
     def close(self) -> None:
         self._client.close()
 
 
 def _read_at_home(request: AWSRequest, **_: object) -> None:
-    if request.method == "GET":
+    if request.method in ("GET", "HEAD"):
         for name, value in AT_HOME.items():
             request.headers[name] = value

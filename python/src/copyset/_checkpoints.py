@@ -109,21 +109,35 @@ def keep(
 ) -> None:
     """Marks a checkpoint so that no checkpoint rule deletes it, or removes the mark if `off` is true.
 
-    The checkpoint's state and its other tags stay as they are. Raises `Refused` if no commit names it.
+    The checkpoint's state and its other tags stay as they are. Raises `Refused` if no commit names it, or if the job
+    would overwrite it because of a rollback.
     """
     name, path = parse_url(url)
     with connect(endpoint_url, profile, timeout) as connection, closing(Bucket(connection, name, timeout)) as bucket:
         progress = patiently(lambda: progress_of(connection, name, path), timeout)
-        if "checkpoint" not in progress or "firstKey" not in progress:
+        if "checkpoint" not in progress or not (off or "firstKey" in progress):
             raise Refused(f"{url} is not committed, or has been deleted (NoSuchKey)", 404, "NoSuchKey")
+        if not off and "problemOfKeeping" in progress:
+            raise Refused(f"{progress['problemOfKeeping']} (InvalidRequest)", 400, "InvalidRequest")
         _, path = parse_url(progress["checkpoint"]["url"])
         # The tag counts on any file. A deletion begins with the first key, so a tag there either stops it or fails.
-        for key in bucket.sizes(path) if off and path.endswith("/") else [progress["firstKey"]]:
+        for key in bucket.sizes(path) if off else [progress["firstKey"]]:
+            if key != path and not path.endswith("/"):
+                continue
             tags = bucket.call("get_object_tagging", Key=key)["TagSet"]
             others = [tag for tag in tags if tag["Key"] != _KEEP_TAG]
             wanted = others if off else [*others, {"Key": _KEEP_TAG, "Value": "true"}]
             if len(wanted) != len(tags):
                 bucket.call("put_object_tagging", Key=key, Tagging={"TagSet": wanted})
+        # Unlike the tag, the mark survives a copy through a directory, and a second upload.
+        run = run_of(path)
+        mark = f"{run}.copyset/always-keep/{path.removeprefix(run).removesuffix('/')}"
+        bucket.call("delete_object" if off else "put_object", Key=mark)
+
+
+def run_of(path: str) -> str:
+    """Returns the folder that contains a checkpoint, with its final slash."""
+    return path[: path.removesuffix("/").rfind("/") + 1]
 
 
 def progress_of(connection: Connection, bucket: str, path: str) -> Any:

@@ -11,9 +11,10 @@ from typing import Any, overload
 
 from ._attempts import patiently
 from ._bucket import Bucket
-from ._checkpoints import progress_of, rows_of
+from ._checkpoints import progress_of, rows_of, run_of
 from ._connection import AT_HOME, connect, parse_url
-from ._errors import LockLost, Refused, ResumeWarning
+from ._deepspeed import redirect_deepspeed
+from ._errors import LockLost, Refused, ResumeWarning, TooSmall
 from ._fences import FENCE_HEADER, inherited_fence
 from ._locks import Lock
 
@@ -24,6 +25,7 @@ def commit(
     *,
     step: int,
     rollback: bool = ...,
+    allow_smaller: bool = ...,
     after: None = ...,
     lock: Lock | None = ...,
     timeout: float = ...,
@@ -36,6 +38,7 @@ def commit(
     *,
     step: int,
     rollback: bool = ...,
+    allow_smaller: bool = ...,
     after: Future[Any],
     lock: Lock | None = ...,
     timeout: float = ...,
@@ -47,6 +50,7 @@ def commit(
     *,
     step: int,
     rollback: bool = False,
+    allow_smaller: bool = False,
     after: Future[Any] | None = None,
     lock: Lock | None = None,
     timeout: float = 60,
@@ -56,12 +60,14 @@ def commit(
     """Records the files that the folder or object at `url` has now as the checkpoint of `step`, and returns its URL.
 
     One process of a job calls this, when all have saved. It raises `Refused` if the checkpoint is empty, or if the step
-    is below the one from which a job would resume and `rollback` is false. It raises `LockLost` if `lock` has ended.
+    is below the one from which a job would resume and `rollback` is false. It raises `TooSmall` if the checkpoint has
+    less than 99 % of the bytes of that one, unless `rollback`, `allow_smaller` or the run's rule allows that. It raises
+    `LockLost` if `lock` has ended.
 
     With `after`, the call returns a future at once, and commits when that save has succeeded. The future's `result()`
     raises the error of the save or of the commit.
     """
-    save = Save(url, step, rollback=rollback, lock=lock, timeout=timeout, endpoint_url=endpoint_url, profile=profile)
+    save = Save(url, step, rollback, allow_smaller, lock, timeout, endpoint_url, profile)
     if after is None:
         return save.commit()
     if not callable(getattr(after, "result", None)):
@@ -90,8 +96,8 @@ class Save:
         self,
         url: str,
         step: int,
-        *,
         rollback: bool = False,
+        allow_smaller: bool = False,
         lock: Lock | None = None,
         timeout: float = 60,
         endpoint_url: str | None = None,
@@ -105,6 +111,7 @@ class Save:
             raise ValueError(f"step must be a whole number that is not negative, not {step!r}")
         self._step = operator.index(step)
         self._rollback = rollback
+        self._allows_smaller = allow_smaller
         self._fence = lock.metadata["copyset-lock"] if lock else inherited_fence(self._bucket)
         self._timeout = timeout
         self._settings = (endpoint_url, profile, timeout)
@@ -116,7 +123,7 @@ class Save:
 
     def check_step(self) -> int | None:
         """Raises if the store would refuse the step. Returns the step from which a job would resume, if any."""
-        run = self.path[: self.path.removesuffix("/").rfind("/") + 1]
+        run = run_of(self.path)
         query = {"copyset-checkpoints": "", "prefix": run, "view": "latest"}
         with connect(*self._settings) as connection:
             answer = patiently(
@@ -131,17 +138,26 @@ class Save:
             raise Refused(f"{problem}; {advice} (InvalidRequest)", 400, "InvalidRequest")
         return resumed["step"] if resumed else None
 
-    def check_not_kept(self) -> None:
+    def check_not_kept(self) -> Any:
+        """Raises if the save would replace a checkpoint that is kept. Returns the store's `CheckpointProgress`."""
         with connect(*self._settings) as connection:
             progress = patiently(lambda: progress_of(connection, self._bucket, self.path), self._timeout)
         if progress.get("checkpoint", {}).get("isTagged"):
             raise ValueError(f"{self._url} is marked to be kept; to replace it, call keep(url, off=True) first")
+        return progress
+
+    def check_size(self, size: int, min_size: int) -> None:
+        if size < min_size and not (self._rollback or self._allows_smaller):
+            problem = f"the new files have {size} bytes, and would replace the larger checkpoint {self._url}"
+            raise TooSmall(f"{problem}; if they are whole, pass allow_smaller=True", 400, "CheckpointTooSmall")
 
     def commit(self, expected: Mapping[str, int] | None = None) -> str:
         """`expected` has the numbers of `files` and `bytes` that the checkpoint must have."""
         query = {"copyset-commit": "", "prefix": self.path, "step": self._step, **(expected or {})}
         if self._rollback:
             query["rollback"] = "true"
+        if self._allows_smaller:
+            query["allow-smaller"] = "true"
         headers = {FENCE_HEADER: self._fence} if self._fence else {}
         with connect(*self._settings) as connection:
             try:
@@ -152,6 +168,15 @@ class Save:
                 if self._fence and error.status == 412:
                     raise LockLost(f"{self._url} was not committed: {error}") from None
                 raise
+        url = str(result["checkpoint"]["url"])
+        if self._rollback:
+            with self.open_bucket() as bucket:
+                redirect_deepspeed(bucket, parse_url(url)[1])
         for text in result["warnings"]:
             warnings.warn(text, ResumeWarning, stacklevel=3)
-        return str(result["checkpoint"]["url"])
+        return url
+
+
+def log_too_small(step: int, error: TooSmall) -> None:
+    """A callback reports the refusal in this way, and lets the training go on."""
+    logging.getLogger("copyset").error("Step %d was not committed, so no job resumes from it: %s", step, error)

@@ -20,7 +20,7 @@ from botocore.session import Session
 from botocore.utils import get_environ_proxies
 from urllib3.exceptions import HTTPError
 
-from ._errors import ConfigurationError, Error, Refused, Unavailable
+from ._errors import ConfigurationError, Error, Refused, TooSmall, Unavailable
 
 MAX_BODY_BYTES = 16 * 2**20
 # Only the bucket's home knows the newest writes, and which sites have them.
@@ -137,4 +137,4 @@ def error_of(path: str, status: int, fields: Mapping[str, Any]) -> Error:
     # The completion of an upload can fail after it has sent the status 200.
     if status in (200, 408, 429, 500, 502, 503, 504) or code in ("RequestTimeout", "BadDigest"):
         return Unavailable(message)
-    return Refused(message, status, code)
+    return (TooSmall if code == "CheckpointTooSmall" else Refused)(message, status, code)

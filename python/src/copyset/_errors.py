@@ -19,6 +19,10 @@ class Refused(Error):
         self.code = code
 
 
+class TooSmall(Refused):
+    """The checkpoint has less than 99 % of the bytes of the previous one, so it was not committed."""
+
+
 class Unavailable(Error):
     """The store did not answer, or cannot serve requests now. A write may still take effect."""
 
@@ -28,7 +32,7 @@ class CannotResume(Error):
 
 
 class ResumeWarning(UserWarning):
-    """The store has a reason to doubt a checkpoint, such as a commit that is much smaller than the previous one."""
+    """The store has a reason to doubt a checkpoint, such as a commit with fewer files than the previous one."""
 
 
 class Timeout(Error, TimeoutError):

@@ -49,13 +49,13 @@ def find_files(folder: str, prefix: str) -> dict[str, File]:
     return files
 
 
-def send_files(bucket: Bucket, files: Mapping[str, File]) -> None:
+def send_files(bucket: Bucket, files: Mapping[str, File], metadata: Mapping[str, str]) -> None:
     """Sends files and their parts in parallel. Each thread has one part in memory."""
     open_uploads: dict[str, str] = {}
     parts: dict[str, list[Any]] = {}
 
     def send_whole(key: str) -> None:
-        bucket.call("put_object", Key=key, Body=_read(files[key], 0, _PART_BYTES), **_CHECKED)
+        bucket.call("put_object", Key=key, Body=_read(files[key], 0, _PART_BYTES), Metadata=metadata, **_CHECKED)
 
     def send_part(key: str, number: int, part_bytes: int) -> None:
         body = _read(files[key], (number - 1) * part_bytes, part_bytes)
@@ -74,7 +74,7 @@ def send_files(bucket: Bucket, files: Mapping[str, File]) -> None:
                 continue
             part_bytes = max(_PART_BYTES, ceil(file.size / _MAX_PARTS))
             parts[key] = [None] * ceil(file.size / part_bytes)
-            created = bucket.call("create_multipart_upload", Key=key, **_CHECKED)
+            created = bucket.call("create_multipart_upload", Key=key, Metadata=metadata, **_CHECKED)
             open_uploads[key] = created["UploadId"]
             yield from (partial(send_part, key, index + 1, part_bytes) for index in range(len(parts[key])))
 

@@ -1,5 +1,7 @@
 """Uploads a local folder as a checkpoint, and commits it."""
 
+import hashlib
+import json
 import os
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
@@ -7,7 +9,7 @@ from functools import partial
 from itertools import groupby
 
 from ._bucket import Bucket
-from ._checkpoints import parse_folder
+from ._checkpoints import parse_folder, run_of
 from ._commit import Save
 from ._errors import Error
 from ._files import File, find_files, in_parallel, send_files
@@ -16,6 +18,8 @@ from ._locks import Lock
 
 # Spark, DCP and others read no commits, and take these files to mean that their folder is whole.
 _LAST_NAMES = [".metadata", "meta.pt", "commit_success.txt", "_SUCCESS"]
+# Orbax gives its files new names in each save, so a job that was killed in an upload must recognize what that left.
+_SENT_TO = "copyset-upload"
 
 
 def upload(
@@ -24,15 +28,19 @@ def upload(
     *,
     step: int,
     rollback: bool = False,
+    allow_smaller: bool = False,
     gather: Gather | None = None,
     lock: Lock | None = None,
     timeout: float = 60,
     endpoint_url: str | None = None,
     profile: str | None = None,
 ) -> str:
-    """Replaces the files at `url` with those below `folder`, commits them, and returns the URL with a final slash.
+    """Uploads the files below `folder` to `url`, commits them, and returns the URL with a final slash.
 
-    `step`, `rollback` and `lock` are those of `commit`. A step that is too low is refused before anything is changed.
+    It deletes only files that an earlier commit of this checkpoint lists, or that an earlier upload sent to the same
+    folder. It raises `ValueError` if `url` has any other that `folder` lacks. `step`, `rollback`, `allow_smaller` and
+    `lock` are those of `commit`. A step that is too low is refused before anything is changed.
+
     Each request is repeated while the store is unavailable, for up to `timeout` seconds.
 
     In a job of several processes, all call this function with `gather`, such as `accelerate.utils.gather_object`. It
@@ -40,7 +48,7 @@ def upload(
     """
     name, prefix = parse_folder(url)
     url = f"s3://{name}/{prefix}"
-    save = Save(url, step, rollback=rollback, lock=lock, timeout=timeout, endpoint_url=endpoint_url, profile=profile)
+    save = Save(url, step, rollback, allow_smaller, lock, timeout, endpoint_url, profile)
     # Each process would delete the shards of the others, and then declare its own to be the whole checkpoint.
     if gather is None and os.environ.get("RANK", "0") not in ("0", "-1"):
         raise ValueError("in a job of several processes, pass `gather`; use gather=list if this one has all the files")
@@ -56,17 +64,32 @@ def upload(
     if not sizes:
         raise ValueError(f"{folder} has no files to upload")
 
+    sent_to = hashlib.sha256(prefix.encode()).hexdigest()
+
     def clear() -> None:
         old = bucket.sizes(prefix)
         for place, keys in ((url, old), (folder, sizes)):
             if any("/.copyset/" in key for key in keys):
                 raise ValueError(f"{place} has the commits of a run; name the folder of one checkpoint")
-        save.check_step()
-        save.check_not_kept()
+        resumed_step = save.check_step()
+        earlier = save.check_not_kept()
+        lacking = {key for key, size in old.items() if key not in sizes and not _is_folder_marker(key, size)}
+        if lacking and "commitKey" in earlier:
+            lacking -= _listed_keys(bucket, earlier["commitKey"], run_of(prefix))
+        for key in sorted(lacking):
+            if bucket.call("head_object", Key=key)["Metadata"].get(_SENT_TO) != sent_to:
+                raise ValueError(
+                    f"{url} has files that are neither in {folder} nor from an earlier save of this checkpoint, such "
+                    f"as {key!r}; name the folder of one checkpoint, or move those files away"
+                )
+        # The store would refuse the commit only when the checkpoint to resume from had already been replaced.
+        if "minNextBytes" in earlier and earlier["checkpoint"]["step"] == resumed_step:
+            save.check_size(sum(sizes.values()), earlier["minNextBytes"])
         _delete_old_files(bucket, old, sizes)
 
     def send(keys: list[str]) -> None:
-        send_files(bucket, {key: found[group.rank][key] for key in keys if senders[key] == group.rank})
+        files = {key: found[group.rank][key] for key in keys if senders[key] == group.rank}
+        send_files(bucket, files, {_SENT_TO: sent_to})
         if own_files() != found[group.rank]:
             raise Error(f"{folder} has changed during the upload; upload it when the save has finished")
 
@@ -92,9 +115,19 @@ def _choose_senders(found: list[dict[str, File]]) -> dict[str, int]:
     return senders
 
 
-def _delete_old_files(bucket: Bucket, old: Iterable[str], new: Mapping[str, int]) -> None:
+def _is_folder_marker(key: str, size: int) -> bool:
+    return size == 0 and key.endswith(("/", "_$folder$"))
+
+
+def _listed_keys(bucket: Bucket, commit_key: str, run: str) -> set[str]:
+    # The list of files is the first of the commit's JSON documents.
+    commit, _ = json.JSONDecoder().raw_decode(bucket.read(commit_key)["Body"].decode())
+    return {run + name for name, *_ in commit["files"]}
+
+
+def _delete_old_files(bucket: Bucket, old: Mapping[str, int], new: Mapping[str, int]) -> None:
     """Deletes the last files of an earlier save, and then the files that will not be replaced."""
-    doomed = (key for key in old if _round_of(key) or (key not in new and not key.endswith("/")))
+    doomed = (key for key in old if _round_of(key) or (key not in new and not _is_folder_marker(key, old[key])))
     for keys in reversed(_in_rounds(doomed)):
         in_parallel(partial(bucket.call, "delete_object", Key=key) for key in keys)
 

@@ -8,8 +8,8 @@ from lightning.pytorch.callbacks import Checkpoint
 from lightning.pytorch.plugins.io import AsyncCheckpointIO
 
 from ._checkpoints import parse_folder
-from ._commit import Save
-from ._errors import Error
+from ._commit import Save, log_too_small
+from ._errors import Error, TooSmall
 
 __all__ = ["CommitCallback"]
 
@@ -17,14 +17,16 @@ __all__ = ["CommitCallback"]
 class CommitCallback(Checkpoint):
     """Saves `RUN/step=N.ckpt` and commits it: when a run begins, every `every_n_train_steps`, and when it ends.
 
-    It takes the place of `ModelCheckpoint`, and deletes no checkpoint. A failed save or commit stops the training.
+    It takes the place of `ModelCheckpoint`, and deletes no checkpoint. A failed save or commit stops the training,
+    but a checkpoint that the store refuses as too small is only logged. `allow_smaller` is that of `copyset.commit`.
     """
 
-    def __init__(self, run: str, *, every_n_train_steps: int, timeout: float = 60) -> None:
+    def __init__(self, run: str, *, every_n_train_steps: int, allow_smaller: bool = False, timeout: float = 60) -> None:
         if every_n_train_steps < 1:
             raise ValueError(f"every_n_train_steps must be at least 1, not {every_n_train_steps}")
         self._run = "s3://{}/{}".format(*parse_folder(run))
         self._interval = every_n_train_steps
+        self._allows_smaller = allow_smaller
         self._timeout = timeout
         self._saved_step = 0
         # `trainer.test()` reads this. Like a `ModelCheckpoint` without a metric, the callback names its last save.
@@ -53,7 +55,7 @@ class CommitCallback(Checkpoint):
             return
         step = trainer.global_step
         url = f"{self._run}step={step}.ckpt"
-        save = Save(url, step, timeout=self._timeout)
+        save = Save(url, step, allow_smaller=self._allows_smaller, timeout=self._timeout)
 
         def prepare() -> bool:
             # A kill between a second save of this step and its commit would spoil the checkpoint to resume from.
@@ -66,11 +68,15 @@ class CommitCallback(Checkpoint):
                     bucket.call("delete_object", Key=save.path)
             return True
 
-        if _in_rank_zero(trainer, prepare):
-            trainer.save_checkpoint(url, weights_only=False)  # This waits for all ranks.
-            _in_rank_zero(trainer, save.commit)
+        try:
+            if _in_rank_zero(trainer, prepare):
+                trainer.save_checkpoint(url, weights_only=False)  # This waits for all ranks.
+                _in_rank_zero(trainer, save.commit)
+            self.best_model_path = url
+        except TooSmall as error:
+            if trainer.is_global_zero:
+                log_too_small(step, error)
         self._saved_step = step
-        self.best_model_path = url
 
 
 def _in_rank_zero(trainer: Trainer, action: Callable[[], object]) -> object:

@@ -10,6 +10,8 @@ from s3fs import S3FileSystem
 from transformers import TrainerCallback, TrainerControl, TrainerState, TrainingArguments
 
 from ._checkpoints import latest, parse_folder
+from ._commit import log_too_small
+from ._errors import TooSmall
 from ._group import Group
 from ._upload import upload
 
@@ -17,10 +19,14 @@ __all__ = ["CommitCallback"]
 
 
 class CommitCallback(TrainerCallback):
-    """Uploads each save to `RUN/checkpoint-N/`, and commits it. A failure stops the training in all processes."""
+    """Uploads each save to `RUN/checkpoint-N/`, and commits it. A failure stops the training in all processes.
 
-    def __init__(self, run: str, *, timeout: float = 60) -> None:
+    A checkpoint that the store refuses as too small is only logged. `allow_smaller` is that of `copyset.commit`.
+    """
+
+    def __init__(self, run: str, *, allow_smaller: bool = False, timeout: float = 60) -> None:
         self._run = "s3://{}/{}".format(*parse_folder(run))
+        self._allows_smaller = allow_smaller
         self._timeout = timeout
         self._saved_step = 0
 
@@ -56,5 +62,10 @@ class CommitCallback(TrainerCallback):
         if step > self._saved_step:
             name = f"checkpoint-{step}"
             folder = os.path.join(args.output_dir, name)
-            upload(folder, self._run + name, step=step, gather=gather_object, timeout=self._timeout)
+            url, smaller = self._run + name, self._allows_smaller
+            try:
+                upload(folder, url, step=step, allow_smaller=smaller, gather=gather_object, timeout=self._timeout)
+            except TooSmall as error:
+                if state.is_world_process_zero:
+                    log_too_small(step, error)
             self._saved_step = step

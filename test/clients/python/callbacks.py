@@ -1,6 +1,7 @@
 """What people do around a training run still works with the callbacks. The argument is a local folder to work in."""
 
 import fnmatch
+import logging.handlers
 import os
 import sys
 
@@ -9,7 +10,7 @@ from copyset import lightning, transformers
 from lightning.pytorch import Trainer
 from lightning.pytorch.callbacks import ModelCheckpoint
 from lightning.pytorch.demos.boring_classes import BoringModel
-from transformers import TrainingArguments
+from transformers import TrainerState, TrainingArguments
 
 os.chdir(sys.argv[1])
 run = "s3://runs/large/"
@@ -30,8 +31,28 @@ trainer.test()
 
 os.mkdir("saved")
 with open("saved/optimizer.pt", "w") as file:
-    file.write("private")
+    file.write("private" * 10_000)
 copyset.upload("saved", f"{run}checkpoint-3/", step=3)
 folder = transformers.CommitCallback(run).download_latest(TrainingArguments("output"))
 # `Trainer.push_to_hub` publishes the output folder, except for these names.
 assert any(fnmatch.fnmatch(os.path.relpath(folder, "output"), name) for name in ("_*", "checkpoint-*"))
+
+# Both callbacks now save less than that checkpoint has. They log the refusals, and the training goes on.
+log = logging.handlers.BufferingHandler(100)
+logging.getLogger("copyset").addHandler(log)
+os.makedirs("output/checkpoint-4")
+with open("output/checkpoint-4/optimizer.pt", "w") as file:
+    file.write("cut")
+transformers.CommitCallback(run).on_save(TrainingArguments("output"), TrainerState(global_step=4))
+assert copyset.latest(run) == f"{run}checkpoint-3/"
+
+
+class Shrinking(BoringModel):
+    def on_save_checkpoint(self, checkpoint):
+        checkpoint["ballast"] = "x" * (1 if self.global_step == 2 else 100_000)
+
+
+trainer = Trainer(max_steps=4, callbacks=[lightning.CommitCallback(f"{run}other/", every_n_train_steps=2)])
+trainer.fit(Shrinking())
+assert [each.step for each in copyset.checkpoints(f"{run}other/")] == [4, 0]
+assert [record.args[0] for record in log.buffer] == [4, 2]
