@@ -11,11 +11,10 @@ import { path as pathValue } from '../base/config/value.ts';
 import { isUrl } from '../base/config/volume-location.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { OperationName } from '../clients/admin/operations.ts';
-import { parseS3Url } from '../clients/s3/location.ts';
-import { isHdfsLocation, parseHdfsLocation } from '../clients/webhdfs/location.ts';
 import { allTargets, targetCodec } from '../store/catalog/records/target.ts';
 import { collectRecords } from '../store/catalog/stored.ts';
 import { pathsOf } from '../store/startup/directory/open-directory.ts';
+import { localPathsOf } from '../store/startup/local-paths.ts';
 import type { Storage } from '../store/startup/storage.ts';
 import type { ServerOptions } from './running-server.ts';
 
@@ -45,19 +44,6 @@ export function guardPaths(
       }
     }
   };
-}
-
-/** Returns the paths on this machine that a directory or URL makes the server open. */
-function localPathsOf(location: string): string[] {
-  if (!isUrl(location)) return [location];
-  if (isHdfsLocation(location)) {
-    const { tokenFile, authoritiesFile } = parseHdfsLocation(location);
-    return [tokenFile, authoritiesFile].filter((path) => path !== undefined);
-  }
-  if (!location.startsWith('s3://'))
-    throw new CopysetError('request.invalid', 'Name a directory, or a URL with s3:// or hdfs://');
-  const { searchParams } = parseS3Url(location);
-  return [...searchParams.getAll('credentials'), ...searchParams.getAll('ca')];
 }
 
 async function isAllowed(path: string, directories: readonly string[]): Promise<boolean> {

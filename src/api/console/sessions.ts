@@ -14,6 +14,7 @@ import { assignRequestTo } from '../../base/async/current-team.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { getOrCreate } from '../../base/memoize.ts';
 import { type HeaderPair, signHeaders } from '../../clients/s3/sigv4/sign.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { Token } from '../../store/access/ended-tokens.ts';
@@ -88,7 +89,7 @@ export class Sessions {
     const { accessKeyId: id } = credentials;
     this.#unchecked.delete(id);
     const record = () => this.#recordEnd(visit, credentials, onEnded).finally(() => this.#ending.delete(id));
-    const ending = this.#ending.getOrInsertComputed(id, record);
+    const ending = getOrCreate(this.#ending, id, record);
     if (await settlesWithin(ending, signOutMs, { clock: this.#parts.clock })) return await ending;
     throw unrecorded('this node goes on trying; if it stops first, a copy of the cookie stays valid');
   }
