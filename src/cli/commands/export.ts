@@ -25,7 +25,7 @@ export const exportCommand = defineCommand({
     if (toEndpoint === undefined)
       throw new CopysetError('request.invalid', 'say where to export to: --to-endpoint http://HOST:PORT');
     using target = await connectForeignS3(toEndpoint, toCredentials, connectionUse(call));
-    return await copyBuckets(call, context, { source, target, hasMd5Etags: true, keepsLifecycle: true }).catch(
+    return await copyBuckets(call, context, { source, target, hasMd5Etags: true, isExport: true }).catch(
       (error: unknown) => blameService(error, target, '--to'),
     );
   },

@@ -47,6 +47,7 @@ import { type FindingKind, Findings } from './findings.ts';
 import type { Cache, ImportJob, Locks } from './import-job.ts';
 import { importObjects } from './import-objects.ts';
 import { ImportRecord } from './import-record.ts';
+import { refuseToPublish } from './private-repositories.ts';
 import { lockReader, openS3Source, versioningOf } from './s3-objects.ts';
 import { createListingFile } from './sorted-listing.ts';
 
@@ -70,7 +71,7 @@ export type CopyCall = Call<(typeof copyOptionNames)[number]>;
 /** The two services of a copy. `hasMd5Etags` describes the source and is explained in `ImportSource`. */
 export type S3Ends = { readonly source: Connection; readonly target: Connection; readonly hasMd5Etags: boolean } & Pick<
   SettingsCopy,
-  'keepsLifecycle'
+  'isExport'
 >;
 type Buckets = { readonly from: S3Location; readonly to: S3Location };
 
@@ -154,8 +155,9 @@ async function copyBucket(call: CopyCall, context: CommandContext, copy: BucketC
   const versioning = currentOnly ? 'never' : await versioningOf(copy.source, from.bucket);
   const source = openS3Source(copy.source, from, { versioning, hasMd5Etags: copy.hasMd5Etags });
   const keepsSettings = isOtherHalf(call) && (await hasBucket(target, to.bucket));
-  const targetExists = await prepareBucket(target, to, dryRun);
   const isWhole = from.key === '' && to.key === '';
+  if (copy.isExport && !isOtherHalf(call)) await refuseToPublish(copy, isWhole);
+  const targetExists = await prepareBucket(target, to, dryRun);
   using record = await ImportRecord.open(target, to, { exists: targetExists });
   const ends = { ...settingsCopy(call, copy), record, ...(keepsSettings && { keepsSettings, overwrite: false }) };
   const isLocked = await hasObjectLock(ends.from);
@@ -306,7 +308,7 @@ async function hasBucket(client: S3Client, bucket: string): Promise<boolean> {
   }
 }
 
-function settingsCopy({ options }: CopyCall, { source, target, from, to, keepsLifecycle }: BucketCopy) {
+function settingsCopy({ options }: CopyCall, { source, target, from, to, isExport }: BucketCopy) {
   const identity = JSON.stringify([source.endpoint, from.bucket, target.endpoint]);
   const name = `${to.bucket}-${createHash('sha256').update(identity).digest('hex').slice(0, 8)}`;
   return {
@@ -314,7 +316,7 @@ function settingsCopy({ options }: CopyCall, { source, target, from, to, keepsLi
     to: { client: target, bucket: to.bucket },
     directory: join(options.stateDir ?? defaultStateDirectory(), 'imports', name),
     overwrite: options.overwrite,
-    keepsLifecycle,
+    isExport,
     dryRun: options.dryRun,
   };
 }

@@ -29,8 +29,8 @@ export type SettingsCopy = {
   readonly overwrite: boolean;
   /** Set if both buckets were once the same, so that a setting which the target lacks may have been removed there. */
   readonly keepsSettings?: boolean;
-  /** Set for an export. The target's rules may have actions that an import has left out. */
-  readonly keepsLifecycle?: boolean | undefined;
+  /** An export keeps the target's lifecycle rules, which may have actions that an import has left out. */
+  readonly isExport?: boolean | undefined;
   readonly dryRun: boolean;
 };
 
@@ -165,7 +165,7 @@ async function copySetting(
     if (!isAsLeft) copy.record.set(name, canonical(present));
     return undefined;
   }
-  if (copy.keepsSettings || (name === 'lifecycle' && copy.keepsLifecycle && present !== undefined))
+  if (copy.keepsSettings || (name === 'lifecycle' && copy.isExport && present !== undefined))
     return { setting, result: 'not copied', reason: 'the sides differ, and either may be right; compare them' };
   if (!isAsLeft && !overwrite) return { setting, result: 'not copied', reason: changedInTarget };
   if (obstacle !== undefined && wanted !== undefined) return { setting, result: 'not copied', reason: obstacle };

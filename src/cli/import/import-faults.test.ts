@@ -148,3 +148,21 @@ test('a policy for everybody that the source restricts makes nothing public', as
   expect((await runImport('--all-buckets')).last.settings).toEqual([{ setting: 'bucket policy', result: 'copied' }]);
   expect((await fetch(`${target.proxy.endpoint}/bucket/home/a`)).status).toBe(403);
 });
+
+test.each(['source', 'target'])('export refuses a policy of the %s that opens private repositories', async (side) => {
+  const allow = (key: string) => {
+    const Statement = [
+      { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: `arn:aws:s3:::bucket/${key}` },
+    ];
+    const { client } = side === 'source' ? source : target;
+    return client.putBucketSetting('bucket', 'policy', JSON.stringify({ Statement }));
+  };
+  const to = ['--to-endpoint', target.proxy.endpoint, '--to-credentials', await target.credentialsFile()];
+  const runExport = () => source.run('export', 's3://bucket', 's3://bucket', ...to);
+  await source.client.put({ bucket: 'bucket', key: 'private/models/acme/next/weights' }, Buffer.from('secret'));
+  await allow('*');
+  expect(await runExport()).toMatchObject({ code: 3, err: expect.stringContaining('private repos') as unknown });
+  expect(await contentOf(target.client, 'bucket')).toEqual([]);
+  await allow('models/*');
+  expect(await runExport()).toMatchObject({ code: 0, last: { copied: 1 } });
+});

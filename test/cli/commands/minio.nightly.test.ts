@@ -101,6 +101,17 @@ describeClient('MinIO', await programsOf('minio', [minioService.condaPackage]), 
     expect(result).toMatchObject({ code: 3, last: { copied: 1, failed: 1 } });
   });
 
+  test('export gives a MinIO without a KMS no encrypted object unasked', async () => {
+    await box.client.put(box.object('secret'), Buffer.from('secret'), { encryption: 'AES256' });
+    await box.putObjects({ plain: 'plain' });
+    const run = (...flags: readonly string[]) => box.run('export', box.url(), 's3://secrets', ...ends('to'), ...flags);
+    const refused = await run();
+    expect(refused).toMatchObject({ code: 3, last: { copied: 1, failed: 1 } });
+    expect(JSON.stringify(refused.lines)).toContain('--plain-text');
+    expect(await run('--plain-text')).toMatchObject({ code: 0, last: { copied: 1 } });
+    expect(await textAt('secrets', 'secret')).toBe('secret');
+  });
+
   test('checksums survive an import and an export', async () => {
     const bucket = 'checked';
     await minio.createBucket(bucket);
