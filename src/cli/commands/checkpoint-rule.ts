@@ -5,6 +5,7 @@ import { mayMatchBelow, mayOverlap, parsePattern } from '../../base/checkpoints/
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { parentFolder } from '../../base/last-files/names.ts';
+import { cmd } from '../../base/shell.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { type Column, printBytes, printDuration } from '../../clients/terminal/print.ts';
@@ -56,7 +57,7 @@ async function listRules({ client, bucket, output }: Session): Promise<void> {
 async function removeRule({ client, bucket, output, force }: Session, pattern: string): Promise<void> {
   const rules = await client.listCheckpointRules(bucket, { atHome: true });
   if (!rules.some((rule) => rule.pattern === pattern)) {
-    const advice = `\`copyset checkpoint rule s3://${bucket}\` lists its rules`;
+    const advice = `${cmd`copyset checkpoint rule s3://${bucket}`} lists its rules`;
     throw new CopysetError('request.invalid', `bucket ${bucket} has no rule with the pattern ${pattern}; ${advice}`);
   }
   const deleting = rules.filter((rule) => rule.pattern !== pattern && rule.keep !== undefined);

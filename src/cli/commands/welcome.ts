@@ -149,14 +149,14 @@ Any node serves any request. Kill one and watch; it starts again after ${pause}:
 function replicationSteps(bucket: string, { name, endpoint, pid, dir }: RunningSite): string {
   return `Write in site a, wait until the object is safe, and read it in site ${name}:
 
-  aws s3 cp README.md s3://${bucket}/
+  ${sh`aws s3 cp README.md s3://${bucket}/`}
   ${sh`copyset wait s3://${bucket}/README.md --sites 2`}
-  aws s3 ls s3://${bucket}/ --endpoint ${reachable(endpoint)}
+  ${sh`aws s3 ls s3://${bucket}/ --endpoint ${reachable(endpoint)}`}
   copyset status
 
 Without the AWS CLI, write \`copyset\` in place of \`aws s3\`. Then kill site ${name}, write more, and start it again:
 
-  kill -9 ${pid}; aws s3 cp README.md s3://${bucket}/again; copyset status
+  kill -9 ${pid}; ${sh`aws s3 cp README.md s3://${bucket}/again`}; copyset status
   ${sh`copyset dev --dir ${dir}`}
 `;
 }

@@ -1,5 +1,5 @@
 /** Writes the configuration of a new node to `node.yaml` in its data directory. */
-import { readFile } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseDocument } from 'yaml';
 import { verifyChecksumLine, withChecksumLine } from '../../base/config/checksum-line.ts';
@@ -12,6 +12,7 @@ import type { InheritedValues } from '../../base/config/site-settings.ts';
 import { managedCatalog } from '../../base/config/value.ts';
 import { variableOf } from '../../base/config/variables.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { readTextFile } from '../../base/text-file.ts';
 import { isLoopback } from '../../clients/admin/wire.ts';
 import type { Call } from '../../clients/terminal/command.ts';
 import { boundAddresses, checkPortIsFree, freePort, type NodePlace } from '../../store/managed-etcd/addresses.ts';
@@ -62,7 +63,7 @@ export async function writeConfiguration(
     values.set('metricsListen', { host, port: await freePort(host, taken) });
   }
   const path = join(directory, nodeConfigName);
-  const document = parseDocument(verifyChecksumLine(await readFile(path, 'utf8').catch(() => firstText), path));
+  const document = parseDocument(verifyChecksumLine(existsSync(path) ? await readTextFile(path) : firstText, path));
   for (const [name, value] of values) document.set(keyOf(name), print(name, value));
   // `print` would leave out the passwords in URLs.
   for (const [name, value] of Object.entries(inherited) as [OptionName, unknown][])

@@ -4,7 +4,7 @@ import { present } from '../../base/assert.ts';
 import type { KeptOptionName } from '../../base/config/node-file.ts';
 import type { InheritedValues } from '../../base/config/site-settings.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { sh } from '../../base/shell.ts';
 import { isLoopback } from '../../clients/admin/wire.ts';
 import type { Call, CommandContext } from '../../clients/terminal/command.ts';
 import { printCount } from '../../clients/terminal/print.ts';
@@ -152,7 +152,7 @@ function next({ directory, config, service, owner }: Machine, isStarted: boolean
   if (isStarted) return 'The service is running. `copyset status` shows the site.';
   const file = service?.config ?? config;
   const sudo = owner === undefined ? '' : `sudo -u '#${owner.uid}' `;
-  const serve = `${sudo}copyset serve --dir ${shellWord(directory)}${file ? ` --config ${shellWord(file)}` : ''}`;
+  const serve = sudo + sh`copyset serve --dir ${directory} ${file ? ['--config', file] : []}`;
   return `Start this node with:\n\n  ${service?.canStart === true ? 'systemctl enable --now copyset' : serve}`;
 }
 
@@ -174,7 +174,7 @@ ${howToTrust(authority)}${nextStep}
 
 ${where}, run this within an hour:
 
-  copyset node join ${invitation} --volumes PATH,...
+  ${sh`copyset node join ${invitation} --volumes PATH,...`}
 
 Whoever has the invitation can take over the site. \`copyset node invite\` replaces it.
 `;

@@ -1,5 +1,6 @@
 /** The part of `status` that only a site with managed etcd has. */
 import { counted } from '../../base/counted.ts';
+import { sh } from '../../base/shell.ts';
 import { type Issue, issue } from './issues.ts';
 
 /** The disk with the folder `path` of a node's member, which needs at least `syncMs` for a sync. */
@@ -54,7 +55,7 @@ function memberDown(name: string): Issue {
     (offer) =>
       `The member of etcd on node ${name} does not answer. Start that node or repair the network, and stop no other ` +
       'node that has a member. If the machine is gone for good, add a new node and run ' +
-      `${offer(`copyset node replace ${name} NEW`)}.`,
+      `${offer(sh`copyset node replace ${name} NEW`)}.`,
   );
 }
 

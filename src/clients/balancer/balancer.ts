@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import type { Values } from '../../base/config/options.ts';
 import type { Address } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { cmd } from '../../base/shell.ts';
 import type { Pool, PoolNode } from './pool.ts';
 
 export const settingNames = [
@@ -44,7 +45,7 @@ export function refuse(message: string): never {
 
 /** The comment at the top of a configuration. It has no date, so that equal pools give equal files. */
 export function heading(name: string, { notes }: Pool, advice: string): string {
-  const lines = [`Written by \`copyset balancer ${name}\`.`, ...advice.split('\n'), ...notes];
+  const lines = [`Written by ${cmd`copyset balancer ${name}`}.`, ...advice.split('\n'), ...notes];
   return lines.map((line) => `# ${line}\n`).join('');
 }
 

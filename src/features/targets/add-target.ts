@@ -5,6 +5,7 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { withoutLinks } from '../../base/config/real-path.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
+import { cmd } from '../../base/shell.ts';
 import type { NewTarget } from '../../clients/admin/target-service.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { allTargets, type TargetRecord, targetCodec, targetKey } from '../../store/catalog/records/target.ts';
@@ -80,7 +81,7 @@ async function refuseClash(target: TargetRecord, other: TargetRecord): Promise<v
       other.bucket === target.bucket && other.bucketId !== target.bucketId
         ? `Target ${other.name} belongs to a bucket ${other.bucket} that was deleted`
         : `Target ${other.name} copies s3://${other.bucket}/${other.prefix} to ${shownUrl(other.url)}`;
-    const hint = `choose another name, or first run \`copyset target rm ${other.name}\``;
+    const hint = `choose another name, or first run ${cmd`copyset target rm ${other.name}`}`;
     throw new CopysetError('already_exists', problem, { details: { hint } });
   }
   const written = (location: typeof here, { prefix }: TargetRecord) => ({

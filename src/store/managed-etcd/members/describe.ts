@@ -1,4 +1,6 @@
 /** Tells operators what the voters of their site survive, and why a node cannot give up its voter. */
+
+import { cmd } from '../../../base/shell.ts';
 import type { SlowDisk } from '../../../clients/admin/managed-members.ts';
 import type { MemberChanges } from '../../catalog/records/member-changes.ts';
 import type { EtcdMember } from '../../kv/etcd/control.ts';
@@ -82,7 +84,7 @@ export function whyVoterStays(name: string, { nodes, database }: VoterSurvey): s
   if (down !== undefined) return `${start} while that on node ${down.name} does not work. Start or replace that node.`;
   const resting = others.find((node) => node.isInMaintenance && isVoter(node.name))?.name;
   if (resting !== undefined)
-    return `${start} while node ${resting} is in maintenance. Run \`copyset node maintenance off ${resting}\`.`;
+    return `${start} while node ${resting} is in maintenance. Run ${cmd`copyset node maintenance off ${resting}`}.`;
   const needsSuccessor = (voters.length % 2 === 1 || voters.length === 2) && voters.length <= wantedVoters(others);
   const isReady = (node: ListedNode) => node.isUp && !node.isInMaintenance && !node.isLeaving && !isVoter(node.name);
   if (!needsSuccessor || others.some(isReady)) return undefined;

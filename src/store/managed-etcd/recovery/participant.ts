@@ -8,7 +8,7 @@ import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async
 import { deadline, idleDeadline, systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { shellWord } from '../../../base/shell-word.ts';
+import { cmd } from '../../../base/shell.ts';
 import { isRestored } from '../../catalog/copy-catalog.ts';
 import { readStore } from '../../catalog/format-level.ts';
 import { readNewestMark } from '../../catalog/history.ts';
@@ -187,7 +187,7 @@ async function findCopies({ node, withCopy, workDir }: Step, call: CallOptions) 
 async function stop({ node }: Step, { attempt, clusters, cluster }: StopRequest): Promise<void> {
   const halted =
     'This node has stopped for a recovery of the catalog. If that was interrupted, run ' +
-    `\`copyset catalog recover --dir ${shellWord(node.directory)}\`.`;
+    `${cmd`copyset catalog recover --dir ${node.directory}`}.`;
   await node.update((file) => {
     if (file.cluster !== cluster || attempt <= (file.replaced?.attempt ?? 0)) throw overtaken(file);
     return { ...file, replaced: { clusters, attempt }, halted };

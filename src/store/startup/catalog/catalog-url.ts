@@ -1,9 +1,10 @@
 /** Opens the database that the option `catalog` names. Without that option, the catalog is in local SQLite. */
-import { readFile } from 'node:fs/promises';
+
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { readAuthorities } from '../../../base/authorities-file.ts';
 import { utf8 } from '../../../base/bytes.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { readTextFile } from '../../../base/text-file.ts';
 import { socketAddress } from '../../../clients/admin/socket-address.ts';
 import type { EtcdTls } from '../../kv/etcd/endpoint.ts';
 import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
@@ -89,7 +90,7 @@ export function withoutSecrets(url: string): string {
 type TlsFiles = { readonly ca: string; readonly certificate: string | null; readonly key: string | null };
 
 function readTls(files: TlsFiles): Promise<EtcdTls> {
-  const pem = async (file: string) => new Uint8Array(await readFile(file));
+  const pem = async (file: string) => utf8(await readTextFile(file));
   const read = async (): Promise<EtcdTls> => ({
     ca: utf8(await readAuthorities(files.ca)),
     ...(files.certificate === null ? {} : { certificate: await pem(files.certificate) }),

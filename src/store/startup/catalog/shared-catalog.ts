@@ -6,7 +6,7 @@ import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { newId, type ProcessId } from '../../../base/ids.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { shellWord } from '../../../base/shell-word.ts';
+import { sh } from '../../../base/shell.ts';
 import type { Wrapper } from '../../../base/wrapper.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import { type LockOptions, lockCatalog } from '../../catalog/catalog-lock.ts';
@@ -210,11 +210,11 @@ export function spaceProblem(usage: SpaceUsage | undefined): Issue | undefined {
   const percent = (bytes: number) => `${Math.floor((100 * bytes) / usage.quotaBytes)}%`;
   const reached = `The catalog has reached ${percent(usage.fileBytes)} of etcd's quota.`;
   const problem = `${reached} ${describeEffect(usage)}`;
-  const etcdctl = usage.member === undefined ? 'etcdctl' : `etcdctl --endpoints ${shellWord(usage.member)}`;
+  const member = usage.member === undefined ? [] : ['--endpoints', usage.member];
   return issue('catalog.quota', {}, (offer) =>
     usage.usedBytes < warnAt * usage.fileBytes
-      ? `${problem} Only ${percent(usage.usedBytes)} are in use: run ${offer(`${etcdctl} defrag --cluster`)}, then ` +
-        `${offer(`${etcdctl} alarm disarm`)}.`
+      ? `${problem} Only ${percent(usage.usedBytes)} are in use: run ` +
+        `${offer(sh`etcdctl ${member} defrag --cluster`)}, then ${offer(sh`etcdctl ${member} alarm disarm`)}.`
       : `${problem} Raise \`--quota-backend-bytes\` of etcd, or move the catalog to PostgreSQL with ` +
         '`copyset catalog migrate`.',
   );
