@@ -95,6 +95,26 @@ test('the Deny of a group counts, whatever its name is', async () => {
   expect([await resultsOf(args), await works('cat')]).toEqual([{ cat: 'active' }, false]);
 });
 
+test("a key that is enabled later has the Deny of its user's disabled group, and not its Allow", async () => {
+  const members = ['gil', 'fay'];
+  const mixed = { Statement: [everything, { ...everything, Effect: 'Deny', Action: 's3:CreateBucket' }] };
+  const args = await importing({
+    policies: { ...policies, mixed },
+    users: { gil: user, fay: user },
+    svcaccts: { 'of-gil': accountOf('gil') },
+    user_mappings: { gil: all },
+    groups: { former: { status: 'disabled', members } },
+    group_mappings: { former: { policy: 'mixed' } },
+  });
+  expect(await resultsOf(args)).toEqual({ gil: 'disabled', fay: 'disabled', 'of-gil': 'active' });
+  for (const id of members) await runCommand(command('set', id, '--enable'));
+  expect(await Promise.all(members.map(works))).toEqual([true, false]);
+  for (const accessKeyId of ['gil', 'of-gil']) {
+    using client = new S3Client({ endpoint: dev.ready.endpoint, accessKeyId, secretAccessKey: secretKey });
+    expect((await client.ask({ method: 'PUT', target: '/denied' })).status).toBe(403);
+  }
+});
+
 test('the preview warns of a well-known secret', async () => {
   const { out } = await runWithText(
     await importing({ users: { minio: { ...user, secretKey: 'minio123' }, eve: user } }),

@@ -80,15 +80,15 @@ function differences(key: Wanted, present: AccessKeyStatus): string[] {
 function keyOfUser(iam: IamExport, user: string, account: { secretKey: string; status: string }): Wanted {
   const groups = [...iam.groups].filter(([, { members }]) => members.includes(user));
   const disabled = groups.filter(([, { status }]) => status !== 'enabled').map(([name]) => name);
-  const mappings = [
-    iam.user_mappings.get(user),
-    ...groups.filter(([name]) => !disabled.includes(name)).map(([name]) => iam.group_mappings.get(name)),
-  ];
-  const names = mappings.flatMap((mapping) => mapping?.policy.split(',') ?? []).map((name) => name.trim());
-  const documents = names
-    .filter((name) => name !== '')
-    .map((name) => [`policy ${name}`, iam.policies.get(name)] as const);
-  const { policy, problems } = translatePolicies(new Map(documents), { user });
+  const policiesOf = (mapping: { readonly policy: string } | undefined) => {
+    const names = (mapping?.policy.split(',') ?? []).map((name) => name.trim()).filter((name) => name !== '');
+    return names.map((name) => [`policy ${name}`, iam.policies.get(name)] as const);
+  };
+  const ofGroups = (names: readonly string[]) => names.flatMap((name) => policiesOf(iam.group_mappings.get(name)));
+  const enabled = groups.map(([name]) => name).filter((name) => !disabled.includes(name));
+  const documents = new Map([...policiesOf(iam.user_mappings.get(user)), ...ofGroups(enabled)]);
+  // Disabling a group takes rights away in MinIO, so it must not lift the group's denials here.
+  const { policy, problems } = translatePolicies(documents, { user, onlyDenials: new Map(ofGroups(disabled)) });
   return {
     accessKeyId: user,
     secretAccessKey: account.secretKey,

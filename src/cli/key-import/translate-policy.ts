@@ -13,10 +13,10 @@ const listOf = <Item>(item: v.GenericSchema<unknown, Item>) =>
     v.transform((given) => [given ?? []].flat()),
     v.array(item),
   );
-const texts = v.optional(listOf(v.string()), []);
+export const texts = v.optional(listOf(v.string()), []);
 const values = listOf(v.pipe(v.union([v.string(), v.number(), v.boolean()]), v.transform(String)));
 
-const statementSchema = v.strictObject({
+export const statementSchema = v.strictObject({
   Sid: v.optional(v.string()),
   Effect: v.picklist(['Allow', 'Deny']),
   Action: texts,
@@ -44,6 +44,8 @@ type Holder = {
   /** The name of the user in MinIO. For a service account, that is its parent. */
   readonly user: string;
   readonly expiresAtMs?: number | undefined;
+  /** Further policies, of which only the `Deny` statements count. */
+  readonly onlyDenials?: ReadonlyMap<string, unknown>;
 };
 
 const arnPrefix = 'arn:aws:s3:::';
@@ -53,12 +55,15 @@ const documentOf = (Statement: readonly Statement[]) => JSON.stringify({ Version
 export const denyAll = documentOf([denial]);
 
 /** `documents` maps what messages call a policy to its content. */
-export function translatePolicies(documents: ReadonlyMap<string, unknown>, { user, expiresAtMs }: Holder): Translation {
+export function translatePolicies(documents: ReadonlyMap<string, unknown>, holder: Holder): Translation {
+  const { user, expiresAtMs, onlyDenials = [] } = holder;
   const problems = new Set<string>();
-  const statements = [...documents].flatMap(([label, document]) => {
+  const statements = [...new Map([...onlyDenials, ...documents])].flatMap(([label, document]) => {
     const report = (problem: string) => problems.add(`${label} ${problem}`);
     const parsed = v.safeParse(policySchema, document);
-    if (parsed.success) return parsed.output.Statement.flatMap((each) => translateStatement(each, user, report));
+    const counts = ({ Effect }: Given) => Effect === 'Deny' || documents.has(label);
+    if (parsed.success)
+      return parsed.output.Statement.filter(counts).flatMap((each) => translateStatement(each, user, report));
     report(document === undefined ? 'is not in the file' : `has an unknown form at ${v.getDotPath(parsed.issues[0])}`);
     return [denial];
   });
