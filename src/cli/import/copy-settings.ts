@@ -11,6 +11,7 @@ import { childrenOf, findText, parseXml, type XmlNode } from '../../clients/s3/w
 import { isDenied, unlessDenied } from '../../clients/transfer/denied.ts';
 import { expiryRules } from './expiry-rules.ts';
 import type { ImportRecord } from './import-record.ts';
+import { fromMinioPolicy } from './minio-policy.ts';
 
 export type SettingResult = {
   readonly setting: string;
@@ -140,6 +141,25 @@ async function readCopied(end: End, name: CopiedName): Promise<string | undefine
   return name === 'object-lock' && !document?.includes('<DefaultRetention>') ? undefined : document;
 }
 
+/** Reads the policy of the source, in the words that have the same meaning in the target. */
+async function readPolicy(copy: SettingsCopy): Promise<string | undefined> {
+  const { from, to } = copy;
+  const policy = await readSetting(from, 'policy');
+  if (policy === undefined) return undefined;
+  const isMinio = ({ client, bucket }: End) =>
+    client
+      .isMinio(bucket)
+      .catch((error: unknown) => (isCopysetError(error, 'not_found') ? false : Promise.reject(error)));
+  const [isFromMinio, isToMinio] = await Promise.all([isMinio(from), isMinio(to)]);
+  if (isFromMinio === isToMinio) return policy;
+  if (isFromMinio) return fromMinioPolicy(policy, from.bucket);
+  // An export leaves the policy alone from which an import has made this one.
+  const present = await readSetting(to, 'policy');
+  const isOrigin =
+    present && canonical(fromMinioPolicy(present, to.bucket)) === canonical(renameBucketIn(policy, copy));
+  return isOrigin ? present : policy;
+}
+
 /** Combines all settings that the access key was not allowed to copy into a single result. */
 export function deniedResults(settings: readonly string[]): readonly SettingResult[] {
   if (settings.length === 0) return [];
@@ -156,7 +176,7 @@ async function copySetting(
 ): Promise<SettingResult | undefined> {
   const { to, overwrite, dryRun } = copy;
   const setting = copied[name];
-  const original = await readCopied(copy.from, name);
+  const original = await (name === 'policy' ? readPolicy(copy) : readCopied(copy.from, name));
   const wanted = name === 'lifecycle' ? expiryRules(original).document : renameBucketIn(original, copy);
   const present = await readCopied(to, name);
   const file = `${name}.${name === 'policy' ? 'json' : 'xml'}`;

@@ -178,6 +178,8 @@ export type S3Client = CheckpointCalls<S3SiteOptions> & {
   headBucket(bucket: string, options?: CallOptions): Promise<void>;
   /** Like `headBucket`, but returns the number of Copyset sites that have the bucket. Other endpoints count as one. */
   countSites(bucket: string, options?: CallOptions): Promise<number>;
+  /** Like `headBucket`, but returns whether the endpoint is MinIO, also behind a proxy. */
+  isMinio(bucket: string, options?: CallOptions): Promise<boolean>;
   /** Returns the XML or JSON document of the endpoint; undefined if the bucket has no such setting. */
   getBucketSetting(bucket: string, name: S3BucketSetting, options?: CallOptions): Promise<string | undefined>;
   /** Stores a setting of the bucket, or deletes the setting if `document` is undefined. */

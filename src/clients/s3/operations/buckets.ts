@@ -3,6 +3,7 @@ import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
 import { fromUtf8, utf8 } from '../../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { startHash } from '../../../base/hash.ts';
+import { hourMs } from '../../../base/units.ts';
 import type { S3Bucket, S3BucketSetting, S3Client, S3ListedObject, S3ListPage, S3ListQuery } from '../client.ts';
 import { percentDecode } from '../sigv4/canonical.ts';
 import type { RequestSender } from '../wire/request-sender.ts';
@@ -29,6 +30,7 @@ export function bucketOperations(sender: RequestSender) {
       };
       return sender.send({ method: 'HEAD', bucket }, read, options);
     },
+    isMinio: (bucket, options) => sender.send({ method: 'HEAD', bucket }, isFromMinio, options),
     getBucketSetting: (bucket, name, options) => getSetting(sender, bucket, name, options),
     putBucketSetting: (bucket, name, document, options) => {
       if (document === undefined) return sender.do({ method: 'DELETE', bucket, query: { [name]: '' } }, options);
@@ -38,6 +40,18 @@ export function bucketOperations(sender: RequestSender) {
     },
     list: (bucket, query = {}, options = {}) => list(sender, bucket, query, options),
   } satisfies Partial<S3Client>;
+}
+
+/**
+ * Proxies such as nginx replace `Server`. MinIO then still shows in its header for browsers, together with a request id
+ * that is the time in nanoseconds.
+ */
+async function isFromMinio(response: S3Response): Promise<boolean> {
+  await response.discard();
+  if (/^MinIO/i.test(response.header('server') ?? '')) return true;
+  const idMs = Number(`0x${response.header('x-amz-request-id')}`) / 1e6;
+  const isTime = Math.abs(idMs - Date.parse(response.header('date') ?? '')) < hourMs;
+  return isTime && response.header('x-xss-protection') !== undefined;
 }
 
 async function getSetting(
