@@ -34,7 +34,7 @@ import { type AnyOperation, actionOf, type Permission, type RequestInput } from 
 import { copySource } from './operations/copies.ts';
 import { formOperation } from './operations/form-uploads.ts';
 import { hubPermissions } from './operations/permissions.ts';
-import { isClosedToAnonymous } from './private-repositories.ts';
+import { isClosedToAnonymous, withoutPublicGrants } from './private-repositories.ts';
 import { type HeaderFields, parseHead, type RequestHead, type SignedRequest, type Target } from './request.ts';
 import { RouteTable } from './routes.ts';
 import { contextOf, proxyAdvice, type Sender } from './sender-context.ts';
@@ -411,10 +411,12 @@ class Rights {
   #isAllowed(permission: Permission, grants: Policy | undefined, awaitsBody = false): boolean {
     const scoped = { ...this.#defaults, ...permission };
     const { action, resource } = scoped;
-    if (this.#sender.identity.kind === 'anonymous' && isClosedToAnonymous(scoped)) return false;
+    const isClosed = isClosedToAnonymous(scoped);
+    if (isClosed && this.#sender.identity.kind === 'anonymous') return false;
     const creates = action === 's3:PutObject' ? { 's3:ObjectCreationOperation': 'true' } : undefined;
     const values = { ...creates, ...scoped.values, ...scoped.moreValues, existingTags: this.existingTags.of(scoped) };
-    const policy = joinPolicies(this.#accessTo(permission).policy, grants);
+    const ofBucket = this.#accessTo(permission).policy;
+    const policy = isClosed ? ofBucket && withoutPublicGrants(ofBucket) : joinPolicies(ofBucket, grants);
     const context = contextOf(this.#sender, values, awaitsBody);
     return decide(this.#sender.identity, action, { resource, policy, context }) === 'allow';
   }

@@ -37,6 +37,21 @@ test('a public policy for the whole bucket opens no private repository', async (
   for (const key of shown) expect((await anonymous(`/${key}`)).text).toBe('content');
 });
 
+test('a key needs a grant of its own for a private repository', async () => {
+  const read = { Effect: 'Allow', Action: 's3:GetObject' };
+  const other = await api.createKey('other', [{ ...read, Resource: 'arn:aws:s3:::other/*' }]);
+  const own = await api.createKey('own', [{ ...read, Resource }]);
+  const named = await api.createKey('named', [{ ...read, Resource: 'arn:aws:s3:::other/*' }]);
+  const byName = { ...Statement, Condition: { StringEquals: { 'aws:username': 'named' } } };
+  await api.put('/bucket?policy', JSON.stringify({ Version: '2012-10-17', Statement: [Statement, byName] }));
+  const statuses = (name: string | undefined) =>
+    Promise.all(
+      [other, own, named].map(async (key) => (await api.ask({ method: 'GET', target: `/bucket/${name}`, key })).status),
+    );
+  expect(await statuses(published)).toEqual([200, 200, 200]);
+  expect(await statuses(hidden[0])).toEqual([403, 200, 200]);
+});
+
 test('the old versions of a repository that was made private are not public', async () => {
   const statusOfVersion = async (key: string) => {
     const id = (await api.storage.store.head('bucket', key)).versionId;

@@ -1,10 +1,12 @@
 /**
- * Keeps the private repositories of a hub from anonymous clients, whatever a policy or an ACL allows. Any bucket can be
- * a hub, so the rule applies in all of them.
+ * Keeps the private repositories of a hub from anonymous clients, whatever a policy or an ACL allows, and from keys
+ * that have only a grant for everybody. Any bucket can be a hub, so the rule applies in all of them.
  */
 
+import { memoize } from '../../base/memoize.ts';
 import { isRevisionKey, privateRoots } from '../../clients/hub/format/layout.ts';
 import type { Identity } from '../../store/access/credentials.ts';
+import type { Policy, Statement } from '../../store/access/policy.ts';
 import { s3Error } from './errors.ts';
 import type { ScopedPermission } from './existing-tags.ts';
 
@@ -16,6 +18,18 @@ function rootOf(name: string | undefined): string | undefined {
 export function isClosedToAnonymous({ resource: { key }, values }: ScopedPermission): boolean {
   const isVersionOfRepository = values['s3:VersionId'] !== undefined && isRevisionKey(key ?? '');
   return isVersionOfRepository || rootOf(key ?? values['s3:prefix']) !== undefined;
+}
+
+/** Returns the statements that count where anonymous clients are refused: all denials, and grants to chosen senders. */
+export const withoutPublicGrants = memoize<Policy, Policy>(({ statements }) => ({
+  statements: statements.filter((statement) => statement.effect === 'Deny' || choosesSenders(statement)),
+}));
+
+const senderKey = /aws:(Principal|userid|username)/i;
+
+function choosesSenders({ principals, conditions, resources }: Statement): boolean {
+  if (!principals.includes('*') && !principals.includes('users')) return true;
+  return conditions.some(({ key }) => senderKey.test(key)) || resources.some((pattern) => senderKey.test(pattern));
 }
 
 /** Throws if a listing that cannot leave anything out would show a private repository to an anonymous client. */
