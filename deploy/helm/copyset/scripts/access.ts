@@ -5,12 +5,11 @@ import { isDeepStrictEqual } from 'node:util';
 import type { AccessKeyStatus } from '../../../../src/clients/admin/contract.ts';
 import type { RoleStatus } from '../../../../src/clients/admin/role-service.ts';
 import { type Fields, get, readSecret, writeSecret } from './kubernetes.ts';
+import type { Owner } from './ownership.ts';
 import { type Key, type Pod, type Rights, type Role, release, type Word } from './release.ts';
 
 type Credentials = { readonly accessKeyId: string; readonly secretAccessKey: string };
 
-/** The `Id` of a policy tells the keys and roles of this release from all others. */
-const policyId = `helm:${release.namespace}/${release.name}`;
 const readActions = [
   's3:GetBucketLocation',
   's3:GetBucketVersioning',
@@ -33,7 +32,7 @@ const adminActions = { 'read-only': ['admin:ReadOnly'], full: ['admin:*', 's3:*'
 /** Where the documents tell applications to mount their Secret. */
 const mountPath = '/etc/copyset';
 
-function policyOf({ read = [], write = [], admin, policy }: Rights): string {
+function policyOf({ read = [], write = [], admin, policy }: Rights, policyId: string): string {
   const inBuckets = (names: string[]) => names.flatMap((name) => [`arn:aws:s3:::${name}`, `arn:aws:s3:::${name}/*`]);
   const statements = [...(policy?.Statement ?? [])];
   if (read.length > 0) statements.push({ Effect: 'Allow', Action: readActions, Resource: inBuckets(read) });
@@ -43,29 +42,26 @@ function policyOf({ read = [], write = [], admin, policy }: Rights): string {
   return JSON.stringify({ Version: '2012-10-17', Id: policyId, Statement: statements });
 }
 
-function isFromRelease({ policy }: { readonly policy: string }): boolean {
-  return (JSON.parse(policy) as { Id?: string }).Id === policyId;
-}
-
 /**
  * A key that is in no Secret comes from an interrupted job, or its Secret was deleted while pods may still use it. So
  * it stays, and follows the values like its successor.
  */
-export async function applyKey(pod: Pod, name: string, wanted: Key): Promise<void> {
-  const policy = policyOf(wanted);
+export async function applyKey(pod: Pod, owner: Owner, name: string, wanted: Key): Promise<void> {
   const secret = await readSecret(wanted.secretName);
   const { AWS_ACCESS_KEY_ID: accessKeyId = '', AWS_SECRET_ACCESS_KEY: secretAccessKey = '' } = secret.fields;
   const keys = (await pod.copyset<AccessKeyStatus>('key', 'ls')).filter((key) => key.name === name);
   const current = keys.find((key) => key.accessKeyId === accessKeyId && secretAccessKey !== '');
-  for (const key of keys.filter((each) => each === current || isFromRelease(each))) {
+  for (const key of keys.filter((each) => each === current || owner.mayOwn(each))) {
+    const policy = policyOf(wanted, owner.idFor(key));
     if (key.policy !== policy) await pod.change('key', 'set', key.accessKeyId, '--policy', { file: policy });
     if (key !== current) console.log(`An older key of ${name} remains. To end it: copyset key rm ${key.accessKeyId}`);
   }
-  if (current?.state === 'disabled') console.log(`The key ${name} was disabled by a command, and stays disabled.`);
+  if (current?.state === 'disabled')
+    console.log(`The key ${name} stays disabled. To enable it: copyset key set ${accessKeyId} --enable`);
   const authorities = await readAuthorities(pod, wanted);
   const credentials = current
     ? { accessKeyId, secretAccessKey }
-    : await pod.change<Credentials>('key', 'create', name, '--policy', { file: policy });
+    : await pod.change<Credentials>('key', 'create', name, '--policy', { file: policyOf(wanted, owner.idFor()) });
   await writeSecret(secret, fieldsOf(credentials, wanted, authorities));
 }
 
@@ -109,11 +105,13 @@ function fieldsOf({ accessKeyId, secretAccessKey }: Credentials, { useFleet }: K
   };
 }
 
-export async function applyRole(pod: Pod, name: string, role: Role): Promise<void> {
+export async function applyRole(pod: Pod, owner: Owner, name: string, role: Role): Promise<void> {
   const { groups = [], groupsClaim = 'groups' } = role;
   const trust = role.serviceAccounts === undefined ? await trustInProvider(pod, role) : await trustInCluster(pod, role);
-  const wanted = { ...trust, groups, groupsClaim, policy: policyOf(role) };
   const found = (await pod.copyset<RoleStatus>('role', 'ls')).find((each) => each.name === name);
+  const wanted = { ...trust, groups, groupsClaim, policy: policyOf(role, owner.idFor(found)) };
+  if (found?.state === 'disabled')
+    console.log(`The role ${name} stays disabled. To enable it: copyset role set ${name} --enable`);
   if (isDeepStrictEqual({ ca: '', jwks: '', issuer: undefined, ...found }, { ...found, ...wanted })) return;
   // An empty name clears a list, and an empty file removes the issuer's keys.
   const list = (flag: string, names: string[]) => (names.length > 0 ? names : ['']).map((each) => `${flag}=${each}`);
@@ -142,14 +140,4 @@ async function trustInCluster(pod: Pod, { serviceAccounts = [], audiences = ['co
   const ca = await pod.run(['cat', '/etc/copyset/api-access/ca.crt']);
   const subjects = serviceAccounts.map((account) => `system:serviceaccount:${account}`);
   return { issuer, subjects, audiences, ca, jwks };
-}
-
-export async function reportRemovedAccess(pod: Pod): Promise<void> {
-  for (const [kind, wanted] of Object.entries({ key: release.keys, role: release.roles })) {
-    const found = await pod.copyset<{ name: string; policy: string; accessKeyId?: string }>(kind, 'ls');
-    for (const { name, accessKeyId: id = name } of found.filter(isFromRelease)) {
-      if (Object.hasOwn(wanted, name)) continue;
-      console.log(`The ${kind} ${name} is no longer in the values, but remains. To end it: copyset ${kind} rm ${id}`);
-    }
-  }
 }

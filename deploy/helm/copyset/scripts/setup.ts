@@ -8,8 +8,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { BucketStatus } from '../../../../src/clients/admin/contract.ts';
 import type { EdgeStatus, NewEdge } from '../../../../src/clients/admin/edge-service.ts';
-import { applyKey, applyRole, reportRemovedAccess } from './access.ts';
+import { applyKey, applyRole } from './access.ts';
 import { type Fields, readSecret, writeSecret } from './kubernetes.ts';
+import { disableRemoved, readOwner } from './ownership.ts';
 import { type Bucket, type Fleet, isRolledOut, messageOf, type Pod, readyPods, release } from './release.ts';
 
 const pauseMs = 2_000;
@@ -109,16 +110,18 @@ async function applyValues(pod: Pod): Promise<string[]> {
   const failures: string[] = [];
   const blame = (value: string) => (error: unknown) => failures.push(`${value}: ${messageOf(error)}`);
   await checkMode(pod);
+  const owner = await readOwner(pod, release);
+  for (const { value, error } of await disableRemoved(pod, owner, release)) blame(value)(error);
   await copyKeysOfSite(pod).catch(blame(release.generated.secretName));
   const existing = new Map((await pod.copyset<BucketStatus>('bucket', 'ls')).map((each) => [each.name, each]));
   for (const [name, bucket] of Object.entries(release.buckets))
     await applyBucket(pod, name, bucket, existing.get(name)).catch(blame(`buckets.${name}`));
   if (release.fleet !== undefined) await applyFleet(pod, release.fleet).catch(blame('fleet'));
   for (const [name, role] of Object.entries(release.roles))
-    await applyRole(pod, name, role).catch(blame(`roles.${name}`));
+    await applyRole(pod, owner, name, role).catch(blame(`roles.${name}`));
   // Applications start as soon as their Secrets exist, so these come last.
-  for (const [name, key] of Object.entries(release.keys)) await applyKey(pod, name, key).catch(blame(`keys.${name}`));
-  await reportRemovedAccess(pod);
+  for (const [name, key] of Object.entries(release.keys))
+    await applyKey(pod, owner, name, key).catch(blame(`keys.${name}`));
   return failures;
 }
 

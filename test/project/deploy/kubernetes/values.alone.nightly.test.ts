@@ -63,11 +63,12 @@ describeOnKubernetes('The values of the chart', (namespace) => {
     await inApplication('copyset cp /tmp/file s3://models/file');
   });
 
-  test('removed values delete nothing', async () => {
+  test('removed values delete nothing, but their keys are disabled', async () => {
     const log = await upgrade(base);
-    expect(log).not.toContain('Changed');
-    expect(log).toContain('copyset role rm notebooks');
-    expect(await inApplication('copyset cat s3://runs/file')).toBe('weights\n');
+    expect(log).not.toMatch(/^Changed: (?!.*--disable$)/m);
+    await expect(inApplication('copyset cat s3://runs/file')).rejects.toThrow(/access key/i);
+    expect(await namespace.copyset('copyset-0', 'role', 'ls')).toContain('"state":"disabled"');
+    expect(await namespace.copyset('copyset-0', 'bucket', 'ls')).toContain('"runs"');
   });
 
   test('a change that needs --force fails the upgrade, and the other changes take effect', async () => {
