@@ -10,6 +10,7 @@ import { Command } from '../../ui/command.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { useShowResult } from '../../ui/result.tsx';
 import { PolicyEditor, usePolicyDraft } from './policy-editor.tsx';
+import { useUnconfirmed } from './unconfirmed.tsx';
 
 type Closable = { readonly onClose: () => void };
 type Props = Closable & { readonly accessKey: AccessKeyStatus };
@@ -98,17 +99,18 @@ export function SwitchDialog({
   onClose,
 }: Props & { readonly enabled: boolean }) {
   const label = enabled ? 'Enable' : 'Disable';
+  const showUnconfirmed = useUnconfirmed();
   return (
     <ActionDialog
       title={`${label} the key ${name}`}
       label={label}
       command={sh`copyset key set ${accessKeyId} --${label.toLowerCase()}`}
-      run={() => callAdmin('setKey', { accessKeyId, enabled })}
+      run={() => callAdmin('setKey', { accessKeyId, enabled }).catch(showUnconfirmed)}
       onClose={onClose}
     >
       <Text>
         {enabled
-          ? 'The store accepts the key again.'
+          ? 'The store accepts the key again. Its earlier sessions and share links stay ended.'
           : 'The store rejects all requests of this key, and of the keys under it, until you enable it.'}
       </Text>
     </ActionDialog>
@@ -118,13 +120,14 @@ export function SwitchDialog({
 /** `below` has the keys that were created under this one. */
 export function DeleteDialog({ accessKey, below, onClose }: Props & { readonly below: readonly AccessKeyStatus[] }) {
   const { accessKeyId, name } = accessKey;
+  const showUnconfirmed = useUnconfirmed();
   return (
     <ActionDialog
       title={`Delete the key ${name}`}
       label="Delete"
       command={sh`copyset key rm ${accessKeyId}`}
       confirmName={name}
-      run={() => callAdmin('removeKey', { accessKeyId })}
+      run={() => callAdmin('removeKey', { accessKeyId }).catch(showUnconfirmed)}
       onClose={onClose}
     >
       <Text>The key stops working at once, and cannot be brought back. The objects that it has written stay.</Text>

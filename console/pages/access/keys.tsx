@@ -141,7 +141,6 @@ function actionsOn(key: AccessKeyStatus, isAtHome: boolean, below: () => readonl
       id: `delete-key:${id}`,
       label: 'Delete',
       needs: { action: 'admin:removeKey' },
-      applies: isAtHome,
       dialog: (onClose) => <DeleteDialog accessKey={key} below={below()} onClose={onClose} />,
     },
   ];

@@ -18,8 +18,8 @@ export function AccessPage() {
       <Page title="Access" description="Who may use the store, for what, and how much.">
         {!isAtHome && (
           <Notice>
-            Access is managed at the group’s home, site {group?.home}. A key or role that you disable here is disabled
-            only at this site.
+            Access is managed at the group’s home, site {group?.home}. Here you can only disable or delete keys and
+            roles, which then applies to all sites.
           </Notice>
         )}
         <Keys isAtHome={isAtHome} />

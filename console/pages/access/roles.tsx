@@ -15,8 +15,10 @@ import { Section } from '../../ui/page.tsx';
 import { PolicyLink, StateBadge } from './cells.tsx';
 import { Limits, limitAction } from './limits.tsx';
 import { RoleDialog } from './role-dialog.tsx';
+import { useUnconfirmed } from './unconfirmed.tsx';
 
 export function Roles({ isAtHome }: { readonly isAtHome: boolean }) {
+  const showUnconfirmed = useUnconfirmed();
   const list = useAdmin('listRoles', {}, { everyMs: 5000 });
   const columns: readonly Column<RoleStatus>[] = [
     { head: 'Name', cell: ({ name, arn }) => <Named detail={arn}>{name}</Named> },
@@ -35,7 +37,7 @@ export function Roles({ isAtHome }: { readonly isAtHome: boolean }) {
       head: 'Actions',
       isHeadHidden: true,
       right: true,
-      cell: (role) => <ActionMenu of={`role ${role.name}`} actions={actionsOn(role, isAtHome)} />,
+      cell: (role) => <ActionMenu of={`role ${role.name}`} actions={actionsOn(role, isAtHome, showUnconfirmed)} />,
     },
   ];
   const create = (
@@ -70,7 +72,7 @@ export function Roles({ isAtHome }: { readonly isAtHome: boolean }) {
   );
 }
 
-function actionsOn(role: RoleStatus, isAtHome: boolean): Action[] {
+function actionsOn(role: RoleStatus, isAtHome: boolean, onError: (error: unknown) => void): Action[] {
   const { name, state, isDisabledOnlyHere } = role;
   const needs = { action: 'admin:setRole', administrator: true } as const;
   const simple = [
@@ -98,7 +100,7 @@ function actionsOn(role: RoleStatus, isAtHome: boolean): Action[] {
     },
     {
       label: 'Delete',
-      applies: isAtHome,
+      applies: true,
       command: sh`copyset role rm ${name}`,
       run: () => callAdmin('removeRole', { name }),
       confirmName: name,
@@ -115,13 +117,18 @@ function actionsOn(role: RoleStatus, isAtHome: boolean): Action[] {
     },
     limitAction(role, { id: `limit-role:${name}`, applies: isAtHome }),
     ...simple.map(
-      ({ applies, text, ...action }): Action => ({
+      ({ applies, text, run, ...action }): Action => ({
         id: `${action.label.toLowerCase().replace(' ', '-')}-role:${name}`,
         label: action.label,
         needs,
         applies,
         dialog: (onClose) => (
-          <ActionDialog title={`${action.label} the role ${name}`} {...action} onClose={onClose}>
+          <ActionDialog
+            title={`${action.label} the role ${name}`}
+            {...action}
+            run={() => run().catch(onError)}
+            onClose={onClose}
+          >
             <Text>{text}</Text>
           </ActionDialog>
         ),

@@ -16,7 +16,6 @@ import {
   findAccessKey,
   isRefused,
   listAccessKeys,
-  removeAccessKey,
   switchKey,
 } from '../../store/catalog/access-keys.ts';
 import { type AccessKeyRecord, isRoleId, roleName } from '../../store/catalog/records/access-key.ts';
@@ -25,6 +24,7 @@ import type { Kv } from '../../store/kv/kv.ts';
 import { newAccessKey } from '../../store/startup/directory/root-key.ts';
 import { changedLimits, changesLimits, refuseLimitsOfChild } from './limit-changes.ts';
 import { replaceRootKey } from './replace-root-key.ts';
+import { findOtherHome, removeEverywhere, requireConfirmed } from './revoke.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'>;
@@ -69,9 +69,9 @@ export function accessKeyService(parts: Parts): AccessKeyService {
       using _ = await replacing.acquire(1, options);
       return await replaceRootKey(parts, input, options);
     },
-    removeKey: async ({ accessKeyId }, options) => {
+    removeKey: async ({ accessKeyId }, options = {}) => {
       refuseRole(accessKeyId);
-      return (await removeAccessKey(kv, accessKeyId, options)).map(statusOf);
+      return (await removeEverywhere(parts, accessKeyId, options)).map(statusOf);
     },
   };
 }
@@ -119,28 +119,48 @@ async function setLimits(kv: Kv, change: KeyChange, options: CallOptions): Promi
   await changeTeamLimits(kv, name, (old) => changedLimits(old, change), options);
 }
 
-/** A site that is not the home of its group can only disable a key for itself, and undo that. */
+/** Outside the group's home, a key can only be disabled. The other sites must confirm what may take access away. */
 export async function setKey(
-  { storage, group }: Pick<Parts, 'storage' | 'group'>,
+  parts: Pick<Parts, 'storage' | 'group'>,
   input: KeyChange,
   options: CallOptions,
 ): Promise<AccessKeyRecord> {
+  const { storage, group } = parts;
   const { accessKeyId, policy, enabled } = input;
   if (policy !== undefined) parseKeyPolicy(policy);
   if (changesLimits(input)) await setLimits(group.keyCatalog, input, options);
-  const status = await group.status(options);
+  const home = await findOtherHome(parts, options);
   const nowMs = storage.context.clock.wallMs();
-  if (status !== undefined && status.self !== status.home && policy === undefined && enabled !== undefined) {
-    const here = (old: AccessKeyRecord) => switchKey(old, { enabled, isOnlyHere: true, nowMs });
-    const record = await changeAccessKey(storage.context.kv, accessKeyId, here, options);
-    if (!enabled || !isRefused(record)) return record;
-    throw new CopysetError('site.not_home', `The key is disabled in the whole group. Enable it at site ${status.home}`);
+  if (home !== undefined && policy === undefined && enabled !== undefined) {
+    if (enabled) return await enableHere(parts, { accessKeyId, home }, options);
+    await group.revokeHere({ accessKeyId }, options);
+    await requireConfirmed(parts, accessKeyId, options);
+    return (await findAccessKey(storage.context.kv, accessKeyId, options)).record;
   }
   const change = (old: AccessKeyRecord) => ({
     ...(policy === undefined ? {} : { policy }),
     ...(enabled === undefined ? {} : switchKey(old, { enabled, nowMs })),
   });
-  return changeAccessKey(group.keyCatalog, accessKeyId, change, options);
+  const record = await changeAccessKey(group.keyCatalog, accessKeyId, change, options);
+  if (policy !== undefined || enabled === false) await requireConfirmed(parts, accessKeyId, options);
+  return record;
+}
+
+/** Only a key that is disabled at this site alone can be enabled outside the home. */
+async function enableHere(
+  { storage: { context }, group }: Pick<Parts, 'storage' | 'group'>,
+  { accessKeyId, home }: Readonly<Record<'accessKeyId' | 'home', string>>,
+  options: CallOptions,
+): Promise<AccessKeyRecord> {
+  const enable = (old: AccessKeyRecord) => ({
+    ...switchKey(old, { enabled: true, nowMs: context.clock.wallMs() }),
+    isDisabled: old.isDisabled,
+  });
+  if (!(await group.isRevoking(accessKeyId, options))) {
+    const record = await changeAccessKey(context.kv, accessKeyId, enable, options);
+    if (!isRefused(record)) return record;
+  }
+  throw new CopysetError('site.not_home', `The key is disabled for the whole group. Enable it at site ${home}`);
 }
 
 function refuseRole(id: string | undefined): void {

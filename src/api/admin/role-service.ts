@@ -3,6 +3,7 @@
 import * as v from 'valibot';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { limitFields } from '../../clients/admin/operations.ts';
 import type { RoleService, RoleStatus, RoleTrust } from '../../clients/admin/role-service.ts';
 import type { LimitChange } from '../../clients/admin/teams.ts';
 import { isLoopback } from '../../clients/admin/wire.ts';
@@ -14,13 +15,13 @@ import {
   findAccessKey,
   isRefused,
   listAccessKeys,
-  removeAccessKey,
   switchKey,
 } from '../../store/catalog/access-keys.ts';
 import { type AccessKeyRecord, isRoleId, roleId, roleName } from '../../store/catalog/records/access-key.ts';
 import { newAccessKey } from '../../store/startup/directory/root-key.ts';
 import { checkName, setKey } from './access-key-service.ts';
 import { changedLimits } from './limit-changes.ts';
+import { removeEverywhere, requireConfirmed } from './revoke.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn' | 'kubernetes'>;
@@ -79,12 +80,16 @@ export function roleService(parts: Parts): RoleService {
         ...(enabled !== undefined && switchKey(old, { enabled, nowMs: clock.wallMs() })),
         ...(endSessions && { encryptedSecret: newSecret(accessKeyId) }),
       });
-      return statusOf(await changeAccessKey(kv, accessKeyId, change, options));
+      const record = await changeAccessKey(kv, accessKeyId, change, options);
+      const changesTrust = Object.keys(given).some((field) => limitFields.every((limit) => limit !== field));
+      if (policy !== undefined || enabled === false || endSessions === true || changesTrust)
+        await requireConfirmed(parts, accessKeyId, options);
+      return statusOf(record);
     },
     removeRole: async ({ name }, options = {}) => {
-      const { record } = await findAccessKey(kv, roleId(name), options);
-      await removeAccessKey(kv, record.accessKeyId, options);
-      return statusOf(record);
+      const [removed] = await removeEverywhere(parts, roleId(name), options);
+      // The result describes the role, so a repetition that all sites have confirmed ends with `not_found`.
+      return statusOf(removed ?? (await findAccessKey(kv, roleId(name), options)).record);
     },
   };
 }

@@ -105,4 +105,12 @@ type KeyGroup = {
   readonly keyCatalog: Kv;
   /** Resolves with undefined if this site is in no group. */
   status(options: CallOptions): Promise<GroupStatus | undefined>;
+  /** Outside the group's home: refuses the key at once, and has the home disable or remove it at the first contact. */
+  revokeHere(key: { readonly accessKeyId: string; readonly isRemoval?: true }, options: CallOptions): Promise<void>;
+  /** Whether a revocation of the key waits for the group's home. */
+  isRevoking(accessKeyId: string, options: CallOptions): Promise<boolean>;
+  /** Whether one of the recent changes that this site has made as the group's home concerns the key. */
+  hasChanged(accessKeyId: string, options: CallOptions): Promise<boolean>;
+  /** Waits up to ten seconds, and resolves with the sites that may lack what this site knows of the key. */
+  findUnconfirmed(accessKeyId: string, options: CallOptions): Promise<readonly string[]>;
 };

@@ -332,7 +332,10 @@ export type AccessKeyService = {
     options?: CallOptions,
   ): Promise<AccessKeyStatus & { readonly secretAccessKey: string }>;
   listKeys(input: Nothing, options?: CallOptions): Promise<readonly AccessKeyStatus[]>;
-  /** Changes the given fields for all later requests. Limits change for all keys of the same team. */
+  /**
+   * Changes the given fields for all later requests. Limits change for all keys of the same team. After a new policy or
+   * `enabled: false`, it waits for the other sites as `removeKey` does.
+   */
   setKey(
     input: LimitChange & { readonly accessKeyId: string; readonly policy?: string; readonly enabled?: boolean },
     options?: CallOptions,
@@ -346,7 +349,10 @@ export type AccessKeyService = {
     input: { readonly secretAccessKey?: string; readonly keepAdminKeys?: boolean },
     options?: CallOptions,
   ): Promise<RootKeyReplacement>;
-  /** Removes the key and the keys that were created under it. */
+  /**
+   * Removes the key and the keys that were created under it. If other sites do not confirm that within ten seconds, it
+   * rejects with `site.unreachable` and `details.unconfirmedSites`, but the change stays. A repetition checks again.
+   */
   removeKey(input: { readonly accessKeyId: string }, options?: CallOptions): Promise<readonly AccessKeyStatus[]>;
 };
 

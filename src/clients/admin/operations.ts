@@ -87,7 +87,7 @@ const bandwidth = v.optional(
   ),
 );
 const limits = { maxRequests: whole(0, 1_000_000), maxReadBytes: bandwidth, maxWriteBytes: bandwidth };
-const limitFields = ['maxRequests', 'maxReadBytes', 'maxWriteBytes'] as const;
+export const limitFields = ['maxRequests', 'maxReadBytes', 'maxWriteBytes'] as const;
 const namespaces = v.optional(
   v.pipe(
     v.array(

@@ -94,21 +94,19 @@ export function listAccessKeys(kv: Kv, options: CallOptions = {}): Promise<Acces
 type KeyChange = Partial<
   Pick<
     AccessKeyRecord,
-    'policy' | 'isDisabled' | 'isDisabledHere' | 'enabledAtMs' | 'encryptedSecret' | 'trust' | 'limits'
+    'policy' | 'isDisabled' | 'isDisabledHere' | 'enabledAtMs' | 'revokedAtMs' | 'encryptedSecret' | 'trust' | 'limits'
   >
 >;
 
 /**
- * Returns the change that disables or enables a key, in its whole group unless `isOnlyHere`. Enabling ends the earlier
- * sessions, which includes those that a site has issued while it did not know that the key was disabled.
+ * Returns the change that disables or enables a key. Enabling ends the earlier sessions, which includes those that a
+ * site has issued while it did not know that the key was disabled.
  */
 export function switchKey(
   record: AccessKeyRecord,
-  { enabled, isOnlyHere, nowMs }: { readonly enabled: boolean; readonly isOnlyHere?: boolean; readonly nowMs: number },
+  { enabled, nowMs }: { readonly enabled: boolean; readonly nowMs: number },
 ): KeyChange {
-  const flags = isOnlyHere
-    ? { isDisabledHere: enabled ? undefined : true }
-    : { isDisabled: !enabled, isDisabledHere: undefined };
+  const flags = { isDisabled: !enabled, isDisabledHere: undefined };
   if (!enabled || !isRefused(record)) return flags;
   return { ...flags, enabledAtMs: 1 + Math.max(Math.floor(nowMs), record.enabledAtMs ?? 0) };
 }
@@ -131,6 +129,14 @@ export async function changeAccessKey(
   );
 }
 
+/** Resolves with the key, and then all keys that were created under it. Rejects with `not_found`. */
+export async function findWithDescendants(kv: Kv, id: string, options: CallOptions): Promise<AccessKeyRecord[]> {
+  const keys = [(await findAccessKey(kv, id, options)).record];
+  const children = Map.groupBy(await listAccessKeys(kv, options), ({ parent }) => parent);
+  for (const { accessKeyId: parent } of keys) for (const child of children.get(parent) ?? []) keys.push(child);
+  return keys;
+}
+
 /**
  * Removes the key and all keys that were created under it. Resolves with the removed keys, starting with the given key.
  */
@@ -139,9 +145,7 @@ export async function removeAccessKey(
   accessKeyId: string,
   options: CallOptions = {},
 ): Promise<readonly AccessKeyRecord[]> {
-  const removed = [(await findAccessKey(kv, accessKeyId, options)).record];
-  const children = Map.groupBy(await listAccessKeys(kv, options), ({ parent }) => parent);
-  for (const { accessKeyId: parent } of removed) for (const child of children.get(parent) ?? []) removed.push(child);
+  const removed = await findWithDescendants(kv, accessKeyId, options);
   const deletions = removed.map((record) => ({ delete: [accessKeyKey(record.accessKeyId)] }));
   await commitEach(kv, deletions, options);
   return removed;

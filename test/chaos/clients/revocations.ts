@@ -1,5 +1,6 @@
 /** An administrator gives a guest access, and takes it away again after every node has seen the key. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { isCopysetError } from '../../../src/base/errors.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
 import { findText } from '../../support/client.ts';
 import type { Revocation } from '../checks/history.ts';
@@ -65,6 +66,8 @@ async function invite(world: World, node: Node, how: (typeof ways)[number], rand
     key = await assumeRole(sessionAt(world, node, localBucketOf(node.site), first), name);
   }
   const end = (): Promise<unknown> => {
+    // The store waits ten seconds for the other sites.
+    const call = () => ({ signal: AbortSignal.timeout(15_000) });
     if (how === 'role was disabled') return admin.setRole({ name, enabled: false }, call());
     if (how === 'role has ended its sessions') return admin.setRole({ name, endSessions: true }, call());
     if (how === 'policy was narrowed')
@@ -98,8 +101,9 @@ export const revoke: Action = async (session, random) => {
     // The other sites get the key meanwhile.
     if (world.deployment.sites.length > 1) await sleep(2_000);
     const calledMs = now();
-    const result = (await guest.end().catch(() => undefined)) as { isDisabledOnlyHere?: true } | undefined;
-    if (result === undefined || result.isDisabledOnlyHere) return false;
+    // A change that other sites have not confirmed is in force at this one.
+    const isInForce = (error: unknown) => isCopysetError(error) && error.details.unconfirmedSites !== undefined;
+    if (!(await guest.end().then(() => true, isInForce))) return false;
     const revocation = { key: guest.key, how, request: { bucket: accessKeys, site, calledMs, returnedMs: now() } };
     world.history.revocations.push(revocation);
     await checkRevocation(world, site, revocation, { isRecent: true });

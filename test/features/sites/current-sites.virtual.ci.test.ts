@@ -1,4 +1,4 @@
-/** A site that cannot show that it is current grants no lock, and counts as one that may honor a revoked key. */
+/** A site that cannot show that it is current grants no lock. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';

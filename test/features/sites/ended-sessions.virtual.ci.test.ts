@@ -38,7 +38,7 @@ test('sessions of roles, presigned URLs and tokens of the hub do not return with
   };
   const ended = { session: false, url: false, token: false };
   expect(await switchOffAndOn((enabled) => a.admin.setKey({ accessKeyId, enabled }))).toEqual(ended);
-  expect(await switchOffAndOn((enabled) => b.admin.setKey({ accessKeyId, enabled }))).toEqual(ended);
+  expect(await switchOffAndOn((enabled) => (enabled ? a : b).admin.setKey({ accessKeyId, enabled }))).toEqual(ended);
   const onlySession = { session: false, url: true, token: true };
   expect(await switchOffAndOn((enabled) => a.admin.setRole({ name: 'ops', enabled }))).toEqual(onlySession);
   const withPolicy = (enabled: boolean) => a.admin.setRole({ name: 'ops', enabled, policy: everything });

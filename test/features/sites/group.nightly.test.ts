@@ -46,13 +46,13 @@ test('an empty site with data threads joins while it runs, and obeys the command
   const { accountId } = await a.admin.status();
   await b.client().send(new HeadBucketCommand({ Bucket: 'local', ExpectedBucketOwner: accountId }));
 
-  expect((await run(b, 'key', 'rm', ann.accessKeyId)).err).toContain('Run the command at site a');
+  expect((await run(b, 'key', 'set', ann.accessKeyId, '--admin', 'full')).err).toContain('Run the command at site a');
   expect((await run(a, 'key', 'replace-root')).err).toContain('must have the same root key');
-  expect((await run(b, 'key', 'set', ann.accessKeyId, '--disable')).last).toMatchObject({ isDisabledOnlyHere: true });
+  expect((await run(b, 'key', 'set', ann.accessKeyId, '--disable')).last).toMatchObject({ state: 'disabled' });
   const bob = await a.admin.createKey({ name: 'bob', policy });
   await expect.poll(() => accepts(b, bob)).toBe(true);
-  expect([await accepts(a, ann), await accepts(b, ann)]).toEqual([true, false]);
-  await run(b, 'key', 'set', ann.accessKeyId, '--enable');
+  expect([await accepts(a, ann), await accepts(b, ann)]).toEqual([false, false]);
+  await run(a, 'key', 'set', ann.accessKeyId, '--enable');
   expect((await run(b, 'site', 'limit', 'a', '10MiB')).last.sites).toMatchObject([
     { limitBytesPerSecond: 10 << 20 },
     {},
@@ -62,13 +62,13 @@ test('an empty site with data threads joins while it runs, and obeys the command
   expect(await filesWith(b.directory, oldRoot.secretAccessKey)).toEqual([]);
   expect(await filesWith(b.directory, root.secretAccessKey)).toEqual(['root-key.json', 'root-key.json']);
   expect(await filesWith(b.directory, ann.secretAccessKey)).toEqual([]);
-  await a.admin.removeKey({ accessKeyId: bob.accessKeyId });
+  await expect(a.admin.removeKey({ accessKeyId: bob.accessKeyId })).rejects.toThrow('site b may still honor');
   await b.start({ threads: 0 });
   expect(await Promise.all([root, ann, bob].map((key) => accepts(b, key)))).toEqual([true, true, false]);
   expect(await b.admin.status()).toMatchObject({ accountId, problems: [] });
 
   expect((await run(b, 'site', 'take-over')).last).toEqual({ from: 'a', to: 'b', kind: 'planned' });
-  expect((await run(a, 'key', 'rm', ann.accessKeyId)).err).toContain('Run the command at site b');
+  expect((await run(a, 'key', 'set', ann.accessKeyId, '--admin', 'full')).err).toContain('Run the command at site b');
   const back = await runWithText(['site', 'take-over', '--dir', a.directory]);
   expect(back.out).toBe("The group's home has moved from site b to site a.\n");
   expect((await runWithText(['site', 'ls', '--dir', a.directory])).out).toMatch(/CLOCK.*in step/s);

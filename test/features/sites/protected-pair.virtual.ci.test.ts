@@ -23,10 +23,10 @@ test('after the loss of a site, a bucket that a job has created works, and a key
 
   await expect.poll(() => rolesAt(west, 'made-by-job'), patiently).toMatch(/^home west/);
   expect((await west.client.get('made-by-job', 'key'))?.body.toString()).toBe('data');
-  await expect(west.admin.removeKey({ accessKeyId })).rejects.toThrow('Run the command at site east');
+  await expect(west.admin.setKey({ accessKeyId, policy })).rejects.toThrow('Run the command at site east');
   const edges = async () => (await west.admin.status({})).edges?.map(({ name }) => name);
   await expect.poll(edges, { ...patiently, timeout: 90_000 }).toEqual(['gpu']);
-  await west.admin.removeKey({ accessKeyId });
+  await expect(west.admin.removeKey({ accessKeyId })).rejects.toThrow('site east may still honor');
 
   await east.start();
   await expect.poll(() => rolesAt(east, 'made-by-job'), patiently).toBe('home west, standby east ready, automatic');

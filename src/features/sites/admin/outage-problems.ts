@@ -86,8 +86,7 @@ function describeOutage(site: string, facts: OutageFacts): Issue {
     member?.failure ?? `Site ${site} is no longer in the group.`,
     homed.length > 0 && `Writes to ${nameBuckets(homed)} fail, because it is the home.`,
     blocked.length > 0 && `Writes to ${nameBuckets(blocked)} fail, because it is the standby.`,
-    isGroupHome &&
-      "It is the group's home, so access keys cannot be changed; `copyset key set ID --disable` still works here.",
+    isGroupHome && "It is the group's home, so access keys can only be disabled or removed.",
     stranded.length > 0 && `It has ${nameAttachments(stranded)}.`,
     (isGroupHome || canMoveSome) &&
       member?.standby !== undefined &&

@@ -2,7 +2,7 @@
  * Every site greets every other site about once a second. The caller tells its addresses, and gets the time and the
  * position of the other site. From the answer, the caller learns whether the other site is reachable, whether it
  * must copy the site list and the access keys, and whether it was removed. Both sites learn if the home has moved.
- * Greetings also carry the format levels; see catalog/format-level.ts.
+ * Greetings also carry the format levels (catalog/format-level.ts), and revocations (revocations.ts).
  */
 import { anySignal, type CallOptions, raceAbort } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
@@ -12,7 +12,7 @@ import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../
 import { supportedFormatLevel } from '../../../base/format-level.ts';
 import { newId } from '../../../base/ids.ts';
 import { raiseFormatLevel, readFormatLevel, readSiteSupport } from '../../../store/catalog/format-level.ts';
-import { type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
+import { type GroupPosition, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import type { ForcedOptions } from '../replication.ts';
 import { answerCopy, copyFromHome, takeFromSite } from './copy-group.ts';
@@ -21,6 +21,7 @@ import type { GroupRecords } from './group-records.ts';
 import { includesChange, isOfTerm } from './history.ts';
 import { type Greeting, type GreetingAnswer, greeting, type Page, type PageRequest } from './messages.ts';
 import { idOfCaller } from './pair-keys.ts';
+import { followRevocations } from './revocations.ts';
 import { isHome, mergeSites, peersOf, withoutSite, withSite } from './site-list.ts';
 import { adoptTerm, isLater, termOf } from './term.ts';
 
@@ -29,6 +30,8 @@ export type Contact = {
   readonly lastContactMs?: number | undefined;
   /** How many greetings the site has answered. */
   readonly answers?: number;
+  /** The position in its latest answer. */
+  readonly position?: GroupPosition;
   readonly clockSkewMs?: number | undefined;
   /** If the site is the group's home: the site from which a failover has moved it. */
   readonly formerHome?: string | undefined;
@@ -133,6 +136,14 @@ export class Greetings {
     await raceAbort(this.greet(site, { mustCopy: true }), options.signal);
   }
 
+  /** Like `greetAgain`. Resolves with the site's position, or with undefined if it has not answered. */
+  async askPosition(site: SiteEntry, options: CallOptions): Promise<GroupPosition | undefined> {
+    const before = this.contactWith(site).answers;
+    await this.greetAgain(site, options);
+    const { answers, position, failure } = this.contactWith(site);
+    return answers === before || failure !== undefined ? undefined : position;
+  }
+
   /** Tells the home that this site leaves the group. */
   async sayGoodbye(home: SiteEntry, { force, ...options }: ForcedOptions): Promise<void> {
     const { term } = (await this.#ask(home, { isLeaving: true, isForced: force }, options)).answer;
@@ -221,6 +232,7 @@ export class Greetings {
       note({
         lastContactMs: clock.wallMs(),
         answers,
+        position: answer.position,
         clockSkewMs,
         formerHome: answer.formerHome,
         duplicates: answer.duplicates,
@@ -292,7 +304,10 @@ export class Greetings {
       await takeFromSite(records, source, options);
       wake();
     }
-    if (answer.isRemoved !== true) await this.#followLevel(answer, options);
+    if (answer.isRemoved === true) return;
+    const { revocations: heard = [] } = answer.position;
+    if (heard.length > 0 || position.record.revocations !== undefined) await followRevocations(records, heard, options);
+    await this.#followLevel(answer, options);
   }
 
   /**

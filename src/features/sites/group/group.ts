@@ -9,7 +9,7 @@ import { deadline, settlesWithin } from '../../../base/clock.ts';
 import { type CopysetError, toCopysetError } from '../../../base/errors.ts';
 import type { BackgroundJob } from '../../../base/jobs/runner.ts';
 import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../../clients/admin/group-service.ts';
-import { type GroupRecord, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
+import { type GroupRecord, type Revocation, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { answering, type BlockMethod, type GroupView, type PeerMethod } from '../peers.ts';
 import { followAccount } from './account.ts';
@@ -20,7 +20,7 @@ import { finishReplacement } from './finish-replacement.ts';
 import { Greetings } from './greetings.ts';
 import { GroupRecords, noGroup } from './group-records.ts';
 import { describeGroup } from './group-status.ts';
-import { keyCatalog } from './history.ts';
+import { keyCatalog, readKeyChanges } from './history.ts';
 import { parseInvitation } from './invitation.ts';
 import { answerJoin, invite } from './invite.ts';
 import { join } from './join.ts';
@@ -29,6 +29,7 @@ import { copying, greeting, handingOver, joining } from './messages.ts';
 import { answerHandOver, noteFormerHome, type TakeOverInput, takeOver } from './move-home.ts';
 import { findCaller, findRoute } from './pair-keys.ts';
 import type { Dependents, GroupParts, OtherCallers } from './parts.ts';
+import { findUnconfirmed, followRevocations, revokeHere } from './revocations.ts';
 import { forcedOutOf, homeOf, isHome, membersOf, partnerOf, peersOf, removedError } from './site-list.ts';
 import { connectToPeers, type PeerClient } from './wire/connect.ts';
 import { listenForPeers } from './wire/listen.ts';
@@ -209,8 +210,32 @@ export class Group {
   }
 
   /** Makes this site the group's home. `GroupService.takeOverGroup` has the details. */
-  takeOver(input: TakeOverInput, options: CallOptions = {}): Promise<GroupTakeOver> {
-    return takeOver({ records: this.#records, greetings: this.#greetings, peers: this.peers }, input, options);
+  async takeOver(input: TakeOverInput, options: CallOptions = {}): Promise<GroupTakeOver> {
+    const records = this.#records;
+    const move = await takeOver({ records, greetings: this.#greetings, peers: this.peers }, input, options);
+    if (input.dryRun !== true) await followRevocations(records, [], options);
+    return move;
+  }
+
+  /** This and the next three methods are described in `KeyGroup`. */
+  revokeHere(revocation: Pick<Revocation, 'accessKeyId' | 'isRemoval'>, options: CallOptions): Promise<void> {
+    return revokeHere(this.#records, revocation, options);
+  }
+
+  async isRevoking(id: string, options: CallOptions): Promise<boolean> {
+    const { revocations = [] } = (await this.#records.require(options)).position.record;
+    return revocations.some(({ accessKeyId }) => accessKeyId === id);
+  }
+
+  async hasChanged(accessKeyId: string, options: CallOptions): Promise<boolean> {
+    const group = (await this.#records.read(options))?.record;
+    return group !== undefined && (await readKeyChanges(this.#records.parts.kv, group.id, options)).has(accessKeyId);
+  }
+
+  async findUnconfirmed(accessKeyId: string, options: CallOptions): Promise<string[]> {
+    if ((await this.#records.read(options)) === undefined) return [];
+    const askPosition = (site: SiteEntry, call: CallOptions) => this.#greetings.askPosition(site, call);
+    return findUnconfirmed(this.#records, { accessKeyId, askPosition }, options);
   }
 
   /** Makes the group's home stay in this site, instead of waiting for `copyset failback`. */

@@ -55,9 +55,9 @@ function commitOf({ parts }: GroupRecords, { group: before, stored, position }: 
   assertGroupChange(before, group);
   const expect = [unchanged(stored)];
   const put = [{ key: groupKey, value: groupCodec.encode(group) }];
-  const { latest, copied, seen } = position.record;
-  if (isHome(group))
-    return countChange(parts, { expect, put }, { group, position: { ...position, record: { latest, seen } } });
-  const value = groupPositionCodec.encode({ latest, copied, seen, recoveryId: newId(parts.random) });
+  const { latest, copied, seen, revocations } = position.record;
+  const record = { latest, seen, revocations };
+  if (isHome(group)) return countChange(parts, { expect, put }, { group, position: { ...position, record } });
+  const value = groupPositionCodec.encode({ ...record, copied, recoveryId: newId(parts.random) });
   return { expect: [...expect, unchanged(position)], put: [...put, { key: position.key, value }] };
 }

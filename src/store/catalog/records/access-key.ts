@@ -47,7 +47,7 @@ const fields = {
   /** The id of the parent key, whose permissions limit this key. */
   parent: optional(6, textField),
   isDisabled: optional(7, flagField),
-  /** The key was disabled at this site only, which is not the home of its group. */
+  /** The key was disabled at this site, which is not the home of its group, and the home does not know that. */
   isDisabledHere: optional(8, flagField),
   /** The key was copied from the home of a group. */
   isCopy: optional(9, flagField),
@@ -60,6 +60,8 @@ const fields = {
    * When the key was last enabled again. Whatever was derived from it earlier has ended. Invariant: it never falls.
    */
   enabledAtMs: optional(13, uintField),
+  /** The time in the latest revocation that the home has taken from another site. Each is applied only once. */
+  revokedAtMs: optional(14, uintField),
   /** Only roles have this field. */
   trust: optional(50, recordField(defineRecord('trust', 1, trustFields))),
 };

@@ -128,6 +128,18 @@ export function groupChangeRange(groupId: string) {
 
 const mergedFields = { site: required(1, id), nonce: required(2, id) };
 
+const revocationFields = {
+  accessKeyId: required(1, textField),
+  /** Of the key. It tells the key from a later one with the same id. */
+  createdAtMs: required(2, uintField),
+  /** It is later than the key's `revokedAtMs`, whatever the clock says. */
+  atMs: required(3, uintField),
+  /** Without this flag, the key is only disabled. */
+  isRemoval: optional(4, flagField),
+};
+
+export type Revocation = RecordOf<typeof revocationFields>;
+
 const positionFields = {
   /** The home's latest change. At another site, it is the latest change of which that site may have copied anything. */
   latest: required(1, recordField(groupChangeCodec)),
@@ -147,6 +159,8 @@ const positionFields = {
    * change.
    */
   merged: optional(6, listField(recordField(defineRecord('merged site', 1, mergedFields)))),
+  /** The keys that this site refuses, and that the home has yet to disable or remove. There is one entry for each. */
+  revocations: optional(7, listField(recordField(defineRecord('revocation', 1, revocationFields)))),
 };
 
 export type GroupPosition = RecordOf<typeof positionFields>;

@@ -175,13 +175,10 @@ export const access: Topic = {
           await checkAccess(home, key, ['one']);
           await other.refused(`key set ${key.accessKeyId} --admin full`, /home/);
           await other.change(`key set ${key.accessKeyId} --disable`);
-          // Another change makes the site copy the keys again.
-          await checkAccess(home, await newKey(home), ['one']);
-          checkEqual(
-            [await allowedPrefixes(home, key), await allowedPrefixes(other, key)],
-            [['one'], []],
-            'the access',
-          );
+          checkEqual([await allowedPrefixes(home, key), await allowedPrefixes(other, key)], [[], []], 'the access');
+          await other.refused(`key set ${key.accessKeyId} --enable`, /whole group/);
+          await home.run(`key set ${key.accessKeyId} --enable`);
+          await checkAccess(home, key, ['one']);
         }),
       ),
     },
@@ -199,10 +196,10 @@ export const access: Topic = {
         atHome(async (home) => {
           const [key, other] = [await newKey(home), home.inSite('west')];
           await checkAccess(home, key, ['one']);
-          await other.refused(`key rm ${key.accessKeyId}`, /home/);
           await other.stop();
-          await home.change(`key rm ${key.accessKeyId}`);
+          await home.refused(`key rm ${key.accessKeyId}`, /west.* may still honor/);
           await other.start();
+          await home.change(`key rm ${key.accessKeyId}`);
           await checkAccess(home, key, []);
         }),
       ),

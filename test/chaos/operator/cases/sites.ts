@@ -184,7 +184,7 @@ export const sites: Topic = {
         ] as const) {
           const { accessKeyId } = await from.value<Key>(`key create ${uniqueName()} --admin read-only`);
           await to.change('site take-over');
-          await from.refused(`key rm ${accessKeyId}`, /home/);
+          await from.refused(`key set ${accessKeyId} --admin full`, /home/);
           await to.run(`key rm ${accessKeyId}`);
         }
       }),
@@ -193,7 +193,7 @@ export const sites: Topic = {
         const key = await first.value<Key>(`key create ${uniqueName()} --admin full`);
         await guest.run('site take-over');
         const reconnect = await cutOff(guest);
-        await guest.run(`key rm ${key.accessKeyId}`);
+        await guest.refused(`key rm ${key.accessKeyId}`, /may still honor/);
         await first.refused('site take-over', /--force/);
         await first.change('site take-over --force');
         await reconnect();

@@ -1,0 +1,18 @@
+/** Tells the user that other sites may still honor a revoked key or role. */
+import { ApiError } from '../../api/request.ts';
+import { Notice } from '../../ui/notice.tsx';
+import { sentence } from '../../ui/prose.tsx';
+import { useShowResult } from '../../ui/result.tsx';
+
+/**
+ * Returns the handler for a failed revocation, which throws all other errors again. The action's own dialog cannot show
+ * this one, because the change is in force here, and so the dialog disappears with its row or its action.
+ */
+export function useUnconfirmed(): (error: unknown) => void {
+  const showResult = useShowResult();
+  return (error) => {
+    if (!(error instanceof ApiError) || error.code !== 'site.unreachable') throw error;
+    const text = [error.message, error.hint ?? []].flat().map(sentence).join(' ');
+    showResult({ title: 'Not all sites have confirmed this', body: <Notice tone="warn">{text}</Notice> });
+  };
+}

@@ -1,0 +1,58 @@
+/** Takes access away in a whole group of sites. These functions serve keys and roles alike. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { findWithDescendants, removeAccessKey } from '../../store/catalog/access-keys.ts';
+import type { AccessKeyRecord } from '../../store/catalog/records/access-key.ts';
+import type { ServiceParts } from './service-parts.ts';
+
+type Parts = Pick<ServiceParts, 'group'>;
+
+/** Resolves with the name of the group's home if that is another site. */
+export async function findOtherHome({ group }: Parts, options: CallOptions): Promise<string | undefined> {
+  const status = await group.status(options);
+  return status?.self === status?.home ? undefined : status?.home;
+}
+
+/** Rejects with `site.unreachable` unless all sites have this site's last change of the key within ten seconds. */
+export async function requireConfirmed({ group }: Parts, accessKeyId: string, options: CallOptions): Promise<void> {
+  const sites = await group.findUnconfirmed(accessKeyId, options);
+  if (sites.length === 0) return;
+  const message = `The change is in force here, but ${nameSites(sites)} may still honor ${accessKeyId} as before`;
+  const hint = 'the change arrives there at the first contact; repeat the command to check';
+  throw new CopysetError('site.unreachable', message, { details: { unconfirmedSites: sites.join(' '), hint } });
+}
+
+/**
+ * Removes the key and the keys under it, and resolves with them, starting with the given key. If it was removed before,
+ * the result is empty at the group's home, and other sites reject with `not_found`. Rejects like `requireConfirmed`.
+ */
+export async function removeEverywhere(parts: Parts, accessKeyId: string, options: CallOptions) {
+  const removed = await removeHere(parts, accessKeyId, options).catch(async (error: unknown) => {
+    if (!isCopysetError(error, 'not_found')) throw error;
+    if (await parts.group.hasChanged(accessKeyId, options)) return [];
+    // The home may have a key that this site has never seen.
+    if ((await findOtherHome(parts, options)) === undefined) throw error;
+    const sites = await parts.group.findUnconfirmed(accessKeyId, options);
+    if (sites.length > 0) {
+      const message = `This site lacks ${accessKeyId}, and cannot tell whether ${nameSites(sites)} may honor it`;
+      const hint = "check the id, and repeat the command at the group's home, or when that answers";
+      throw new CopysetError('site.unreachable', message, { details: { unconfirmedSites: sites.join(' '), hint } });
+    }
+    return removeHere(parts, accessKeyId, options);
+  });
+  await requireConfirmed(parts, accessKeyId, options);
+  return removed;
+}
+
+async function removeHere(parts: Parts, id: string, options: CallOptions): Promise<readonly AccessKeyRecord[]> {
+  const { keyCatalog } = parts.group;
+  if ((await findOtherHome(parts, options)) === undefined) return removeAccessKey(keyCatalog, id, options);
+  const keys = await findWithDescendants(keyCatalog, id, options);
+  await parts.group.revokeHere({ accessKeyId: id, isRemoval: true }, options);
+  return keys;
+}
+
+function nameSites(sites: readonly string[]): string {
+  return `${sites.length === 1 ? 'site' : 'sites'} ${sites.join(', ')}`;
+}
