@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { TestSite } from '../../support/joined-sites.ts';
+import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';
 import { needsBrowser, noBrowser, useBrowser } from './browser.ts';
 import { choose, expectLimits, runShownCommand, textOf } from './pages.ts';
 
@@ -59,6 +59,22 @@ describe.skipIf(noBrowser)(`the page Access${needsBrowser}`, () => {
     expect(await page.getByRole('button', { name: 'Delete' }).isDisabled()).toBe(true);
     await visit.confirm('Delete', 'trainer');
     expect(await site.admin.listKeys()).toEqual([]);
+  });
+
+  test('names the site that may still honor a deleted key', async () => {
+    await using sites = await startJoinedSites(['east', 'west'], { adminListen: '127.0.0.1:0', volumes: 1 });
+    const { east, west } = sites;
+    const Statement = [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }];
+    await east.admin.createKey({ name: 'laptop', policy: JSON.stringify({ Version: '2012-10-17', Statement }) });
+    await west.stop();
+    await using visit = await browser.open(east.admin, east.server.credentials, '/access');
+    const { page } = visit;
+    await choose(visit, 'key laptop', 'Delete');
+    await page.getByLabel('to confirm').fill('laptop');
+    await page.getByRole('button', { name: 'Delete' }).click();
+    const result = page.getByRole('dialog', { name: 'Not all sites have confirmed this' });
+    await result.getByText('site west may still honor').waitFor({ timeout: 30_000 });
+    expect(await east.admin.listKeys()).toEqual([]);
   });
 
   test('shows the usage of a team, and changes only the limits that were edited', async () => {

@@ -349,9 +349,9 @@ test('the commands manage a role, whose sessions follow it at every site', async
   expect((await role(...create)).last).toMatchObject({ name: 'cli', groups: ['cn=ml,dc=example', '2 b'] });
   expect((await role(...create)).err).toContain('exists already');
   const { key } = await assume('cli', await provider.podToken());
-  const expectEverywhere = async (result: string) => {
-    expect((await whoIs(key)).result).toBe(result);
-    await expect.poll(async () => (await whoIs(key, b)).result).toBe(result);
+  const expectEverywhere = async (result: string, session = key) => {
+    expect((await whoIs(session)).result).toBe(result);
+    await expect.poll(async () => (await whoIs(session, b)).result).toBe(result);
   };
   await expectEverywhere('200');
 
@@ -375,9 +375,11 @@ test('the commands manage a role, whose sessions follow it at every site', async
   await role('set', 'cli', '--disable');
   await expectEverywhere('403 InvalidClientTokenId');
   await role('set', 'cli', '--enable');
-  await expectEverywhere('200');
+  const { key: later } = await assume('cli', await provider.podToken());
+  await expectEverywhere('200', later);
+  expect((await whoIs(key, b)).result).toMatch(/^40[03] Invalid/);
   await role('set', 'cli', '--end-sessions');
-  await expectEverywhere('403 InvalidClientTokenId');
+  await expectEverywhere('403 InvalidClientTokenId', later);
   await role('set', 'cli', '--issuer-ca', 'none');
   expect((await assume('cli', await provider.podToken())).result).toBe('400 IDPCommunicationError');
   await role('rm', 'cli');
