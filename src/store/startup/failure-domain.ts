@@ -3,8 +3,11 @@
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { type DomainPath, domainLevels, type LayoutVolume } from '../layout/layout.ts';
 import { planningInput } from '../layout/planning-input.ts';
+import { planDiskDomains } from '../replica/core/disk-domains.ts';
+import type { MeasuredVolume } from './weights.ts';
 
 const unnamed: DomainPath = ['site', 'zone', 'rack', 'node', 'disk'];
 /** A volume that stores more than this many times its fair share of the data is full long before the others. */
@@ -81,6 +84,20 @@ export function domainOfNode({ node, labels = {}, others }: SitePlace): string {
     return used.length === 1 && used[0] === unnamed[at] ? used[0] : (labels[level] ?? used[0] ?? unnamed[at]);
   };
   return `${nameAt('zone')}/${nameAt('rack')}/${node}`;
+}
+
+/**
+ * Puts the first volumes of a machine that share a disk into one failure domain, so that no layout takes them for
+ * separate disks. `others` are the volumes of the other nodes, and `ofDataDirectory` is only for a node.
+ */
+export function onTheirDisks(
+  added: readonly MeasuredVolume[],
+  others: readonly VolumeEntry[] = [],
+  ofDataDirectory?: readonly string[],
+): MeasuredVolume[] {
+  const ofVolumes = new Map(added.flatMap(({ entry, disks }) => (disks?.length ? [[entry.id, disks] as const] : [])));
+  const moved = planDiskDomains([...others, ...added.map(({ entry }) => entry)], { ofVolumes, ofDataDirectory });
+  return added.map((volume) => ({ ...volume, entry: moved.find(({ id }) => id === volume.entry.id) ?? volume.entry }));
 }
 
 /** Refuses a volume that is almost alone in its failure domain, because it would get a copy of nearly every block. */

@@ -13,6 +13,7 @@ import { type InitialVolumes, placesOf } from '../../base/config/initial-volumes
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import { diskNamesOf } from '../../base/mounts.ts';
 import { readClasses } from '../catalog/placement.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec } from '../catalog/records/volume-entry.ts';
@@ -27,7 +28,7 @@ import {
   readStoreDirectory,
 } from './directory/open-directory.ts';
 import type { StoreDirectory } from './directory/store-directory.ts';
-import { refuseUnbalanced, type SitePlace } from './failure-domain.ts';
+import { onTheirDisks, refuseUnbalanced, type SitePlace } from './failure-domain.ts';
 import {
   checkStore,
   copiesFor,
@@ -155,11 +156,9 @@ export async function addFirstVolumes(
     others,
   });
   const opened = await Promise.all(entries.map((entry) => directory.open(entry)));
-  for (const [at, entry] of entries.entries()) registry.set(entry, opened[at]);
-  const measured = await measureVolumes(
-    entries.map((entry, at) => ({ entry, node, volume: opened[at] })),
-    own.clock,
-  );
+  const volumes = entries.map((entry, at) => ({ entry, node, volume: opened[at] }));
+  const measured = onTheirDisks(await measureVolumes(volumes, own.clock), others, await diskNamesOf(own.path));
+  for (const [at, { entry }] of measured.entries()) registry.set(entry, opened[at]);
   // The weights depend on those of the nodes that have joined by now. Another node may also have added the same
   // volumes, if they are on a shared file system.
   const missing = (listed: readonly VolumeEntry[]) =>

@@ -19,7 +19,7 @@ import { changeVolumes } from '../replica/change-volumes.ts';
 import type { OpenCatalog } from './catalog/open-catalog.ts';
 import type { StoreDirectory } from './directory/store-directory.ts';
 import type { KnownVolume } from './directory/store-file.ts';
-import { domainInSite, domainOf, refuseUnbalanced, type SitePlace } from './failure-domain.ts';
+import { domainInSite, domainOf, onTheirDisks, refuseUnbalanced, type SitePlace } from './failure-domain.ts';
 import type { Storage } from './storage.ts';
 import { measureVolumes, weighNewVolumes } from './weights.ts';
 
@@ -85,7 +85,7 @@ export async function prepareStore(preparation: Preparation): Promise<StoreEntry
     entry,
     volume: isUrl(entry.path) ? undefined : await directory.open(entry),
   });
-  const measured = await measureVolumes(await Promise.all(volumes.map(open)), clock);
+  const measured = onTheirDisks(await measureVolumes(await Promise.all(volumes.map(open)), clock));
   await writeFirstVolumes(kv, weighNewVolumes(measured, []));
   const entry = await writeStoreEntry(kv, { id: directory.storeId, copies: storedCopies }, clock);
   await directory.markInitialised();

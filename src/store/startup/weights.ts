@@ -13,7 +13,7 @@ import { withVolumeTimeout } from '../replica/volume-registry.ts';
 import type { Volume, VolumeUsage } from '../volume/volume.ts';
 
 /** A volume and its file system. `node` is the node that has the volume open; it is undefined on a single machine. */
-export type MeasuredVolume = Pick<VolumeUsage, 'device' | 'totalBytes'> & {
+export type MeasuredVolume = Pick<VolumeUsage, 'device' | 'disks' | 'totalBytes'> & {
   readonly entry: VolumeEntry;
   readonly node?: string | undefined;
 };
@@ -37,7 +37,7 @@ export function measureVolumes(
     if (volume === undefined || isUrl(entry.path)) return { entry, node };
     const usage = await withVolumeTimeout(clock, options, (call) => volume.usage(call)).catch(throwIfBug);
     options.signal?.throwIfAborted();
-    return { entry, node, device: usage?.device, totalBytes: usage?.totalBytes };
+    return { entry, node, device: usage?.device, disks: usage?.disks, totalBytes: usage?.totalBytes };
   };
   return Promise.all(volumes.map(measure));
 }
