@@ -206,7 +206,7 @@ async function replaceDisk(
   });
   if (typeof added === 'string') return `gets no new volume. ${added}`;
   const replaced = state === 'lost' || state === 'retired' ? old.entry : asLost(old.entry);
-  await register(parts, { ...added, replaced }, call);
+  await register(parts, { ...added, replaced: { ...replaced, replacedBy: added.entry.id } }, call);
   const other = await sharesDiskWith(path, { others: [], clock: parts.storage.repair.clock });
   return other && 'is on the root file system. If its disk is not mounted, move it with `copyset volume replace`.';
 }

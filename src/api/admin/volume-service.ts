@@ -5,7 +5,7 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, needsForce } from '../../base/errors.ts';
 import { parseId, type VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
 import { getOrCreate } from '../../base/memoize.ts';
@@ -23,6 +23,7 @@ import { readPlacement } from '../../store/catalog/placement.ts';
 import { classOf } from '../../store/catalog/records/bucket.ts';
 import type { VolumeEntry, VolumeState } from '../../store/catalog/records/volume-entry.ts';
 import type { ClassLayout } from '../../store/layout/layout.ts';
+import { cannotReplace } from '../../store/maintenance/adopt.ts';
 import { classesInUse } from '../../store/maintenance/removal-plan.ts';
 import { stateOnReturn } from '../../store/maintenance/volume-monitor.ts';
 import {
@@ -272,7 +273,14 @@ async function refuseUsedDisk(
     .filter(({ disks }) => disks?.some((disk) => names.includes(disk)))
     .map(({ id }) => findRegistered(storage, id));
   const [neighbor] = sharing;
-  if (neighbor === undefined || sharing.includes(old) || !storage.registry.isAvailable(old.entry.id)) return;
+  if (neighbor === undefined || sharing.includes(old)) return;
+  if (!storage.registry.isAvailable(old.entry.id)) {
+    // The disk of a volume that is gone cannot be measured, but its failure domain says whether it was this one.
+    const wasThere = sharing.some(({ entry }) => entry.domain.join('/') === old.entry.domain.join('/'));
+    const isTrial = own.every((each) => sharing.includes(each) || !storage.registry.isAvailable(each.entry.id));
+    if (wasThere || isTrial || path === old.entry.path) return;
+    throw needsForce([`${path} is on the disk of volume ${neighbor.entry.id}, so it adds no disk.`]);
+  }
   const placement = await readPlacement(storage.repair.kv, job);
   const volumes = placement.volumes.map(({ record }) => record);
   const moved = { ...old.entry, domain: neighbor.entry.domain };
@@ -297,8 +305,10 @@ async function replaceVolume(
   if (!isUrl(target) && !isUrl(old.entry.path) && old.node !== parts.cluster?.name)
     throw new CopysetError('precondition_failed', `Volume ${volume} is on node ${old.node}. Run this command there.`);
   const isHere = ({ id }: VolumeEntry) => isUrl(target) || storage.registry.get(id)?.isOnOtherNode === false;
-  const isDone = activeEntries(storage).some((each) => each.path === target && each !== old.entry && isHere(each));
-  if (!isDone || old.entry.state === 'active') {
+  const there = activeEntries(storage).find((each) => each.path === target && each !== old.entry && isHere(each));
+  if (there !== undefined && target !== old.entry.path && there.id !== old.entry.replacedBy)
+    throw cannotReplace(target, there.id);
+  if (there === undefined || old.entry.state === 'active') {
     if (force !== true) await refuseEndOfTrial(parts, target, job);
     if (isUrl(target)) await refuseEngineForDisk(storage, old.entry.id, job);
     else if (force !== true) await refuseUsedDisk(parts, old, target, job);
@@ -308,6 +318,7 @@ async function replaceVolume(
       ...old.entry,
       state,
       reason: `replaced by ${entry.id}`,
+      replacedBy: entry.id,
       cause: state === 'draining' ? 'replaced' : undefined,
     };
     await register(parts, { entry, volume: opened, replaced }, job);

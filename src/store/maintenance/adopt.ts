@@ -76,6 +76,9 @@ export async function adoptVolume(
   const owned = found && storage.registry.get(found.id);
   if (owned?.entry.state === 'active' && owned.isOnOtherNode && owned.volume !== undefined && !owned.isOffline)
     throw new CopysetError('already_exists', `${input.path} is already volume ${found?.id} of this store`);
+  // A link or a second mount can lead to a volume that is in use under another path.
+  if (input.replaces !== undefined && (owned?.entry.state === 'active' || owned?.entry.state === 'draining'))
+    throw cannotReplace(input.path, owned.entry.id);
   const known = await directory.makeOrRegister(input.path);
   const volume = await openAndWait(adoptContext, known, options);
   if (volume === undefined) throw await whyNotOpened(storage, known, options);
@@ -101,6 +104,15 @@ export async function adoptVolume(
     if (before === undefined && options.signal?.aborted !== true) await directory.forget(known.id);
     throw error;
   }
+}
+
+/** The error for a replacement whose new path has a volume that is in use. */
+export function cannotReplace(path: string, id: VolumeId): CopysetError {
+  return new CopysetError(
+    'already_exists',
+    `${path} is already volume ${id} of this store, so it adds no disk. Give an empty directory on the new disk. ` +
+      'To do without the old volume, run `copyset volume forget`.',
+  );
 }
 
 type DiskContext = Pick<AdoptContext, 'storage' | 'node'> & {

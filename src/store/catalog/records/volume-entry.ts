@@ -49,6 +49,8 @@ const fields = {
   cause: optional(13, enumField(['offline', 'offline-while-draining', 'sync-failed', 'errors', 'replaced'])),
   /** The last name of `domain` as it was given, while the volume is in the domain of another one on its disk. */
   givenDisk: optional(14, textField),
+  /** The volume that was added in place of this one. */
+  replacedBy: optional(15, idField<VolumeId>()),
 };
 
 export type VolumeEntry = RecordOf<typeof fields>;

@@ -1,0 +1,51 @@
+/** A directory counts as a new disk only if it is on one. */
+import { rm, symlink } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import { connectAdmin } from '../../../src/clients/admin/client.ts';
+import { untilReported } from '../../support/advice.ts';
+import { startDev } from '../../support/dev-process.ts';
+import { runHere } from '../../support/run-command.ts';
+import { mountDisk } from '../../virtual/files/disk.ts';
+import { withEtcd } from '../cluster/operated-site.ts';
+import { ServedSite } from '../cluster/served-site.ts';
+import { StoredObjects } from './stored-objects.ts';
+
+describe('a node', () => {
+  const catalog = withEtcd();
+
+  test('knows at its first request that six directories are two disks', async () => {
+    const disks = ['/mnt/first', '/mnt/second'];
+    for (const disk of disks) mountDisk(disk, 1000);
+    const volumes = disks.flatMap((disk) => ['a', 'b', 'c'].map((name) => join(disk, name)));
+    await using site = await ServedSite.create(catalog('two-disks'));
+    const node = await site.start('a', { args: ['--volumes', volumes.join()] });
+    const creating = connectAdmin(node.directory).createBucket({ bucket: 'coded', erasure: '4+2' });
+    await expect(creating).rejects.toThrow('needs 6 disks, but this store has 2');
+  });
+});
+
+test('a lost volume is replaced neither by an active one, nor by a directory on its disk', async () => {
+  const folder = '/mnt/replaced';
+  const volume = (number: number) => join(folder, `disk${number}`, 'copyset');
+  for (const number of [1, 2, 3, 4, 5]) mountDisk(join(folder, `disk${number}`), 1000);
+  const store = join(folder, 'store');
+  await using dev = await startDev(store, '--volumes', [1, 2, 3, 4].map(volume).join(), '--lost-after', '1s');
+  const objects = new StoredObjects();
+  await objects.write(dev, 10);
+  await rm(volume(4), { recursive: true });
+  await untilReported('volume.lost', store);
+  await symlink(volume(1), join(folder, 'link'));
+  const replace = (...words: string[]) => runHere('volume', 'replace', volume(4), ...words, '--dir', store);
+  const paths = async () => (await dev.status()).volumes.map(({ path }) => path).toSorted();
+
+  for (const path of [volume(1), join(folder, 'link')])
+    expect(JSON.stringify(await replace(path, '--force'))).toContain('is already volume');
+  expect(JSON.stringify(await replace(`${volume(1)}-new`))).toContain('so it adds no disk');
+  expect(await paths()).toEqual([1, 2, 3, 4].map(volume));
+  await untilReported('volume.lost', store);
+
+  expect(await replace(volume(5))).toMatchObject({ code: 0 });
+  expect(await paths()).toEqual([1, 2, 3, 5].map(volume));
+  await objects.verify(dev);
+});
