@@ -286,6 +286,15 @@ groups:
           description: "Remove the cause in the message."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#datalifecycle_behind
 
+      - alert: CopysetBucketFewCopies
+        expr: max by (code, job) (copyset_issue{code="bucket.few_copies"}) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "Buckets have fewer copies than the failure domains allow, and nobody has chosen that."
+          description: "Run `copyset bucket placement`, or set the option `replicas`."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#bucketfew_copies
+
       - alert: CopysetVolumeOffline
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="volume.offline"}) > 0
         for: 5m

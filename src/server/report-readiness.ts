@@ -15,13 +15,12 @@ type Parts = {
   readonly replication: Pick<Sites['replication'], 'whyUnwritable'>;
   readonly catalog: { readOnlyReason(): string | undefined };
   readonly storage: Storage;
-  readonly writeQuorum: number;
   readonly s3: { problem(): string | undefined };
 };
 
 export function reportReadiness(parts: Parts): void {
-  const { readiness, cluster, managed, group, catalog, storage, writeQuorum, s3 } = parts;
-  const ofWrites = () => writeProblem(storage, writeQuorum);
+  const { readiness, cluster, managed, group, catalog, storage, s3 } = parts;
+  const ofWrites = () => writeProblem(storage);
   const canWrite = () => ofWrites() === undefined;
   readiness.checkBucket = parts.replication.whyUnwritable;
   readiness.serve(

@@ -1,6 +1,7 @@
 import { hostname } from 'node:os';
 import { createAdminService } from '../api/admin/admin-service.ts';
 import { type Host, joinServices } from '../api/admin/feature.ts';
+import { startMoreCopies } from '../api/admin/more-copies.ts';
 import type { ServiceParts } from '../api/admin/service-parts.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BlockMemory } from '../base/block-memory.ts';
@@ -47,12 +48,14 @@ import { refreshSiteFile } from '../store/managed-etcd/follow-site.ts';
 import { withFormerSettings } from '../store/managed-etcd/former-node.ts';
 import { openManagedStore } from '../store/managed-etcd/open-store.ts';
 import { defaultQuorum } from '../store/object/buckets.ts';
+import { copiesRuleOf } from '../store/replica/core/default-copies.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../store/startup/cache-tiers.ts';
 import { identifyHolder } from '../store/startup/directory/holder.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
 import { pathsOf, refuseOtherFormat } from '../store/startup/directory/open-directory.ts';
 import { beginRun, endRun } from '../store/startup/directory/run.ts';
+import { hasStoreFile } from '../store/startup/directory/store-file.ts';
 import { systemDiskGauge } from '../store/startup/directory/system-disk.ts';
 import { openLocalStore } from '../store/startup/local-store.ts';
 import { Notices } from '../store/startup/notices.ts';
@@ -165,8 +168,7 @@ async function startInto(
   };
   const isSpaceNeeded = () => background.collection.isSpaceNeeded;
   const isCatalogReadOnly = () => catalog.readOnlyIssue()?.code === 'catalog.read_only';
-  const writeQuorum = defaultQuorum(store.copies);
-  const canWrite = () => writeProblem(storage, writeQuorum) === undefined;
+  const canWrite = () => writeProblem(storage) === undefined;
   const losses = new LossSearch(storage, jobs, cluster?.findGarbage);
   const sitesHost = {
     ...host,
@@ -217,6 +219,7 @@ async function startInto(
     reportWellKnownKey(host),
     reportRivals(host),
     startCheckpoints(host),
+    startMoreCopies(host),
   ] as const;
   const serviceParts: ServiceParts = {
     storage,
@@ -252,7 +255,7 @@ async function startInto(
     teamUsage: () => monitoring.teams.lastMinute(),
     admittedNodes: () => options.managed?.file.record.nodes ?? [],
     refreshAdmittedNodes: async (each) => options.managed && refreshSiteFile(options.managed, each),
-    identity: { ...identityOf(store, writeQuorum), version, startedAtMs, metrics: monitoring.url, backend },
+    identity: { storeId: store.id, hashEngine: blake3Engine, version, startedAtMs, metrics: monitoring.url, backend },
     endpoint: () => endpoint,
     front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
@@ -283,7 +286,6 @@ async function startInto(
     replication: sites.replication,
     catalog,
     storage,
-    writeQuorum,
     s3,
   });
   return {
@@ -357,15 +359,6 @@ function maintenanceParts(background: BackgroundJobs) {
   };
 }
 
-function identityOf(store: StoreEntry, writeQuorum: number) {
-  return {
-    storeId: store.id,
-    copies: store.copies,
-    writeQuorum,
-    hashEngine: blake3Engine,
-  } as const;
-}
-
 /** Configured volumes are never added automatically after the first start, because adding a volume moves data. */
 function warnAboutConfiguration(
   { dataKey, directory, storage, log }: Pick<OpenStore, 'dataKey' | 'directory'> & Pick<Host, 'storage' | 'log'>,
@@ -385,12 +378,12 @@ function warnAboutConfiguration(
     log.warn('Configured volume is not part of the store. Add it with `copyset volume add`.', { path });
 }
 
-/** Rejects a configuration that could never have enough copies. In a site, other nodes may have the volumes. */
-function checkVolumeCount({ volumes, copies, catalog }: ServerOptions): void {
+/** Rejects a new store that would have too few volumes for its copies. In a site, other nodes may have them. */
+function checkVolumeCount({ directory, volumes, copies, catalog }: ServerOptions): void {
   if (catalog !== undefined) return;
   if (volumes === 0) throw new CopysetError('request.invalid', 'only a node of a site can do without volumes');
   const count = typeof volumes === 'number' ? volumes : volumes.length;
-  if (copies === undefined || copies <= count) return;
+  if (copies === undefined || copies <= count || hasStoreFile(directory)) return;
   throw new CopysetError('request.invalid', `${copies} copies need at least ${copies} volumes, not ${count}`);
 }
 
@@ -497,7 +490,7 @@ async function startStorage(
     checkpointCalls,
     readAhead: options.readAhead === 'on' ? { metrics } : undefined,
     verifiedForMs: options.verifyReads === 'always' ? 0 : verifiedForMs,
-    bucketDefaults: bucketDefaultsOf(store, options),
+    ...bucketDefaultsOf(store, options),
     onBadCopy: (volume, address, error) => notices.badCopy({ volume, address, error }),
     onFailure: (volume, error) => notices.failedCall({ volume, error }),
   });
@@ -540,6 +533,8 @@ async function startTiers(stack: AsyncDisposableStack, { urls, secret, log, metr
   return tiers;
 }
 
-function bucketDefaultsOf({ copies }: StoreEntry, { blockBytes }: ServerOptions) {
-  return { copies, writeQuorum: defaultQuorum(copies), blockBytes, md5Etags: true };
+function bucketDefaultsOf(store: StoreEntry, { blockBytes, copies: configured }: ServerOptions) {
+  const { copies, source } = copiesRuleOf(store, configured);
+  const bucketDefaults = { copies, writeQuorum: defaultQuorum(copies), blockBytes, md5Etags: true };
+  return { bucketDefaults, copiesSource: source };
 }

@@ -100,7 +100,7 @@ test('creates the requested number of volumes and copies; M is 3, or N if that i
 test('keeps the number of copies it was created with', async () => {
   await using dev = await startDev(folder, '--replicas', '2');
   expect(await dev.end()).toBe(0);
-  const other = await copyset('dev', '--json', '--listen', '127.0.0.1:0', '--dir', folder, '--replicas', '3');
+  const other = await copyset('dev', '--json', '--listen', '127.0.0.1:0', '--dir', folder, '--replicas', '1');
   expect([other.code, other.out]).toEqual([2, '']);
   expect(other.err).toContain('this store was created with 2 copies');
   await using again = await startDev(folder);

@@ -194,6 +194,8 @@ async function storeStatus(parts: ServiceParts, surveys: Surveys, options: CallO
       dependsOnOneNode: dependsOnOneNode(storage, classes),
     }),
     ...parts.identity,
+    copies: storage.context.bucketDefaults.copies,
+    writeQuorum: storage.context.bucketDefaults.writeQuorum,
     accountId: parts.account().accountId,
     ...features.fields,
     ...facts,

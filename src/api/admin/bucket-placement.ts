@@ -12,7 +12,7 @@ import {
 } from '../../base/erasure-code.ts';
 import { CopysetError, needsForce } from '../../base/errors.ts';
 import type { NewBucket, NewPlacement, PlacementProgress, UsableSpace } from '../../clients/admin/contract.ts';
-import { type BucketPlacement, findBucket, placeBucket } from '../../store/catalog/buckets.ts';
+import { type BucketPlacement, changeBucket, findBucket, placeBucket } from '../../store/catalog/buckets.ts';
 import { readPlacement } from '../../store/catalog/placement.ts';
 import { type BucketRecord, bucketKey, classOf } from '../../store/catalog/records/bucket.ts';
 import { kindOf, type VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
@@ -80,8 +80,11 @@ export async function* changePlacement(
   const { record } = await findBucket(kv, request.bucket, options);
   const { usableBytes, ...placement } = await prepareClass(parts, record, request, options);
   await storage.layouts.refresh(classOf(placement), options);
-  if (classOf(placement) !== classOf(record))
-    await placeBucket(kv, record.name, { placement, stamp: stamps.next().stamp }, options);
+  const choice = request.copies === undefined ? {} : { hasChosenCopies: true };
+  const change = { placement: { ...placement, ...choice }, stamp: stamps.next().stamp };
+  if (classOf(placement) !== classOf(record)) await placeBucket(kv, record.name, change, options);
+  else if (request.copies !== undefined && record.hasChosenCopies !== true)
+    await changeBucket(kv, record.name, (bucket) => ({ ...bucket, ...choice }), options);
   for await (const progress of jobs.follow(startMove(storage, jobs, record.name), options))
     yield { ...progress, usableBytes };
 }
@@ -118,7 +121,7 @@ async function prepareClass(
 }
 
 /** A quorum that the operator has raised stays, as far as the new number of copies allows. */
-function quorumFor(bucket: BucketRecord, copies: number): number {
+export function quorumFor(bucket: BucketRecord, copies: number): number {
   if (copies === bucket.copies) return bucket.writeQuorum;
   return Math.max(defaultQuorum(copies), hasRaisedQuorum(bucket) ? Math.min(bucket.writeQuorum, copies) : 0);
 }

@@ -27,6 +27,7 @@ type FileSystem = {
   readonly liveBytes: number;
   /** The free space without the clients' reserve. */
   readonly roomBytes: number;
+  readonly freeBytes: number;
   /** The bytes that the file system gets of each byte in a class. */
   readonly shareOf: (classId: number) => number;
 };
@@ -34,21 +35,52 @@ type FileSystem = {
 /** This id stands for a class that does not exist yet. */
 const newClassId = -1;
 
-/** The conversions that are running count too. The result is an estimate, because equal blocks are stored only once. */
+/** Says why the bucket would not fit into the class of `preview`, if it would not. */
 export async function whyOverfilled(
   storage: Storage,
-  { id, name }: BucketRecord,
+  bucket: BucketRecord,
   preview: ClassLayout,
   call: CallOptions,
 ): Promise<string | undefined> {
+  const lack = await findLack(storage, { id: bucket.id, preview, roomOf: ({ roomBytes }) => roomBytes }, call);
+  if (lack === undefined) return undefined;
+  const { fileSystem, ownBytes, otherBytes } = lack;
+  const ofOthers = otherBytes === 0 ? '' : ` Other conversions need ${printMebibytes(otherBytes)} of that.`;
+  return (
+    `Bucket ${bucket.name} would not fit: it needs ${printMebibytes(ownBytes)} more on the disk of volume ` +
+    `${fileSystem.volume}, which can spare ${printMebibytes(fileSystem.roomBytes)}.${ofOthers} ` +
+    'The conversion would wait until you add volumes or delete objects.'
+  );
+}
+
+/** Whether every disk that gets more data by the conversion would still have more free space than blocks. */
+export async function staysHalfEmpty(
+  storage: Storage,
+  { id }: BucketRecord,
+  preview: ClassLayout,
+  call: CallOptions,
+): Promise<boolean> {
+  const roomOf = ({ roomBytes, freeBytes, liveBytes }: FileSystem) => Math.min(roomBytes, (freeBytes - liveBytes) / 2);
+  return (await findLack(storage, { id, preview, roomOf }, call)) === undefined;
+}
+
+type SpaceQuestion = {
+  readonly id: BucketId;
+  readonly preview: ClassLayout;
+  /** The bytes that conversions may add to a file system. */
+  readonly roomOf: (fileSystem: FileSystem) => number;
+};
+
+/** The conversions that are running count too. The result is an estimate, because equal blocks are stored only once. */
+async function findLack(storage: Storage, { id, preview, roomOf }: SpaceQuestion, call: CallOptions) {
   const known = await storage.layouts.refreshAll(call);
   const classId = known.find((layout) => printClass(layout) === printClass(preview))?.classId ?? newClassId;
   const layouts = new Map(known.map((layout) => [layout.classId, layout])).set(newClassId, preview);
   const others = (await runningConversions(storage, call)).filter((other) => other.id !== id);
   const fileSystems = await measureFileSystems(storage, layouts, call);
   const liveBytes = fileSystems.reduce((sum, each) => sum + each.liveBytes, 0);
-  const hasRoomForAnything = ({ roomBytes, shareOf }: FileSystem) =>
-    liveBytes * others.reduce((sum, other) => sum + shareOf(other.classId), shareOf(classId)) <= roomBytes;
+  const hasRoomForAnything = (each: FileSystem) =>
+    liveBytes * others.reduce((sum, other) => sum + each.shareOf(other.classId), each.shareOf(classId)) <= roomOf(each);
   const doubtful = fileSystems.filter((each) => !hasRoomForAnything(each));
   if (doubtful.length === 0) return undefined;
   const own = await countBacklog(storage, { id, classId }, call);
@@ -56,13 +88,7 @@ export async function whyOverfilled(
   for (const fileSystem of doubtful) {
     const ownBytes = peakBytes(own, fileSystem);
     const otherBytes = backlogs.reduce((sum, backlog) => sum + peakBytes(backlog, fileSystem), 0);
-    if (ownBytes === 0 || ownBytes + otherBytes <= fileSystem.roomBytes) continue;
-    const ofOthers = otherBytes === 0 ? '' : ` Other conversions need ${printMebibytes(otherBytes)} of that.`;
-    return (
-      `Bucket ${name} would not fit: it needs ${printMebibytes(ownBytes)} more on the disk of volume ` +
-      `${fileSystem.volume}, which can spare ${printMebibytes(fileSystem.roomBytes)}.${ofOthers} ` +
-      'The conversion would wait until you add volumes or delete objects.'
-    );
+    if (ownBytes > 0 && ownBytes + otherBytes > roomOf(fileSystem)) return { fileSystem, ownBytes, otherBytes };
   }
   return undefined;
 }
@@ -113,6 +139,7 @@ async function measureFileSystems(
     volume: sharing[0]?.id as VolumeId,
     liveBytes: sharing.reduce((sum, { liveBytes }) => sum + liveBytes, 0),
     roomBytes: Math.max(0, Math.min(...sharing.map((usage) => usage.freeBytes - clientReserveOf(usage)))),
+    freeBytes: Math.min(...sharing.map(({ freeBytes }) => freeBytes)),
     shareOf: (classId) => {
       const held = sharing.reduce((sum, { id }) => sum + (slots.get(classId)?.get(id) ?? 0), 0);
       return held / partitionCount / slotsNeeded(layouts.get(classId)?.classId ?? classId);

@@ -4,6 +4,7 @@ import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
+import { counted } from '../../base/counted.ts';
 import { isCodedClass } from '../../base/erasure-code.ts';
 import { CopysetError, needsForce } from '../../base/errors.ts';
 import { parseId, type VolumeId } from '../../base/ids.ts';
@@ -231,19 +232,20 @@ function retiredState({ registry }: Storage, id: VolumeId): 'draining' | 'retire
 
 /**
  * Throws if the remaining volumes would have fewer failure domains than the number of copies of any bucket, or than the
- * store's default. That data would then stay short of copies.
+ * store's default, unless that follows the domains. That data would then stay short of copies.
  */
 async function refuseIfTooFew(parts: ServiceParts, leaving: RegisteredVolume, options: CallOptions): Promise<void> {
   const { storage } = parts;
   const left = activeEntries(storage).filter(({ id }) => id !== leaving.entry.id);
   const domains = countDomains(withDomains(left, await movedWithout(parts, leaving.entry.id, options)));
-  const { copies } = storage.context.bucketDefaults;
+  const copies = storage.context.copiesSource === 'domains' ? 1 : storage.context.bucketDefaults.copies;
   const without = `Without volume ${leaving.entry.id} there are ${domains} failure domains`;
   const next =
     leaving.entry.state === 'active'
       ? 'Replace it with `copyset volume replace`, or add another volume first.'
       : 'Replace the other lost volumes, or add one. Then run this command again.';
-  if (domains < copies) throw new CopysetError('precondition_failed', `${without} for ${copies} copies. ${next}`);
+  if (domains < copies)
+    throw new CopysetError('precondition_failed', `${without} for ${counted(copies, 'copy', 'copies')}. ${next}`);
   const wide = (await storage.context.buckets.all(options)).find(
     (bucket) => !isCodedClass(classOf(bucket)) && bucket.copies > domains,
   );

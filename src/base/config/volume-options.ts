@@ -12,7 +12,7 @@ export const volumeOptions = {
   ),
   replicas: optional(
     integer(1, 5),
-    'copies of every block (M), set at the first start; by default one per disk or engine up to 3, and 3 in a site',
+    'copies of every block (M) in new buckets; by default one per failure domain up to 3, and 3 in a new site',
   ),
   blockBytes: option(bytes(MiB, 128 * MiB), 8 * MiB, 'block size of buckets without their own setting'),
   allowUnbalanced: option(switchValue, false, 'accept that the new volume stores much more than its share'),

@@ -87,6 +87,11 @@ export const issueCodes = {
     see: 'lifecycle.md',
   }),
 
+  'bucket.few_copies': warning(
+    'Buckets have fewer copies than the failure domains allow, and nobody has chosen that.',
+    'Run `copyset bucket placement`, or set the option `replicas`.',
+    { after: '1h', per: [], see: 'replace-a-disk.md#more-disks-more-copies' },
+  ),
   'volume.offline': problem(
     'A volume is missing, does not answer, or takes no writes.',
     'Reconnect it. If its node has new disks, run `copyset node replace`.',

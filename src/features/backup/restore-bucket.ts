@@ -129,7 +129,12 @@ export async function openBucket(
   const placement =
     original === undefined
       ? await savedCode(context, saved, options)
-      : { classId: original.classId, copies: original.copies, writeQuorum: original.writeQuorum };
+      : {
+          classId: original.classId,
+          copies: original.copies,
+          writeQuorum: original.writeQuorum,
+          hasChosenCopies: original.hasChosenCopies,
+        };
   const placeholder = await findPlaceholder(kv, name, options);
   if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
   await addBucket(kv, { ...newBucket(context, task), ...placement, restore }, options);

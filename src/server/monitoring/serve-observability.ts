@@ -151,7 +151,8 @@ export class StoreReadiness implements Readiness {
  * Reports that too few volumes are available for writes, even before a client tries to write. Returns undefined if a
  * write quorum of copies can be stored in different failure domains.
  */
-export function writeProblem({ registry }: Storage, writeQuorum: number): string | undefined {
+export function writeProblem({ registry, context }: Storage): string | undefined {
+  const { writeQuorum } = context.bucketDefaults;
   const active = registry.all().filter(({ entry }) => entry.state === 'active');
   const answering = active.filter(({ volume, isOffline }) => volume !== undefined && !isOffline);
   const count = (groupOf: (id: VolumeId) => string, volumes = answering) =>

@@ -28,6 +28,7 @@ const travel = {
 
   // How each site stores the bucket. A restore chooses anew, because the store's disks may be different.
   copies: { replica: false, edge: true, setAside: true, restore: false, renamedRestore: false },
+  hasChosenCopies: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },
   writeQuorum: { replica: false, edge: true, setAside: true, restore: false, renamedRestore: false },
   blockBytes: { replica: false, edge: true, setAside: true, restore: true, renamedRestore: true },
   classId: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },

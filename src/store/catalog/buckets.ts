@@ -84,22 +84,31 @@ export async function changeBucket(
   );
 }
 
-export type BucketPlacement = Pick<BucketRecord, 'classId' | 'copies' | 'writeQuorum'>;
+export type BucketPlacement = Pick<BucketRecord, 'classId' | 'copies' | 'writeQuorum' | 'hasChosenCopies'>;
 
-/**
- * Assigns another placement class to a bucket, and records that its objects must be moved to that class. `stamp` must
- * be a new stamp.
- */
+const placementFields = ['id', 'classId', 'copies', 'writeQuorum', 'hasChosenCopies'] as const;
+
+type PlacementChange = {
+  readonly placement: BucketPlacement;
+  /** A new stamp. */
+  readonly stamp: number;
+  /** The change fails with `conflict` unless the bucket is still placed like this. */
+  readonly expected?: BucketRecord;
+};
+
+/** Assigns another placement class to a bucket, and records that its objects must be moved to that class. */
 export async function placeBucket(
   kv: Kv,
   name: string,
-  { placement, stamp }: { readonly placement: BucketPlacement; readonly stamp: number },
+  { placement, stamp, expected }: PlacementChange,
   options: CallOptions = {},
 ): Promise<BucketRecord> {
   return transact(
     kv,
     async () => {
       const stored = await findBucket(kv, name, options);
+      if (expected !== undefined && placementFields.some((field) => stored.record[field] !== expected[field]))
+        throw new CopysetError('conflict', `the placement of bucket ${name} was changed in the meantime`);
       const formerClasses = await classesOfBucket(kv, stored.record, options);
       const value = { ...stored.record, ...placement, formerClasses };
       const put = [{ key: stored.key, value: bucketCodec.encode(value) }, movePut(value, stamp)];

@@ -70,6 +70,7 @@ export async function createBucket(
     ownership,
     publicAccessBlock: newPublicAccessBlock,
     isFromOption,
+    ...(request.set?.copies !== undefined && { hasChosenCopies: true }),
     ...options,
   };
   const record =

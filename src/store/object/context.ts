@@ -15,6 +15,7 @@ import type { Lease } from '../catalog/lease.ts';
 import type { Stamps } from '../catalog/stamps.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BlockStore } from '../replica/block-store.ts';
+import type { CopiesSource } from '../replica/core/default-copies.ts';
 import type { Room } from '../replica/room.ts';
 import type { CountRead } from './content/cached-blocks.ts';
 import type { ManifestNodes } from './content/manifest.ts';
@@ -117,4 +118,6 @@ export type ObjectContext = {
   readonly checkpointCalls?: ((context: ObjectContext) => StoreCheckpointCalls) | undefined;
   readonly limits: ObjectLimits;
   readonly bucketDefaults: BucketOptions;
+  /** Where the number of copies in `bucketDefaults` comes from. */
+  readonly copiesSource: CopiesSource;
 };

@@ -20,6 +20,7 @@ import { allVolumes, type VolumeEntry, volumeCodec } from '../catalog/records/vo
 import { collectRecords, readRecord } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import { changeManyVolumes } from '../replica/change-volumes.ts';
+import { usualCopies } from '../replica/core/default-copies.ts';
 import {
   type DirectoryOptions,
   joinStore,
@@ -31,8 +32,7 @@ import type { StoreDirectory } from './directory/store-directory.ts';
 import { onTheirDisks, refuseUnbalanced, type SitePlace } from './failure-domain.ts';
 import {
   checkStore,
-  copiesFor,
-  defaultCopies,
+  firstCopies,
   firstEntries,
   type StoreSettings,
   writeFirstVolumes,
@@ -91,9 +91,10 @@ async function createStore(kv: Kv, preparation: NodePreparation): Promise<StoreE
   const planned = firstEntries(plannedVolumes(own.initialVolumes), placesOf(own.initialVolumes), own.clock);
   // A node with disks of its own expects more nodes with disks.
   const isComplete = planned.length > 0 && planned.every(({ path }) => isUrl(path));
-  const copies = preparation.copies ?? (isComplete ? copiesFor(planned) : defaultCopies);
-  if (isComplete) refuseUnbalanced(copies, planned);
-  return writeStoreEntry(kv, { id: directory.storeId, copies }, own.clock);
+  const { copies } = preparation;
+  const first = isComplete || copies !== undefined ? firstCopies(copies, planned) : { copies: usualCopies };
+  if (isComplete) refuseUnbalanced(first.copies, planned);
+  return writeStoreEntry(kv, { id: directory.storeId, ...first }, own.clock);
 }
 
 /** The configured volumes, with provisional ids. */

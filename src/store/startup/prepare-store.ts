@@ -16,6 +16,7 @@ import { collectRecords, readRecord, scanRecords } from '../catalog/stored.ts';
 import type { Kv, Put } from '../kv/kv.ts';
 import type { DomainPath } from '../layout/layout.ts';
 import { changeVolumes } from '../replica/change-volumes.ts';
+import { copiesFor } from '../replica/core/default-copies.ts';
 import type { OpenCatalog } from './catalog/open-catalog.ts';
 import type { StoreDirectory } from './directory/store-directory.ts';
 import type { KnownVolume } from './directory/store-file.ts';
@@ -23,9 +24,8 @@ import { domainInSite, domainOf, onTheirDisks, refuseUnbalanced, type SitePlace 
 import type { Storage } from './storage.ts';
 import { measureVolumes, weighNewVolumes } from './weights.ts';
 
-/** Settings of a new store. They cannot be changed later. */
 export type StoreSettings = {
-  /** The number of copies (M). The default is 3, or the number of disks and storage engines if that is smaller. */
+  /** The number of copies (M). The default is one for each failure domain, up to three. */
   readonly copies: number | undefined;
 };
 
@@ -48,7 +48,6 @@ export type Preparation = StoreSettings & {
   readonly places: readonly VolumeSpec[];
 };
 
-export const defaultCopies = 3;
 const volumesPerCommit = 50;
 /** A store that has mostly disks starts after this time, even if a volume in a storage engine opens only later. */
 const engineWaitMs = 2_000;
@@ -79,23 +78,25 @@ export async function prepareStore(preparation: Preparation): Promise<StoreEntry
       'the catalog is empty but should not be; reconnect the volumes with its journals',
     );
   const volumes = firstEntries(directory.known, places, clock);
-  const storedCopies = copies ?? copiesFor(volumes);
-  refuseUnbalanced(storedCopies, volumes);
+  refuseUnbalanced(copies ?? copiesFor(volumes), volumes);
   const open = async (entry: VolumeEntry) => ({
     entry,
     volume: isUrl(entry.path) ? undefined : await directory.open(entry),
   });
   const measured = onTheirDisks(await measureVolumes(await Promise.all(volumes.map(open)), clock));
-  await writeFirstVolumes(kv, weighNewVolumes(measured, []));
-  const entry = await writeStoreEntry(kv, { id: directory.storeId, copies: storedCopies }, clock);
+  const entries = weighNewVolumes(measured, []);
+  await writeFirstVolumes(kv, entries);
+  const entry = await writeStoreEntry(kv, { id: directory.storeId, ...firstCopies(copies, entries) }, clock);
   await directory.markInitialised();
   return entry;
 }
 
-/** The default number of copies for a store that has only these volumes. */
-export function copiesFor(volumes: readonly VolumeEntry[]): number {
-  const independent = new Set(volumes.map(({ id, path, domain }) => (isUrl(path) ? domain.join('/') : id)));
-  return Math.min(defaultCopies, independent.size);
+type FirstCopies = Pick<StoreEntry, 'copies' | 'copiesSource'>;
+
+/** Returns what the record of a new store says about copies. `configured` is the value of the option `replicas`. */
+export function firstCopies(configured: number | undefined, volumes: readonly VolumeEntry[]): FirstCopies {
+  if (configured !== undefined) return { copies: configured, copiesSource: 'chosen' };
+  return { copies: copiesFor(volumes), copiesSource: 'domains' };
 }
 
 /** Writes the entries of the first volumes and the first layouts. */
@@ -107,11 +108,11 @@ export async function writeFirstVolumes(kv: Kv, volumes: readonly VolumeEntry[])
   await changeVolumes(kv, () => []);
 }
 
-type NewStore = Pick<StoreEntry, 'id' | 'copies'>;
+type NewStore = Pick<StoreEntry, 'id'> & FirstCopies;
 
-export async function writeStoreEntry(kv: Kv, { id, copies }: NewStore, clock: Clock): Promise<StoreEntry> {
+export async function writeStoreEntry(kv: Kv, store: NewStore, clock: Clock): Promise<StoreEntry> {
   const createdAtMs = Math.floor(clock.wallMs());
-  const entry: StoreEntry = { id, createdAtMs, hashAlgorithm: nameAlgorithm, copies, formatLevel: lowestFormatLevel };
+  const entry: StoreEntry = { ...store, createdAtMs, hashAlgorithm: nameAlgorithm, formatLevel: lowestFormatLevel };
   await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(entry) }] });
   return entry;
 }
@@ -144,10 +145,11 @@ function putVolume(entry: VolumeEntry): Put {
 
 function checkSettings(stored: StoreEntry, { copies }: StoreSettings): void {
   requireReleasedLevel(stored.formatLevel, 'The catalog');
-  if (copies !== undefined && copies !== stored.copies)
+  if (copies !== undefined && copies < stored.copies && stored.copiesSource !== 'domains')
     throw new CopysetError(
       'request.invalid',
-      `this store was created with ${stored.copies} copies; this cannot be changed to ${copies}`,
+      `this store was created with ${stored.copies} copies, so \`replicas\` cannot be lowered to ${copies}. ` +
+        'To give a bucket fewer, use `copyset bucket placement`',
     );
 }
 

@@ -15,6 +15,7 @@ import { enqueueRepair } from '../catalog/repair-queue.ts';
 import type { Stamps } from '../catalog/stamps.ts';
 import { type Kv, withCommit } from '../kv/kv.ts';
 import { withQueuedReads } from '../kv/large-reads.ts';
+import { defaultQuorum } from '../object/buckets.ts';
 import { Collector, type HistoryGuard } from '../object/collect/collector.ts';
 import { CachedBlocks, type CountRead } from '../object/content/cached-blocks.ts';
 import { ManifestNodes } from '../object/content/manifest.ts';
@@ -27,6 +28,7 @@ import { type RaiseBarrier, RunningWrites } from '../object/running-writes.ts';
 import type { BucketOptions } from '../object/store.ts';
 import { type ReadContext, VerifiedPlaces } from '../replica/cached-copies.ts';
 import { CodingState } from '../replica/coded/coding-state.ts';
+import { type CopiesSource, copiesFor } from '../replica/core/default-copies.ts';
 import { BlockInventory } from '../replica/inventory.ts';
 import { Layouts } from '../replica/layouts.ts';
 import { QueueSummary } from '../replica/queue-summary.ts';
@@ -63,8 +65,9 @@ export type StorageOptions = {
   /** The buffers that volumes read into. */
   readonly blockMemory: BlockMemory;
   readonly keys?: ObjectContext['keys'];
-  /** The hash function for the names of new blocks. */
   readonly bucketDefaults: BucketOptions;
+  /** Where the number of copies in `bucketDefaults` comes from. By default, an operator has chosen it. */
+  readonly copiesSource?: CopiesSource;
   /** How long verified data is sent from the page cache without another check; 0 verifies every read. */
   readonly verifiedForMs: number;
   /** Enables read-ahead and provides the registry for its metrics. If this is undefined, read-ahead is off. */
@@ -175,7 +178,8 @@ export function assembleStorage(options: StorageOptions): Storage {
     checkpointCalls: options.checkpointCalls,
     readAhead: readAhead && new ReadAhead({ clock, blocks, cache, memory, ...readAhead }),
     limits,
-    bucketDefaults: options.bucketDefaults,
+    copiesSource: options.copiesSource ?? 'chosen',
+    bucketDefaults: options.copiesSource === 'domains' ? followingDomains(options, registry) : options.bucketDefaults,
   };
   const inventory = new BlockInventory(registry, clock);
   const repair = { kv, layouts, registry, read, room, clock, graceMs, inventory, queue: new QueueSummary(kv, clock) };
@@ -190,6 +194,19 @@ export function assembleStorage(options: StorageOptions): Storage {
     history,
     unreadable: { own: new Set(), elsewhere: new Set() },
     repaired: { blocks: 0, bytes: 0 },
+  };
+}
+
+/** These defaults are computed when they are read, so that a bucket gets the copies of a disk that was just added. */
+function followingDomains({ bucketDefaults }: StorageOptions, registry: VolumeRegistry): BucketOptions {
+  return {
+    ...bucketDefaults,
+    get copies() {
+      return copiesFor(registry.all().map(({ entry }) => entry));
+    },
+    get writeQuorum() {
+      return defaultQuorum(this.copies);
+    },
   };
 }
 

@@ -1,5 +1,5 @@
 /** A directory counts as a new disk only if it is on one. */
-import { rm, symlink } from 'node:fs/promises';
+import { cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
@@ -35,11 +35,11 @@ test('a lost volume is replaced neither by an active one, nor by a directory on 
   await objects.write(dev, 10);
   await rm(volume(4), { recursive: true });
   await untilReported('volume.lost', store);
-  await symlink(volume(1), join(folder, 'link'));
+  await cp(volume(1), join(folder, 'copy'), { recursive: true });
   const replace = (...words: string[]) => runHere('volume', 'replace', volume(4), ...words, '--dir', store);
   const paths = async () => (await dev.status()).volumes.map(({ path }) => path).toSorted();
 
-  for (const path of [volume(1), join(folder, 'link')])
+  for (const path of [volume(1), join(folder, 'copy')])
     expect(JSON.stringify(await replace(path, '--force'))).toContain('is already volume');
   expect(JSON.stringify(await replace(`${volume(1)}-new`))).toContain('so it adds no disk');
   expect(await paths()).toEqual([1, 2, 3, 4].map(volume));

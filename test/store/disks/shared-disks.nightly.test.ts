@@ -17,11 +17,12 @@ test.skipIf(whyNoPrivateDisks)(
     };
     const coded = connectAdmin(directory).createBucket({ bucket: 'coded', erasure: '4+2' });
     await expect(coded).rejects.toThrow('needs 6 disks, but this store has 2');
-    expect((await status()).problems.join()).toContain('3 copies need 3 failure domains, but there are 2');
+    expect(await status()).toMatchObject({ copies: 2 });
     await expect.poll(journalDisks, waiting).toEqual(['d0', 'd1']);
 
     expect(await run(`volume add ${folder}/d2/g`)).toMatchObject({ code: 0 });
     await expect.poll(journalDisks, waiting).toEqual(['d0', 'd1', 'd2']);
+    await expect.poll(async () => (await status()).classes, waiting).toMatchObject([{ copies: 3 }]);
     for (let at = 0; at < 20; at++) await client.put('models', `${at}`, Buffer.alloc(50_000, `${at}.`));
     const blocksByDisk = async () =>
       [...Map.groupBy((await status()).volumes, ({ path }) => diskOf(path)).values()].map((sharing) =>

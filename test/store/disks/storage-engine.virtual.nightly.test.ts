@@ -109,3 +109,17 @@ test('`lost-after` also applies to an engine that does not answer', () =>
       process.kill(engine.ready.pid, 'SIGCONT');
     }
   }));
+
+test('a bucket gets no further copy in a storage engine by itself', () =>
+  withFolder(async (folder) => {
+    await using engine = await startDev(join(folder, 'engine'), '--volumes', '1');
+    const urlOf = await volumesIn(engine.ready, folder);
+    const directory = join(folder, 'store');
+    await using store = await startDev(directory, '--volumes', '1');
+    await new StoredObjects().write(store, 3);
+    expect(await runHere('volume', 'add', urlOf('v1'), '--dir', directory)).toMatchObject({ code: 0 });
+    await new Promise((resolve) => setTimeout(resolve, 60_000));
+    expect((await store.status()).classes).toMatchObject([{ copies: 1 }]);
+    await followAdvice('bucket.few_copies', directory);
+    expect((await store.status()).classes).toMatchObject([{ copies: 2 }]);
+  }));

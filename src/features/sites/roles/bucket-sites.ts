@@ -203,9 +203,10 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
   }
   if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
   // Each site chooses how it stores a bucket, so the replica keeps what an operator has set for the placeholder.
-  const { copies, writeQuorum, blockBytes, classId }: Partial<BucketRecord> & typeof bucketDefaults =
+  const { copies, hasChosenCopies, writeQuorum, blockBytes, classId }: Partial<BucketRecord> & typeof bucketDefaults =
     placeholder ?? bucketDefaults;
-  const created = { ...bucketDefaults, copies, writeQuorum, blockBytes, classId, name, id, createdAtMs };
+  const storedAs = { copies, hasChosenCopies, writeQuorum, blockBytes, classId };
+  const created = { ...bucketDefaults, ...storedAs, name, id, createdAtMs };
   const key = bucketKey(name);
   const attempt = async () => {
     const stored = await readRecord(kv, bucketCodec, key, options);

@@ -83,6 +83,8 @@ const fields = {
   firstId: optional(83, idField<BucketId>()),
   /** The number of replicas of each block (M). A coded bucket has m+1, which survive as many lost disks. */
   copies: required(4, uintField),
+  /** An operator has named `copies` for this bucket, so the store never changes it. */
+  hasChosenCopies: optional(104, flagField),
   /** The number of replicas that must be durable before a write is acknowledged (W). */
   writeQuorum: required(5, uintField),
   /** The size of the blocks into which objects are split. */

@@ -1,6 +1,6 @@
 /** The store: its id, its format level, and the settings that cannot change after its creation. */
 import { accountIdOf, type StoreId } from '../../../base/ids.ts';
-import { bytesField, idField, recordField, textField, uintField } from '../codec/fields.ts';
+import { bytesField, enumField, idField, recordField, textField, uintField } from '../codec/fields.ts';
 import { keyOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordCodec, type RecordOf, required } from '../codec/record.ts';
 
@@ -17,7 +17,7 @@ const fields = {
   createdAtMs: required(2, uintField),
   /** Multihash code of the hash with which the store has named its first blocks. Each name states its own hash. */
   hashAlgorithm: required(3, uintField),
-  /** The default number of replicas for new buckets. */
+  /** The number of copies that new buckets got at the first start. */
   copies: required(4, uintField),
   /** The storage formats that may be written; see catalog/format-level.ts. */
   formatLevel: optional(5, uintField),
@@ -27,6 +27,8 @@ const fields = {
   tokenBase: optional(7, uintField),
   /** Set while the records are brought into the current format; see store/migrations. */
   migration: optional(8, recordField(defineRecord('migration', 1, migrationFields))),
+  /** Whether an operator chose `copies`, or the number follows the failure domains. If absent, it stays as it is. */
+  copiesSource: optional(9, enumField(['chosen', 'domains'])),
 };
 
 export type StoreEntry = RecordOf<typeof fields>;

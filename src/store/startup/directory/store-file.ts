@@ -3,6 +3,8 @@
  * catalog may have to be rebuilt from their journals. If the file is lost, the volumes under `volumes/` are found by
  * their identity files. The format is described in docs/formats/data-directory.md.
  */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { absoluteLocation } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { lowestFormatLevel, requireReleasedLevel } from '../../../base/format-level.ts';
@@ -33,6 +35,10 @@ export type StoreFile = {
 type Content = StoreFile & { readonly format: number };
 
 const fileName = 'store.json';
+
+export function hasStoreFile(directory: string): boolean {
+  return existsSync(join(directory, fileName));
+}
 
 /** Returns undefined if the file does not exist. */
 export async function readStoreFile(disk: Disk): Promise<StoreFile | undefined> {
