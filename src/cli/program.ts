@@ -215,8 +215,8 @@ function addCommand(parser: Parser, command: Command, action: Action): void {
     const option = new Option(`${shortOf(name)}${flagOf(name)} ${formOf(name)}`.trim(), helpOf(name, command));
     // A flag such as --no-wait is an option of its own. Commander would make it the opposite of --wait.
     option.negate = false;
-    const { repeats, isOrdered } = (options[name] as OptionEntry).type;
-    if (repeats) option.argParser(isOrdered ? inOrder : joined);
+    const { type } = options[name] as OptionEntry;
+    if (type.repeats) option.argParser(type.isOrdered ? inOrder : joining(type));
     if (hasTopics(command)) option.helpGroup(`${options[name].topic}:`);
     parser.addOption(option);
     return [name, option.attributeName()] as const;
@@ -229,8 +229,9 @@ function addCommand(parser: Parser, command: Command, action: Action): void {
 }
 
 /** Collects the values of a repeated flag. */
-function joined(text: string, before: string | undefined): string {
-  return before === undefined ? text : `${before},${text}`;
+function joining({ standsAlone = () => false }: OptionEntry['type']) {
+  return (text: string, before: string | undefined): string =>
+    before === undefined || [before, text].some(standsAlone) ? text : `${before},${text}`;
 }
 
 function shortOf(name: OptionName): string {

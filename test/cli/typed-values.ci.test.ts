@@ -80,3 +80,13 @@ test('`config show` reads a list with spaces, and hides a password among the par
   expect(out).toContain('"a1a,b2b"');
   expect(out).toContain('"postgres://h/db?password=…"');
 });
+
+test.each([
+  [['--volumes', '/mnt/a', '--volumes', '/mnt/b'], '"/mnt/a,/mnt/b"'],
+  [['--volumes', '2', '--volumes', '/mnt/a'], '"/mnt/a"'],
+  [['--volumes', 'hdfs://h1,h2/a, /mnt/b'], '"hdfs://h1,h2/a,/mnt/b"'],
+  [['--webhooks', 'a=http://h1/x,y, b=http://h2/x'], '"a=http://h1,b=http://h2"'],
+  [['--cache', 'redis://h1?ttl=1h, redis://h2'], '"redis://h1,redis://h2"'],
+])('no item of a list is lost: %j', async (flags, shown) => {
+  expect((await runHere('config', 'show', ...flags)).out).toContain(shown);
+});

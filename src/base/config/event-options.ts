@@ -1,6 +1,6 @@
 /** The part of the table of options (options.ts) for event notifications. */
 import { option, optional } from './option.ts';
-import { integer, nodeName, path, type ValueType } from './value.ts';
+import { integer, nodeName, path, splitList, type ValueType } from './value.ts';
 
 export type WebhookSpec = { readonly name: string; readonly url: string };
 
@@ -16,7 +16,7 @@ const webhookUrl: ValueType<string> = {
 const webhooks: ValueType<readonly WebhookSpec[]> = {
   form: 'NAME=URL,...',
   read: (text) => {
-    const items = text === '' ? [] : text.split(/,(?=[\w.-]+=https?:\/\/)/);
+    const items = splitList(text, /^[\w.-]+=https?:\/\//);
     const specs = items.flatMap((item) => {
       const [, name = '', url = ''] = /^([^=]*)=(.*)$/.exec(item) ?? [];
       return nodeName.read(name) === undefined || webhookUrl.read(url) === undefined ? [] : { name, url };

@@ -1,6 +1,6 @@
 /** The `volumes` option: how many volumes to create in the data directory, or a list of paths. */
 
-import { domain, integer, path, storageKind, type ValueType, volumeWeight as weight } from './value.ts';
+import { domain, integer, path, splitList, storageKind, type ValueType, volumeWeight as weight } from './value.ts';
 import { isUrl } from './volume-location.ts';
 
 /**
@@ -29,6 +29,8 @@ export const initialVolumes: ValueType<InitialVolumes> = {
   form: `0..${maxVolumes}|PATH,...`,
   read: (text) => volumeCount.read(text) ?? readPaths(text),
   print: (value) => (typeof value === 'number' ? String(value) : value.map(printSpec).join()),
+  repeats: true,
+  standsAlone: (text) => volumeCount.read(text) !== undefined,
   rows: {
     main: 'path',
     fields: { path: { ...path, form: 'an absolute path or a URL', read: absolute }, weight, domain, kind: storageKind },
@@ -38,7 +40,7 @@ export const initialVolumes: ValueType<InitialVolumes> = {
 
 /** Splits a comma-separated list of locations. A URL can itself contain commas: hdfs://HOST1,HOST2/PATH. */
 function readPaths(text: string): readonly VolumeSpec[] | undefined {
-  const locations = text.split(/,(?=\/|[a-z0-9]+:\/\/|$)/);
+  const locations = splitList(text, /^(?:\/|[a-z0-9]+:\/\/|$)/);
   const paths = locations.map((location) =>
     isUrl(location) || !location.includes(',') ? absolute(location) : undefined,
   );

@@ -17,6 +17,8 @@ export type ValueType<T> = {
   print(value: T): string;
   /** The flag can be given several times to build a list. */
   readonly repeats?: boolean;
+  /** Whether this text of a repeated flag is no list, so that only the later of two flags counts. */
+  standsAlone?(text: string): boolean;
   /**
    * Set if the flag's position on the command line matters, as for `--include` and `--exclude`. `read` then receives
    * one line for each use of the flag, and each line begins with that position.
@@ -157,7 +159,7 @@ const cacheUrl: ValueType<string> = {
 export const cacheUrls: ValueType<readonly string[]> = {
   form: `${cacheUrl.form},...`,
   read: (text) => {
-    const urls = text === '' ? [] : text.split(/,(?=[a-z]+:\/\/)/);
+    const urls = splitList(text, /^[a-z]+:\/\//);
     return urls.every((url) => cacheUrl.read(url) !== undefined) ? urls : undefined;
   },
   print: (urls) => urls.map(printCacheUrl).join(),
@@ -225,12 +227,25 @@ export const patterns: ValueType<readonly OrderedPattern[]> = {
   isOrdered: true,
 };
 
-/** A comma-separated list, with or without spaces after the commas. An empty string is an empty list. */
+/**
+ * Splits at commas, and drops the spaces around them. An empty string is an empty list. If items may contain commas,
+ * as URLs do, `beginning` says how an item begins.
+ */
+export function splitList(text: string, beginning = /^/): string[] {
+  const items: string[] = [];
+  for (const part of text === '' ? [] : text.split(',')) {
+    const continues = items.length > 0 && !beginning.test(part.trimStart());
+    items.push(continues ? `${items.pop()},${part}` : part);
+  }
+  return items.length === 1 ? items : items.map((item) => item.trim());
+}
+
+/** A comma-separated list. */
 export function list<T>(item: ValueType<T>): ValueType<readonly T[]> {
   return {
     form: `${item.form},...`,
     read: (given) => {
-      const items = given === '' ? [] : given.split(',').map((each) => item.read(each.trim()));
+      const items = splitList(given).map((each) => item.read(each));
       return items.every((each) => each !== undefined) ? items : undefined;
     },
     print: (values) => values.map((each) => item.print(each)).join(),
