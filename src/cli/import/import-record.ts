@@ -117,7 +117,8 @@ export class ImportRecord implements Disposable {
       } catch (error) {
         if (isDenied(error)) {
           this.#isDenied = this.#path.key === this.#ownPath.key;
-          [this.#path, this.#etag] = [this.#ownPath, undefined];
+          this.#path = this.#ownPath;
+          this.#etag = undefined;
         } else if (attempt < maxAttempts && isCopysetError(error, 'precondition_failed', 'not_found')) {
           this.#etag = undefined;
           await this.#load(this.#path);
@@ -148,7 +149,8 @@ export class ImportRecord implements Disposable {
     const insert = this.#database.prepare('INSERT OR IGNORE INTO entries VALUES (?, ?, 0)', { readBigInts: true });
     for (let at = rowBytes; at < content.byteLength; at += rowBytes)
       insert.run(content.readBigInt64BE(at), content.readInt32BE(at + 8));
-    [this.#path, this.#etag] = [path, info.etag];
+    this.#path = path;
+    this.#etag = info.etag;
     return found;
   }
 

@@ -1,16 +1,17 @@
 /** Copyset keeps private repositories from anonymous clients, whatever a policy says. Other services do not. */
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { privateRoots } from '../../clients/hub/format/layout.ts';
-import type { S3Client, S3Path } from '../../clients/s3/client.ts';
+import type { S3Path } from '../../clients/s3/client.ts';
 import { isDenied } from '../../clients/transfer/denied.ts';
 import { firstObject } from '../../clients/transfer/first-object.ts';
+import type { Connection } from '../../clients/transfer/transfer.ts';
 import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
 import { emptyContext } from '../../store/access/action.ts';
 import { decide } from '../../store/access/decide.ts';
 import { parsePolicy } from '../../store/access/policy.ts';
 import { prefixBelow } from '../s3-location.ts';
 
-type Export = { readonly source: S3Client; readonly target: S3Client; readonly from: S3Path; readonly to: S3Path };
+type Export = { readonly source: Connection; readonly target: Connection; readonly from: S3Path; readonly to: S3Path };
 
 /** Rejects with `conflict` if the policy of the target, or the one that it would get, opens a private repository. */
 export async function refuseToPublish({ source, target, from, to }: Export, copiesPolicy: boolean): Promise<void> {
@@ -25,7 +26,7 @@ export async function refuseToPublish({ source, target, from, to }: Export, copi
   }
 }
 
-async function refuseIfOpen(client: S3Client, path: S3Path): Promise<void> {
+async function refuseIfOpen(client: Connection, path: S3Path): Promise<void> {
   const policy = await client.getBucketSetting(path.bucket, 'policy').catch((error: unknown) => {
     if (!isDenied(error) && !isCopysetError(error, 'unsupported', 'not_found')) throw error;
     return undefined;
