@@ -19,6 +19,7 @@ import type { KnownVolume } from '../startup/directory/store-file.ts';
 import { domainInSite, refuseOverload } from '../startup/failure-domain.ts';
 import { entryOf } from '../startup/prepare-store.ts';
 import type { Storage } from '../startup/storage.ts';
+import { ownerFileInStore } from '../startup/volumes/own-endpoint.ts';
 import { looksUnmounted, refuseMissingDisk, volumeAnswerTimeoutMs } from '../startup/volumes/volumes.ts';
 import { measureVolumes, weighNewVolumes } from '../startup/weights.ts';
 import type { Duties } from './duties.ts';
@@ -79,6 +80,8 @@ export async function adoptVolume(
   // A link or a second mount can lead to a volume that is in use under another path.
   if (input.replaces !== undefined && (owned?.entry.state === 'active' || owned?.entry.state === 'draining'))
     throw cannotReplace(input.path, owned.entry.id);
+  const ownerFile = () => ownerFileInStore(storage.repair.kv, input.path, options);
+  const ownerFileBefore = await ownerFile();
   const known = await directory.makeOrRegister(input.path);
   const volume = await openAndWait(adoptContext, known, options);
   if (volume === undefined) throw await whyNotOpened(storage, known, options);
@@ -94,6 +97,12 @@ export async function adoptVolume(
     );
   }
   try {
+    if (before === undefined && (await ownerFile()) !== ownerFileBefore)
+      throw new CopysetError(
+        'request.invalid',
+        `${input.path} is in a bucket of this store, so its copies would be lost together with the others. ` +
+          'Give the endpoint of another store, and delete the few objects that are now at this place.',
+      );
     const entry = await weigh(adoptContext, { entry: newEntry(adoptContext, known, input), volume }, options);
     // A volume that was not active needs no position, because its blocks are compared when partitions move to it.
     if (before?.state === 'active') await positions.opened([volume], options);

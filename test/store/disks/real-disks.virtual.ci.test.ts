@@ -1,15 +1,17 @@
-/** A directory counts as a new disk only if it is on one. */
+/** A place counts as a new disk only if it is on one. */
 import { cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { untilReported } from '../../support/advice.ts';
 import { startDev } from '../../support/dev-process.ts';
+import { volumesIn } from '../../support/remote-volumes.ts';
 import { runHere } from '../../support/run-command.ts';
 import { mountDisk } from '../../virtual/files/disk.ts';
 import { withEtcd } from '../cluster/operated-site.ts';
 import { ServedSite } from '../cluster/served-site.ts';
 import { StoredObjects } from './stored-objects.ts';
+import { withFolder } from './with-folder.ts';
 
 describe('a node', () => {
   const catalog = withEtcd();
@@ -49,3 +51,13 @@ test('a lost volume is replaced neither by an active one, nor by a directory on 
   expect(await paths()).toEqual([1, 2, 3, 5].map(volume));
   await objects.verify(dev);
 });
+
+test('a bucket of the store itself is not accepted as a volume, also at the second attempt', () =>
+  withFolder(async (folder) => {
+    const store = join(folder, 'store');
+    await using dev = await startDev(store, '--volumes', '1');
+    const path = (await volumesIn(dev.ready, folder))('v1');
+    for (let attempt = 0; attempt < 2; attempt++)
+      await expect(connectAdmin(store).addVolume({ path })).rejects.toThrow('is in a bucket of this store');
+    expect(await dev.status()).toMatchObject({ copies: 1, volumes: [{ state: 'active' }] });
+  }));

@@ -8,7 +8,7 @@ import { configuredCapacityOf } from '../../../base/config/volume-location.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { GiB } from '../../../base/units.ts';
 import { checkS3Url, openS3Url, parseS3Url } from '../../../clients/s3/location.ts';
-import { placeVolume, type VolumePlace } from '../../volume/s3/place.ts';
+import { ownerName, placeVolume, type VolumePlace } from '../../volume/s3/place.ts';
 import type { Located } from './engine-location.ts';
 
 const defaultCapacityGiB = 2 ** 20;
@@ -27,4 +27,11 @@ export async function openS3Location(path: string): Promise<Located<VolumePlace>
     place: placeVolume(client, bucket, folder),
     capacityBytes: configuredCapacityOf(path) ?? defaultCapacityGiB * GiB,
   };
+}
+
+/** Returns the bucket and the key of the file that names the volume's owner, without sending a request. */
+export async function ownerObjectOf(path: string): Promise<{ readonly bucket: string; readonly key: string }> {
+  const { place } = await openS3Location(path);
+  place.client.close();
+  return { bucket: place.bucket, key: place.prefix + ownerName };
 }
