@@ -60,12 +60,21 @@ test('a secret and a policy may have a byte order mark, and UTF-16 is named', as
   expect(created).toMatchObject({ code: 0 });
 });
 
-test.each(['$(echo x)', 'a\u001b`b`'])('the hint of `cat` keeps the name %j', async (name) => {
+/** Pastes the command that begins with these words into a shell, and returns the argument after them. */
+function pastedArgument(message: string, words: string): string {
+  const line = message.split('`').find((part) => part.startsWith(`copyset ${words} `)) ?? expect.unreachable(message);
+  const script = `copyset() { shift ${words.split(' ').length}; printf %s "$1"; }; ${line}`;
+  return execFileSync('bash', ['-c', script], { encoding: 'utf8' });
+}
+
+test.each(['$(echo x)', 'a\u001b`b`'])('the hints of `cat` and `volume add` keep the name %j', async (name) => {
+  const path = join(await scratch(), name);
   await using site = await TestSite.start('a', { buckets: 'models' });
   const folder = `s3://models/${name}/`;
-  const { err } = await runHere('cat', `${folder}missing`, '--dir', site.directory);
-  const [, line] = /`(copyset ls [^`]*)`/.exec(err) ?? expect.unreachable(err);
-  expect(execFileSync('bash', ['-c', `copyset() { printf %s "$2"; }; ${line}`], { encoding: 'utf8' })).toBe(folder);
+  const missing = await runHere('cat', `${folder}missing`, '--dir', site.directory);
+  expect(pastedArgument(missing.err, 'ls')).toBe(folder);
+  const added = await runHere('volume', 'add', path, '--dir', site.directory);
+  expect(pastedArgument(added.err, 'volume drain')).toBe(path);
 });
 
 test('a relative directory of this machine never becomes a target on another one', async () => {

@@ -5,6 +5,7 @@ import { bannedUses, noLeftovers, noModuleState } from './bans.ts';
 import { layering, noCycles } from './layering.ts';
 import { noPacking } from './packing.ts';
 import { slowPatterns } from './patterns.ts';
+import { quotedCommands } from './printed-commands.ts';
 import { sizes } from './sizes.ts';
 import { parseSource, type Rule, type Source, type Violation } from './source.ts';
 import { noTestsOfWording } from './wording.ts';
@@ -20,6 +21,7 @@ const rules: readonly Rule[] = [
   noModuleState,
   noPacking,
   noTestsOfWording,
+  quotedCommands,
 ];
 
 const verdictsFile = `${root}node_modules/.cache/recheck.json`;

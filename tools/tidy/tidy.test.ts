@@ -238,3 +238,13 @@ describe('the wording of messages', () => {
     expect(messages('src/cli/x.ts', text)).toEqual([]);
   });
 });
+
+test.each([
+  ['`run \\`copyset rm #{key}\\``', 1],
+  ['`#{sudo}copyset serve --dir #{dir}`', 1],
+  ['`Next:\n  aws s3 ls #{url}`', 1],
+  ['`run #{cmd`copyset rm #{key}`}`', 0],
+  ['`\\`copyset status\\` shows #{key}`', 0],
+])('a printed command with a value needs the template: %s', (text, count) => {
+  expect(messages('src/cli/x.ts', text.replaceAll('#', '$'))).toHaveLength(count);
+});

@@ -11,6 +11,7 @@ import {
   parseCode,
 } from '../../base/erasure-code.ts';
 import { CopysetError, needsForce } from '../../base/errors.ts';
+import { cmd } from '../../base/shell.ts';
 import type { NewBucket, NewPlacement, PlacementProgress, UsableSpace } from '../../clients/admin/contract.ts';
 import { type BucketPlacement, changeBucket, findBucket, placeBucket } from '../../store/catalog/buckets.ts';
 import { readPlacement } from '../../store/catalog/placement.ts';
@@ -54,7 +55,7 @@ export async function prepareNewBucket(
   checkBucketName(bucket);
   if ((await storage.context.kv.get(bucketKey(bucket), options)) !== undefined)
     throw new CopysetError('already_exists', `bucket ${bucket} already exists`, {
-      details: { hint: `\`copyset bucket placement ${bucket} --erasure ${request.erasure}\` converts it` },
+      details: { hint: `${cmd`copyset bucket placement ${bucket} --erasure ${request.erasure}`} converts it` },
     });
   refuseReservedName(bucket);
   return parts.prepareCode({ code }, options);

@@ -11,6 +11,7 @@ import { parseId, type VolumeId } from '../../base/ids.ts';
 import type { JobControl } from '../../base/jobs/jobs.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import { diskNamesOfNew } from '../../base/mounts.ts';
+import { cmd } from '../../base/shell.ts';
 import type { JobKind } from '../../clients/admin/contract.ts';
 import type {
   AddedVolume,
@@ -253,7 +254,8 @@ async function refuseIfTooFew(parts: ServiceParts, leaving: RegisteredVolume, op
   throw new CopysetError(
     'precondition_failed',
     `${without} for the ${wide.copies} copies of bucket ${wide.name}. ${next} ` +
-      `To keep fewer copies instead, run \`copyset bucket placement ${wide.name} any --copies ${domains} --force\`.`,
+      'To keep fewer copies instead, run ' +
+      `${cmd`copyset bucket placement ${wide.name} any --copies ${domains} --force`}.`,
   );
 }
 
@@ -351,13 +353,13 @@ async function forgetVolume(parts: ServiceParts, registered: RegisteredVolume, j
   if (state === 'active')
     throw new CopysetError(
       'precondition_failed',
-      `Volume ${id} is in use. Run \`copyset volume drain ${id}\` first, or \`copyset volume retire ${id}\` if the ` +
-        'disk is broken.',
+      `Volume ${id} is in use. Run ${cmd`copyset volume drain ${id}`} first, or ` +
+        `${cmd`copyset volume retire ${id}`} if the disk is broken.`,
     );
   await refuseIfTooFew(parts, registered, job);
   await waitUntilEmpty(parts, [id], job);
-  const add = `copyset volume add ${registered.entry.path}`;
-  const remedy = `reconnect the disk. If the store does not pick it up automatically, run \`${add}\``;
+  const add = cmd`copyset volume add ${registered.entry.path}`;
+  const remedy = `reconnect the disk. If the store does not pick it up automatically, run ${add}`;
   await refuseOnlyCopies(storage, { volumes: [registered], subject: `volume ${id}`, remedy }, job);
   // The volume can be reached only until it is removed, but a lost one may count as a holder until then.
   await parts.renewKeyShares?.();

@@ -7,7 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { codeOfClass } from '../../base/erasure-code.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
-import { shellWord } from '../../base/shell-word.ts';
+import { cmd, sh } from '../../base/shell.ts';
 import { nameForRestore } from '../../clients/admin/backup-service.ts';
 import { fieldsFor } from '../../store/catalog/bucket-travel.ts';
 import { addBucket, changeBucket, findBucket, listBuckets } from '../../store/catalog/buckets.ts';
@@ -45,15 +45,15 @@ export type OpenedBucket = {
   readonly state: 'created' | 'resumed' | 'finished';
 };
 
-/** Returns the arguments of `copyset backup restore` that continue the restore into the bucket `name`. */
-export function argumentsOf(name: string, { url, snapshot, bucket, prefix }: BucketRestore): string {
-  const source = shellWord(`s3://${bucket}/${prefix}`);
-  return `${shellWord(url)} ${source} --at ${snapshot.slice(0, 8)}${name === bucket ? '' : ` --into ${name}`}`;
+/** Returns the command that continues the restore into the bucket `name`. */
+export function continuationOf(name: string, { url, snapshot, bucket, prefix }: BucketRestore): string {
+  const into = name === bucket ? [] : ['--into', name];
+  return sh`copyset backup restore ${url} s3://${bucket}/${prefix} --at ${snapshot.slice(0, 8)} ${into}`;
 }
 
 /** Returns the commands that give up an unfinished bucket. */
 export function removalOf(name: string): [string, string] {
-  return [`copyset rm -r --versions s3://${name}`, `copyset bucket rm ${name}`];
+  return [sh`copyset rm -r --versions s3://${name}`, sh`copyset bucket rm ${name}`];
 }
 
 /**
@@ -73,7 +73,7 @@ export async function isResumed(kv: Kv, name: string, wanted: BucketRestore, opt
   if (begun.snapshot === wanted.snapshot && begun.bucket === wanted.bucket && begun.prefix === wanted.prefix)
     return true;
   const hint =
-    `continue that one with \`copyset backup restore ${argumentsOf(name, begun)}\`, or delete the bucket with ` +
+    `continue that one with \`${continuationOf(name, begun)}\`, or delete the bucket with ` +
     `\`${removalOf(name).join('` and `')}\``;
   throw new CopysetError('precondition_failed', `Bucket ${name} is in the middle of another restore`, {
     details: { hint },
@@ -85,9 +85,9 @@ function adviseNewBucket({ bucket, prefix }: BucketRestore, into: string, hasOri
   if (!hasOriginal) return repeat;
   // `sync` works on whole folders, so its --delete would reach beyond any other prefix.
   const folder = prefix.slice(0, prefix.lastIndexOf('/') + 1);
-  const ends = [into, bucket].map((name) => shellWord(`s3://${name}/${folder}`)).join(' ');
+  const sync = cmd`copyset sync s3://${into}/${folder} s3://${bucket}/${folder}`;
   const deletes = folder === prefix ? ', and --delete also removes those that the snapshot does not have' : '';
-  return `${repeat}. Then \`copyset sync ${ends}\` puts the objects back; --dry-run shows which${deletes}`;
+  return `${repeat}. Then ${sync} puts the objects back; --dry-run shows which${deletes}`;
 }
 
 async function readBucket(kv: Kv, name: string, options: CallOptions): Promise<BucketRecord | undefined> {

@@ -8,6 +8,7 @@ import { successor } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketId, BucketIds } from '../../base/ids.ts';
+import { cmd } from '../../base/shell.ts';
 import type { Kv } from '../kv/kv.ts';
 import { planNewBucket, planRemovedBucket } from './bucket-count.ts';
 import {
@@ -141,7 +142,7 @@ export async function removeBucket(
       if (isReplicated(bucket.record) && !isAgreed)
         throw new CopysetError(
           'not_empty',
-          `bucket ${name} is replicated; run \`copyset bucket replicate ${name} --stop\` before you delete it. ` +
+          `bucket ${name} is replicated; run ${cmd`copyset bucket replicate ${name} --stop`} before you delete it. ` +
             'If its objects were deleted by mistake, `copyset undo` in a replica brings them back',
           { details: { what: 'replicated' } },
         );
@@ -163,13 +164,13 @@ export async function requireRemovable(kv: Kv, bucket: BucketRecord, options: Ca
   if (tracksUsage(bucket))
     throw new CopysetError(
       'request.invalid',
-      `bucket ${name} has a quota; an operator must run \`copyset bucket quota ${name} none\` before it is deleted`,
+      `bucket ${name} has a quota; an operator must run ${cmd`copyset bucket quota ${name} none`} before it is deleted`,
       { details: { what: 'bucket_state' } },
     );
   if (!(await isEmpty(kv, bucket, options)))
     throw new CopysetError(
       'not_empty',
-      `bucket ${name} has objects or old versions; \`copyset rm -r --versions s3://${name}\` deletes them`,
+      `bucket ${name} has objects or old versions; ${cmd`copyset rm -r --versions s3://${name}`} deletes them`,
     );
 }
 

@@ -15,7 +15,7 @@ import {
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
 import { removalCommand } from '../remove-snapshots.ts';
-import { argumentsOf, removalOf } from '../restore-bucket.ts';
+import { continuationOf, removalOf } from '../restore-bucket.ts';
 import { spanOf } from '../retention.ts';
 import { isActive } from '../series.ts';
 import { printTime, shortId } from '../snapshot.ts';
@@ -166,7 +166,7 @@ function unfinishedRestore(url: string): Issue {
 async function unfinishedBuckets({ context }: Parts, options: CallOptions): Promise<Issue[]> {
   return (await context.buckets.where(isBeingRestored, options)).flatMap(({ name, restore }) => {
     if (restore === undefined) return [];
-    const command = `copyset backup restore ${argumentsOf(name, restore)}`;
+    const command = continuationOf(name, restore);
     const [empty, remove] = removalOf(name);
     return issue(
       'backup.restore_unfinished',
