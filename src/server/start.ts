@@ -30,7 +30,6 @@ import { type SharedListener, startSitesFeature } from '../features/sites/start.
 import { startTargets } from '../features/targets/start.ts';
 import type { CacheTier } from '../store/cache/cache-tier.ts';
 import { MemoryCache } from '../store/cache/memory-cache.ts';
-import type { StoreEntry } from '../store/catalog/records/store-entry.ts';
 import { continueStamps } from '../store/catalog/stamps.ts';
 import type { Cluster } from '../store/cluster/cluster.ts';
 import { isWildcard } from '../store/cluster/node-address.ts';
@@ -47,9 +46,8 @@ import type { StoreDate } from '../store/maintenance/store-date.ts';
 import { refreshSiteFile } from '../store/managed-etcd/follow-site.ts';
 import { withFormerSettings } from '../store/managed-etcd/former-node.ts';
 import { openManagedStore } from '../store/managed-etcd/open-store.ts';
-import { defaultQuorum } from '../store/object/buckets.ts';
-import { copiesRuleOf } from '../store/replica/core/default-copies.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
+import { bucketDefaultsOf } from '../store/startup/bucket-defaults.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../store/startup/cache-tiers.ts';
 import { identifyHolder } from '../store/startup/directory/holder.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
@@ -531,10 +529,4 @@ async function startTiers(stack: AsyncDisposableStack, { urls, secret, log, metr
     void tier.check();
   }
   return tiers;
-}
-
-function bucketDefaultsOf(store: StoreEntry, { blockBytes, copies: configured }: ServerOptions) {
-  const { copies, source } = copiesRuleOf(store, configured);
-  const bucketDefaults = { copies, writeQuorum: defaultQuorum(copies), blockBytes, md5Etags: true };
-  return { bucketDefaults, copiesSource: source };
 }

@@ -160,6 +160,7 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     checkpointCalls,
     limits,
     bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 16 * 1024, md5Etags: true, ...options.bucketDefaults },
+    copiesSource: 'chosen',
   };
   const inventory = new BlockInventory(registry, clock);
   const repair = { kv, layouts, registry, read, room, clock, graceMs, inventory, queue: new QueueSummary(kv, clock) };

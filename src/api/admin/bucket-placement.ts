@@ -55,7 +55,7 @@ export async function prepareNewBucket(
   checkBucketName(bucket);
   if ((await storage.context.kv.get(bucketKey(bucket), options)) !== undefined)
     throw new CopysetError('already_exists', `bucket ${bucket} already exists`, {
-      details: { hint: `${cmd`copyset bucket placement ${bucket} --erasure ${request.erasure}`} converts it` },
+      details: { hint: `${cmd`copyset bucket placement ${bucket} --erasure ${printCode(code)}`} converts it` },
     });
   refuseReservedName(bucket);
   return parts.prepareCode({ code }, options);

@@ -1,0 +1,17 @@
+/** Derives the settings of new buckets from the store's record and the server's options. */
+import type { StoreEntry } from '../catalog/records/store-entry.ts';
+import { defaultQuorum } from '../object/buckets.ts';
+import type { ObjectContext } from '../object/context.ts';
+import { copiesRuleOf } from '../replica/core/default-copies.ts';
+
+/** `copies` is the value of the option `replicas`. */
+type Configured = { readonly blockBytes: number; readonly copies?: number | undefined };
+
+export function bucketDefaultsOf(
+  store: StoreEntry,
+  { blockBytes, copies: configured }: Configured,
+): Pick<ObjectContext, 'bucketDefaults' | 'copiesSource'> {
+  const { copies, source } = copiesRuleOf(store, configured);
+  const bucketDefaults = { copies, writeQuorum: defaultQuorum(copies), blockBytes, md5Etags: true };
+  return { bucketDefaults, copiesSource: source };
+}
