@@ -22,5 +22,3 @@ export function Command({ children, label = 'command' }: { readonly children: st
     </div>
   );
 }
-
-export { sh } from '../../src/base/shell.ts';

@@ -2,12 +2,13 @@
 import { Text } from '@mantine/core';
 import { type CheckpointRule, defaultGraceMs } from '../../../src/base/checkpoints/contract.ts';
 import { counted } from '../../../src/base/counted.ts';
+import { sh } from '../../../src/base/shell.ts';
 import { printCount, printDuration, printLine } from '../../../src/clients/terminal/print.ts';
 import { putActionOf } from '../../api/buckets.ts';
 import { removeCheckpointRule, useCheckpointRules } from '../../api/checkpoints.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
-import { Command, sh } from '../../ui/command.tsx';
+import { Command } from '../../ui/command.tsx';
 import { type BucketProps, Rules, Setting } from './setting.tsx';
 
 export function CheckpointRules({ bucket }: BucketProps) {

@@ -9,6 +9,7 @@ import {
   fragmentCount,
   isCodedClass,
   parseCode,
+  printCode,
 } from '../../base/erasure-code.ts';
 import { CopysetError, needsForce } from '../../base/errors.ts';
 import { cmd } from '../../base/shell.ts';

@@ -18,7 +18,7 @@ export type ValueType<T> = {
   /** The flag can be given several times to build a list. */
   readonly repeats?: boolean;
   /** Whether this text of a repeated flag is no list, so that only the later of two flags counts. */
-  standsAlone?(text: string): boolean;
+  readonly standsAlone?: (text: string) => boolean;
   /**
    * Set if the flag's position on the command line matters, as for `--include` and `--exclude`. `read` then receives
    * one line for each use of the flag, and each line begins with that position.

@@ -18,6 +18,7 @@ type Given = v.InferOutput<typeof policySchema>['Statement'][number];
 type Conditions = Given['Condition'];
 
 const arnPrefix = 'arn:aws:s3:::';
+const translatedFields = ['Sid', 'Principal', 'Action', 'NotAction', 'Resource', 'NotResource', 'Condition'];
 
 /** Returns undefined if no statement has an effect in MinIO. Throws if `document` is no bucket policy. */
 export function fromMinioPolicy(document: string, bucket: string): string | undefined {
@@ -29,8 +30,8 @@ export function fromMinioPolicy(document: string, bucket: string): string | unde
 }
 
 function translateStatement(given: Given, bucket: string): object[] {
-  const { Sid, Principal, Action, NotAction, Resource, NotResource, Condition: original, ...rest } = given;
-  const Condition = conditionsOf(original);
+  const rest = Object.fromEntries(Object.entries(given).filter(([name]) => !translatedFields.includes(name)));
+  const Condition = conditionsOf(given.Condition);
   const named = actionsFor(given, given.Effect === 'Deny').filter((action) => canMeet(action, Condition, bucket));
   return [...Map.groupBy(named, levelOf)].flatMap(([level, actions]) => {
     const resources = resourcesAt(level, given, bucket);

@@ -84,7 +84,7 @@ test('a revision whose files were overwritten or deleted over S3 is shown as dam
   await using sandbox = await CommandSandbox.start();
   const uploader = Uploader.of(sandbox.api);
   await uploader.create();
-  const names = [...'abcdefgh'];
+  const names = 'abcdefgh'.split('');
   const { commitOid } = (await uploader.commit(names.map((name) => lines.file(name, 'good')))).body;
   const at = (name: string) => ({ bucket: 'bucket', key: `models/team/model/${commitOid}/${name}` });
   const run = (...args: string[]) => runWithText(['hub', ...args, '--bucket', 'bucket'], sandbox.environment, true);

@@ -2,11 +2,11 @@
 import { Text } from '@mantine/core';
 import { useState } from 'react';
 import type { CheckpointInfo } from '../../../../src/base/checkpoints/contract.ts';
+import { sh } from '../../../../src/base/shell.ts';
 import { setKept } from '../../../api/checkpoints.ts';
 import { useNewSignal } from '../../../api/signal.ts';
 import { ActionDialog } from '../../../ui/action-dialog.tsx';
 import { ActionButton } from '../../../ui/actions.tsx';
-import { sh } from '../../../ui/command.tsx';
 import { keyOf, nameOf, nameToConfirm } from '../address.ts';
 
 type Props = { readonly bucket: string; readonly checkpoint: CheckpointInfo };

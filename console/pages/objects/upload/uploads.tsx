@@ -1,10 +1,11 @@
 import { Box, Button, CloseButton, FileButton, Group, Stack, Text } from '@mantine/core';
 import { useState } from 'react';
 import { counted } from '../../../../src/base/counted.ts';
+import { sh } from '../../../../src/base/shell.ts';
 import { printBytes, printCount, printLine } from '../../../../src/clients/terminal/print.ts';
 import { useSession } from '../../../api/session.ts';
 import { ActionDialog } from '../../../ui/action-dialog.tsx';
-import { Command, sh } from '../../../ui/command.tsx';
+import { Command } from '../../../ui/command.tsx';
 import { Section } from '../../../ui/page.tsx';
 import { sentence } from '../../../ui/prose.tsx';
 import { Badge, Meter } from '../../../ui/state.tsx';

@@ -19,7 +19,7 @@ export async function shareMachine({ options, cluster }: Host): Promise<(call: C
     using limit = deadline(systemClock, timeoutMs, 'asking the other nodes', call);
     const others = cluster?.nodes.filter(({ name, isLive }) => isLive && name !== cluster.name) ?? [];
     const answers = await Promise.all(
-      others.map(({ name }) => cluster?.call(name, operation, null, limit).catch(throwIfBug)),
+      others.map(async ({ name }) => await cluster?.call(name, operation, null, limit).catch(throwIfBug)),
     );
     return [own, ...answers.filter((answer) => typeof answer === 'string')];
   };

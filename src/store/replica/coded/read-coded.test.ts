@@ -103,7 +103,7 @@ describe('a read', () => {
         },
         (error) => expect(error).toMatchObject({ code: 'request.aborted' }),
       );
-      for (let turn = 0; turn < turns; turn++) await undefined;
+      for (let turn = 0; turn < turns; turn++) await Promise.resolve();
       abort.abort();
       await reading;
       await setImmediate();

@@ -11,7 +11,7 @@ import { blockOf, readable, Trial } from './trial.conformance.ts';
 async function openCounted(memory = new MemoryDisk(), limits = {}) {
   const trial = await Trial.create(limits, memory);
   const calls: string[] = [];
-  const { open } = trial.disk;
+  const open = trial.disk.open.bind(trial.disk);
   const counted: Disk['open'] = async (...request) => {
     const file = await open(...request);
     const [write, sync] = [file.write.bind(file), file.sync.bind(file)];
