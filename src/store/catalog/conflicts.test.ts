@@ -7,6 +7,7 @@ import { seededRandom } from '../../base/random.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { addBucket, changeBucket, findBucket } from './buckets.ts';
 import { scanForConflicts } from './conflicts.ts';
+import { maxFoundNulls } from './find-version.ts';
 import { listKeys, listVersions } from './listing.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
@@ -18,7 +19,6 @@ import { putVersion, removeVersion } from './versions.ts';
 
 const id = '00000000000000aa' as BucketId;
 const guard = { classId: 3, epoch: Uint8Array.of(7) };
-const names = ['a', 'b', 'c'] as const;
 const everything = { prefix: '', delimiter: '', limit: 1000 };
 
 class Site {
@@ -75,12 +75,16 @@ class Site {
 }
 
 /** All clocks tick together by default, so that later writes are newer. */
-async function startSites(versioning?: 'enabled' | 'suspended', clock?: (at: number) => () => number) {
+async function startSites(
+  versioning?: 'enabled' | 'suspended',
+  clock?: (at: number) => () => number,
+  names = ['a', 'b', 'c'],
+) {
   let nowMs = 1000;
   const start = async (self: string, at: number) => {
     const site = new Site(clock?.(at) ?? (() => ++nowMs));
     const writers = names.map((name) => ({ site: name, ticket: id }));
-    const sites = { home: 'a', replicas: ['b', 'c'], epoch: 0, changeCount: 0, writers, self, selfNumber: at + 1 };
+    const sites = { home: 'a', replicas: names.slice(1), epoch: 0, changeCount: 0, writers, self, selfNumber: at + 1 };
     const rule = { copies: 3, writeQuorum: 2, blockBytes: 1024, md5Etags: false, versioning };
     await addBucket(site.kv, { id, name: 'models', createdAtMs: 0, ...rule, sites: { ...sites, ticket: id } });
     await site.kv.commit({ put: [{ key: epochKey(3), value: guard.epoch }] });
@@ -200,6 +204,16 @@ describe('several null versions', () => {
     expect((await listKeys(a.kv, bucket, { ...everything, after: '' })).versions).toMatchObject([{ key: 'later' }]);
     await a.remove(ids[0]);
     expect(await etags()).toEqual([]);
+  });
+
+  test('a delete keeps a hidden version that lies below more equal ones than it reads', async () => {
+    const names = Array.from({ length: maxFoundNulls + 1 }, (_, at) => String.fromCharCode(97 + at));
+    const [a, ...others] = await startSites(undefined, undefined, names);
+    await a.put('hidden');
+    for (const site of others) await site.put('equal');
+    await a.receive(...others);
+    await a.remove();
+    expect((await a.versions()).map(({ etag }) => etag)).toEqual(['', 'hidden']);
   });
 
   test('without versioning, exactly the writes remain that no client has replaced', () => {

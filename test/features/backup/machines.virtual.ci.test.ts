@@ -5,7 +5,7 @@ import { startVirtualNodes } from '../../store/cluster/virtual-nodes.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { backup, backupFolder } from './support.ts';
 
-test('a clone that has made the first backup expires nothing of its original', async () => {
+test('a clone expires nothing of its original, before or after its first backup', async () => {
   const { url, path } = await backupFolder();
   const retention = { backupKeepAllMs: 0, backupKeepDaily: 0, backupKeepWeekly: 0 };
   const schedules = { backupSchedule: 'off', drillSchedule: 'off' };
@@ -23,6 +23,8 @@ test('a clone that has made the first backup expires nothing of its original', a
   await rename(site.directory, path('original'));
   await cp(path('original'), site.directory, { recursive: true });
   await site.start(settings);
+  expect(await backup('prune', '--dry-run', ...dir)).toMatchObject({ removed: [] });
+  expect(await remaining()).toEqual(history.map((each) => each?.id));
   const [, ofClone] = [await create(), await create()];
   expect(await remaining()).toEqual([...history, ofClone].map((each) => each?.id));
 
