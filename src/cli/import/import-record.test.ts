@@ -1,7 +1,7 @@
 /** A repeated import copies only what has changed at the source, although each run here has a new machine. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { CommandSandbox } from '../../../test/support/command-sandbox.ts';
-import { ImportRecord, recordName } from './import-record.ts';
+import { ImportRecord, recordName, versionEntry } from './import-record.ts';
 import { setVersioning } from './s3-objects.ts';
 
 let source: CommandSandbox;
@@ -99,4 +99,20 @@ test('two imports at once keep the entries of both', async () => {
   await other.save();
   using later = await open();
   expect([later.is('one', '1'), later.is('other', '2'), later.has('third')]).toEqual([true, true, false]);
+});
+
+/** Buckets hold records like this one, so never change it. */
+const storedExample = [
+  '4353494d504f525400000001',
+  '3f1d0d135abb8f0000000000',
+  '8e4f8ea8f0f2e26d92c1cdfd',
+  '3a2f2b6b8b3a39934f53cda1',
+];
+
+test('the stored example keeps its meaning', async () => {
+  await target.client.put(record, Buffer.from(storedExample.join(''), 'hex'));
+  using stored = await ImportRecord.open(target.client, { bucket: 'bucket', key: '' }, { exists: true });
+  expect(stored.is(versionEntry({ bucket: 'bucket', key: 'Zoë/a' }, 'origin'), '[]')).toBe(true);
+  expect([stored.isAsLeft('versioning', 'Enabled'), stored.isAsLeft('versioning', '')]).toEqual([true, false]);
+  expect(stored.isAsLeft('policy', '')).toBe(true);
 });
