@@ -75,14 +75,54 @@ def test_a_step_that_is_too_low_replaces_nothing(run, tmp_path, s3, bucket, can_
     with pytest.raises(copyset.Refused, match="rollback"):
         copyset.upload(tmp_path, f"{run}step-1/", step=1)
     assert s3.list_objects_v2(Bucket=bucket, Prefix="run/step-1/")["KeyCount"] == 1
-    assert copyset.upload(tmp_path, f"{run}step-1/", step=1, rollback=True) == copyset.latest(run)
+    assert copyset.upload(tmp_path, f"{run}other-1/", step=1, rollback=True) == copyset.latest(run)
+
+
+def test_a_rollback_replaces_no_checkpoint(run, tmp_path, stored):
+    old, new = (copyset.upload(save(tmp_path / f"{n}", {f"{n}": b"old"}), f"{run}step-{n}/", step=n) for n in (40, 50))
+    copyset.keep(new)
+    other = save(tmp_path / "other", {"other-name": b"new"})
+    with pytest.raises(copyset.Refused, match="rollback"):
+        copyset.upload(other, old, step=40, rollback=True)
+    assert stored() == {"40": b"old", "50": b"old"}
+    copyset.keep(new, off=True)
+    copyset.commit(old, step=40, rollback=True)
+    assert copyset.upload(other, old, step=40, rollback=True) == copyset.latest(run)
+
+
+@pytest.mark.filterwarnings("ignore::copyset.ResumeWarning")
+@pytest.mark.parametrize("rollback", [False, True])
+@pytest.mark.parametrize("sizes, name, size", [((9, 9), "step-1", 1), ((9, 5), "step-2", 5), ((5, 9), "step-2", 0)])
+def test_a_save_that_is_too_small_replaces_no_checkpoint(run, tmp_path, sizes, name, size, rollback):
+    for step, old_size in enumerate(sizes, 1):
+        copyset.upload(save(tmp_path, {"0": b"o" * old_size}), f"{run}step-{step}/", step=step, allow_smaller=True)
+    with pytest.raises(copyset.TooSmall if size else ValueError):
+        copyset.upload(
+            save(tmp_path, {"0": b"n" * size}), run + name, step=3, rollback=rollback, allow_smaller=not size
+        )
+    assert [each.state for each in copyset.checkpoints(run)] == ["intact", "intact"]
+
+
+def test_the_only_checkpoint_to_resume_from_is_not_replaced_in_vain(run, tmp_path, s3, bucket):
+    old, _ = (copyset.upload(save(tmp_path, {"0": b"old"}), f"{run}step-{step}/", step=step) for step in (1, 2))
+    s3.delete_object(Bucket=bucket, Key="run/step-2/0")
+    with pytest.raises(copyset.Refused, match="reached step 2"):
+        copyset.upload(save(tmp_path, {"0": b"new"}), old, step=1)
+    assert [each.state for each in copyset.checkpoints(run)] == ["changed", "intact"]
+
+
+def test_a_foreign_file_of_the_same_name_is_not_replaced(run, tmp_path, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="run/0", Body=b"old")
+    with pytest.raises(ValueError, match="earlier save .*run/0"):
+        copyset.upload(save(tmp_path, {"0": b"new"}), run, step=1)
+    assert s3.get_object(Bucket=bucket, Key="run/0")["Body"].read() == b"old"
 
 
 def test_a_url_without_its_last_folder_deletes_nothing(run, tmp_path, s3, bucket):
     keys = ["run/0", "run/data/a", "run/step-0/.metadata"]
     for key in keys:
         s3.put_object(Bucket=bucket, Key=key, Body=b"old")
-    with pytest.raises(ValueError, match="neither .*run/data/a"):
+    with pytest.raises(ValueError, match="earlier save .*run/0"):
         copyset.upload(save(tmp_path, {"0": b"0"}), run, step=1)
     listed = s3.list_objects_v2(Bucket=bucket)["Contents"]
     assert [(each["Key"], each["Size"]) for each in listed] == [(key, 3) for key in keys]
@@ -91,7 +131,7 @@ def test_a_url_without_its_last_folder_deletes_nothing(run, tmp_path, s3, bucket
 def test_only_files_of_the_earlier_commit_are_deleted(run, tmp_path, s3, bucket, stored):
     url = copyset.upload(save(tmp_path / "old", {"0": b"0", "1": b"1"}), f"{run}step-1/", step=1)
     s3.put_object(Bucket=bucket, Key="run/step-1/eval.json")
-    with pytest.raises(ValueError, match=r"neither .*eval\.json"):
+    with pytest.raises(ValueError, match=r"earlier save .*eval\.json"):
         copyset.upload(save(tmp_path / "new", {"0": b"01"}), url, step=1)
     assert stored() == {"0": b"0", "1": b"1", "eval.json": b""}
 

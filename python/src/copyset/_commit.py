@@ -7,6 +7,8 @@ import warnings
 from collections.abc import Mapping
 from concurrent.futures import Future
 from contextlib import closing
+from functools import partial
+from itertools import islice
 from typing import Any, overload
 
 from ._attempts import patiently
@@ -61,8 +63,8 @@ def commit(
 
     One process of a job calls this, when all have saved. It raises `Refused` if the checkpoint is empty, or if the step
     is below the one from which a job would resume and `rollback` is false. It raises `TooSmall` if the checkpoint has
-    less than 99 % of the bytes of that one, unless `rollback`, `allow_smaller` or the run's rule allows that. It raises
-    `LockLost` if `lock` has ended.
+    less than 99 % of the bytes of that one, unless it turns the run back, or `allow_smaller` or the run's rule allows
+    that. It raises `LockLost` if `lock` has ended.
 
     With `after`, the call returns a future at once, and commits when that save has succeeded. The future's `result()`
     raises the error of the save or of the commit.
@@ -146,10 +148,23 @@ class Save:
             raise ValueError(f"{self._url} is marked to be kept; to replace it, call keep(url, off=True) first")
         return progress
 
-    def check_size(self, size: int, min_size: int) -> None:
-        if size < min_size and not (self._rollback or self._allows_smaller):
-            problem = f"the new files have {size} bytes, and would replace the larger checkpoint {self._url}"
-            raise TooSmall(f"{problem}; if they are whole, pass allow_smaller=True", 400, "CheckpointTooSmall")
+    def prepare_replacement(self, size: int) -> None:
+        """Raises if the store would refuse the commit of `size` bytes when the earlier files have been overwritten."""
+        with connect(*self._settings) as connection:
+            rows = list(islice(rows_of(connection, self._bucket, run_of(self.path), self._timeout, AT_HOME), 2))
+            # The store compares with another checkpoint once this one has changed. Equal files do not change it.
+            spoiled = [{**row, "state": "changed"} if row["url"] == self._url else row for row in rows]
+            for previous in (_predecessor(rows), _predecessor(spoiled)):
+                # The store has several reasons to refuse a rollback, and must give them while the checkpoint is whole.
+                if self._step < previous["step"]:
+                    problem = f"the run has reached step {previous['step']}, and a rollback cannot replace {self._url}"
+                    advice = "first commit that checkpoint with rollback=True, or upload to a new folder"
+                    raise Refused(f"{problem}; {advice} (InvalidRequest)", 400, "InvalidRequest")
+                ask = partial(progress_of, connection, *parse_url(previous["url"]))
+                if not self._allows_smaller and size < patiently(ask, self._timeout).get("minNextBytes", 0):
+                    problem = f"the new files have {size} bytes, but {previous['url']} has {previous['bytes']}"
+                    raise TooSmall(f"{problem}; if they are whole, pass allow_smaller=True", 400, "CheckpointTooSmall")
+        self._rollback = False
 
     def commit(self, expected: Mapping[str, int] | None = None) -> str:
         """`expected` has the numbers of `files` and `bytes` that the checkpoint must have."""
@@ -175,6 +190,13 @@ class Save:
         for text in result["warnings"]:
             warnings.warn(text, ResumeWarning, stacklevel=3)
         return url
+
+
+def _predecessor(rows: list[Any]) -> Any:
+    """Returns the checkpoint with which the store compares a commit, given the one or two newest of the run."""
+    newest, older = rows[0], rows[-1]
+    is_passed_over = newest["state"] != "intact" and older["state"] == "intact" and older["step"] < newest["step"]
+    return older if is_passed_over else newest
 
 
 def log_too_small(step: int, error: TooSmall) -> None:

@@ -37,9 +37,10 @@ def upload(
 ) -> str:
     """Uploads the files below `folder` to `url`, commits them, and returns the URL with a final slash.
 
-    It deletes only files that an earlier commit of this checkpoint lists, or that an earlier upload sent to the same
-    folder. It raises `ValueError` if `url` has any other that `folder` lacks. `step`, `rollback`, `allow_smaller` and
-    `lock` are those of `commit`. A step that is too low is refused before anything is changed.
+    It replaces or deletes only files that an earlier commit of this checkpoint lists, or that an earlier upload sent to
+    the same folder. It raises `ValueError` if `url` has any other. `step`, `rollback`, `allow_smaller` and `lock` are
+    those of `commit`. If `url` has a checkpoint, a step that is too low is refused even with `rollback`. That refusal
+    and `TooSmall` come before anything is changed.
 
     Each request is repeated while the store is unavailable, for up to `timeout` seconds.
 
@@ -61,8 +62,8 @@ def upload(
     found = group.collect(own_files)
     senders = _choose_senders(found)
     sizes = {key: found[rank][key].size for key, rank in senders.items()}
-    if not sizes:
-        raise ValueError(f"{folder} has no files to upload")
+    if not any(sizes.values()):
+        raise ValueError(f"{folder} has no files to upload, or only empty ones")
 
     sent_to = hashlib.sha256(prefix.encode()).hexdigest()
 
@@ -71,20 +72,18 @@ def upload(
         for place, keys in ((url, old), (folder, sizes)):
             if any("/.copyset/" in key for key in keys):
                 raise ValueError(f"{place} has the commits of a run; name the folder of one checkpoint")
-        resumed_step = save.check_step()
+        save.check_step()
         earlier = save.check_not_kept()
-        lacking = {key for key, size in old.items() if key not in sizes and not _is_folder_marker(key, size)}
-        if lacking and "commitKey" in earlier:
-            lacking -= _listed_keys(bucket, earlier["commitKey"], run_of(prefix))
-        for key in sorted(lacking):
+        present = {key for key, size in old.items() if not _is_folder_marker(key, size)}
+        listed = _listed_keys(bucket, earlier["commitKey"], run_of(prefix)) if "commitKey" in earlier else set()
+        for key in sorted(present - listed):
             if bucket.call("head_object", Key=key)["Metadata"].get(_SENT_TO) != sent_to:
                 raise ValueError(
-                    f"{url} has files that are neither in {folder} nor from an earlier save of this checkpoint, such "
-                    f"as {key!r}; name the folder of one checkpoint, or move those files away"
+                    f"{url} has files that are not from an earlier save of this checkpoint, such as {key!r}; name the "
+                    "folder of one checkpoint, or move those files away"
                 )
-        # The store would refuse the commit only when the checkpoint to resume from had already been replaced.
-        if "minNextBytes" in earlier and earlier["checkpoint"]["step"] == resumed_step:
-            save.check_size(sum(sizes.values()), earlier["minNextBytes"])
+        if present & listed:
+            save.prepare_replacement(sum(sizes.values()))
         _delete_old_files(bucket, old, sizes)
 
     def send(keys: list[str]) -> None:
