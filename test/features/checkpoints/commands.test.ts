@@ -1,4 +1,7 @@
+import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
+import { createServer, request } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
@@ -118,6 +121,24 @@ test('--copied never renews a step that was half overwritten', async () => {
   const { err } = await run('checkpoint commit s3://bucket/a/ --copied --force');
   expect(err).toMatch(/step-2\/shard has other content.*resumes from step 1/s);
   expect(await list()).toEqual(['1 intact no-keep', '2 changed no-keep']);
+});
+
+test('--copied does not trust the checksum of another version than the one that it renews', async () => {
+  await save(1);
+  const spoil = () => copyIn(['a/step-1/shard'], 'next');
+  await spoil();
+  // The file has its committed content only while the command asks for its checksum.
+  await using relay = createServer(async (incoming, outgoing) => {
+    const { method, url: path, headers } = incoming;
+    await (method === 'HEAD' ? write(['a/step-1/shard']) : spoil());
+    const target = { host: '127.0.0.1', port: api.server.address.port, method, path, headers };
+    incoming.pipe(request(target, (reply) => reply.pipe(outgoing.writeHead(reply.statusCode ?? 500, reply.headers))));
+  });
+  await once(relay.listen(0, '127.0.0.1'), 'listening');
+  const variables = { AWS_ENDPOINT_URL: `http://127.0.0.1:${(relay.address() as AddressInfo).port}` };
+  const { err } = await runCommand(['checkpoint', 'commit', 's3://bucket/a/', '--copied'], variables);
+  expect(await list()).toEqual(['1 changed no-keep']);
+  expect(err).toContain('step-1/shard has other content');
 });
 
 test('--copied needs --force for the commit of an earlier release', async () => {
