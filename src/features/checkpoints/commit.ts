@@ -101,12 +101,14 @@ async function add(run: RunReader, request: NewCommit, options: CommitOptions): 
         cmd`copyset checkpoint commit ${run.urlOf(path)} --step ${header.step} --rollback`,
     );
   if (request.isRollback === true) await requireNoneKeptAbove(run, { path, step: header.step });
-  else if (previous !== undefined && request.allowsSmaller !== true) requireSize(run, header, previous);
+  // Only a commit that really turns the run back may be smaller, because some jobs always ask for a rollback.
+  const follows = previous !== undefined && header.step >= previous.step;
+  if (follows && request.allowsSmaller !== true) requireSize(run, header, previous);
   const key = commitKey(run.folder, Math.min(number, maxCommitNumber));
   if (number > maxCommitNumber) throw refusal(`No number is left after ${run.urlOf(key)}. Remove that object`);
 
   const checkpoint = await write(run, { key, header, files, survey, expect, condition: { ifNoneMatch: '*' } }, options);
-  const hasShrunk = previous !== undefined && request.isRollback !== true && isSmaller(header, previous);
+  const hasShrunk = follows && isSmaller(header, previous);
   const advice = 'Check that the save has succeeded. No rule deletes a checkpoint for a smaller one.';
   return { checkpoint, isWritten: true, warnings: hasShrunk ? [`${compareSizes(header, previous)}. ${advice}`] : [] };
 }

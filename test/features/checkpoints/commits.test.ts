@@ -137,7 +137,6 @@ test('15 of 16 shards are refused, but 99 % of the bytes only get a warning', as
 
 test.each([
   ['its caller', { allowsSmaller: true }, 'other/'],
-  ['a rollback', { isRollback: true }, 'other/'],
   ['the rule of its run', {}, 'run/'],
 ])('a checkpoint may shrink if %s says so', async (_, options, pattern) => {
   const { store } = await start();
@@ -148,6 +147,15 @@ test.each([
   await putRule(store, { pattern, allowsSmaller: true });
   await commitStep(store, 2, options);
   expect(await answer(store)).toBe('step 2');
+});
+
+test('a rollback may be smaller only if it turns the run back', async () => {
+  const { store } = await start();
+  await saveSteps(store, [2]);
+  await putFiles(store, filesOf(1), 6);
+  const rollBackTo = (step: number) => store.commitCheckpoint('runs', { path: 'run/step-1/', step, isRollback: true });
+  for (const step of [3, 2]) await expect(rollBackTo(step)).rejects.toThrow('--allow-smaller');
+  expect((await rollBackTo(1)).warnings).toEqual([]);
 });
 
 test('a commit is not renewed for other files than those that were compared', async () => {

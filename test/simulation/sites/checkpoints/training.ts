@@ -108,7 +108,8 @@ export class Training extends RolesStory {
     // Most saves that were cut short get through, because the rule must withstand them too.
     const allowsSmaller = step % 4 !== 0;
     const isLargeEnough = allowsSmaller || 100 * bytesOf(files.values()) >= 99 * (previous?.bytes ?? 0);
-    const isAllowed = files.size > 0 && (isRollback ? isWhole && !losesKept : step >= limit && isLargeEnough);
+    const isAllowed =
+      files.size > 0 && (!isRollback || (isWhole && !losesKept)) && (step < limit ? isRollback : isLargeEnough);
     // The rule may be deleting an earlier save of this checkpoint, and the test must know what it has committed.
     const expected = earlier && files.size > 0 ? { files: files.size, bytes: bytesOf(files.values()) } : undefined;
     this.checker.pending = { name: path.slice(run.length), step, files };
