@@ -13,6 +13,7 @@ import { getOrCreate } from '../../base/memoize.ts';
 import { diskNamesOfNew } from '../../base/mounts.ts';
 import { cmd } from '../../base/shell.ts';
 import type { JobKind } from '../../clients/admin/contract.ts';
+import { isTrial } from '../../clients/admin/shared-disks.ts';
 import type {
   AddedVolume,
   Forcing,
@@ -273,16 +274,15 @@ async function refuseUsedDisk(
   const { storage, volumeMonitor } = parts;
   const names = await raceAbort(diskNamesOfNew(path), job.signal);
   const own = storage.registry.holding().filter(({ isOnOtherNode }) => !isOnOtherNode);
-  const sharing = (await volumeStatuses(storage, volumeMonitor, own))
-    .filter(({ disks }) => disks?.some((disk) => names.includes(disk)))
-    .map(({ id }) => findRegistered(storage, id));
+  const statuses = await volumeStatuses(storage, volumeMonitor, own);
+  const onDisk = statuses.filter(({ disks }) => disks?.some((disk) => names.includes(disk)));
+  const sharing = onDisk.map(({ id }) => findRegistered(storage, id));
   const [neighbor] = sharing;
   if (neighbor === undefined || sharing.includes(old)) return;
   if (!storage.registry.isAvailable(old.entry.id)) {
     // The disk of a volume that is gone cannot be measured, but its failure domain says whether it was this one.
     const wasThere = sharing.some(({ entry }) => entry.domain.join('/') === old.entry.domain.join('/'));
-    const isTrial = own.every((each) => sharing.includes(each) || !storage.registry.isAvailable(each.entry.id));
-    if (wasThere || isTrial || path === old.entry.path) return;
+    if (wasThere || isTrial(onDisk) || path === old.entry.path) return;
     throw needsForce([`${path} is on the disk of volume ${neighbor.entry.id}, so it adds no disk.`]);
   }
   const placement = await readPlacement(storage.repair.kv, job);

@@ -52,6 +52,20 @@ test('a lost volume is replaced neither by an active one, nor by a directory on 
   await objects.verify(dev);
 });
 
+test('a store does not become a trial by losing one of its two disks', async () => {
+  const [store, kept, lost] = ['/mnt/pair/store', '/mnt/pair/kept', '/mnt/pair/lost'];
+  for (const disk of [kept, lost]) mountDisk(disk, 1000);
+  const args = ['--volumes', `${kept}/v,${lost}/v`, '--lost-after', '1s'];
+  await (await startDev(store, ...args)).end();
+  await rm(`${lost}/v`, { recursive: true });
+  expect(await runHere('catalog', 'accept-loss', '--yes', '--dir', store)).toMatchObject({ code: 0 });
+  await using _ = await startDev(store, ...args);
+  const replace = (...flags: string[]) =>
+    runHere('volume', 'replace', `${lost}/v`, `${kept}/w`, '--dir', store, ...flags);
+  expect(JSON.stringify(await replace())).toContain('so it adds no disk');
+  expect(await replace('--force')).toMatchObject({ code: 0 });
+});
+
 test('a bucket of the store itself is not accepted as a volume, also at the second attempt', () =>
   withFolder(async (folder) => {
     const store = join(folder, 'store');
