@@ -31,6 +31,7 @@ import {
 import type { StoreDirectory } from './directory/store-directory.ts';
 import { onTheirDisks, refuseUnbalanced, type SitePlace } from './failure-domain.ts';
 import {
+  checkRaisedCopies,
   checkStore,
   firstCopies,
   firstEntries,
@@ -54,7 +55,10 @@ const whileOthersJoin = { maxAttempts: 32, firstPauseMs: 1_000, maxPauseMs: 30_0
 /** Step 1. Rejects if the settings contradict those of an existing store. */
 export async function openOrCreateStore(kv: Kv, preparation: NodePreparation, call: CallOptions): Promise<StoreEntry> {
   await checkStore(kv, preparation);
-  return (await readRecord(kv, storeCodec, storeKey, call))?.record ?? (await createStore(kv, preparation));
+  const stored = await readRecord(kv, storeCodec, storeKey, call);
+  if (stored === undefined) return createStore(kv, preparation);
+  await checkRaisedCopies(kv, stored.record, preparation);
+  return stored.record;
 }
 
 /** Steps 2 and 3. No volume is opened. It is safe to repeat. */

@@ -68,6 +68,7 @@ export async function prepareStore(preparation: Preparation): Promise<StoreEntry
   const stored = await readRecord(kv, storeCodec, storeKey);
   if (stored !== undefined) {
     checkSettings(stored.record, preparation);
+    await checkRaisedCopies(kv, stored.record, preparation);
     await directory.markInitialised();
     await recordMoves(kv, directory.known);
     return stored.record;
@@ -151,6 +152,23 @@ function checkSettings(stored: StoreEntry, { copies }: StoreSettings): void {
       `this store was created with ${stored.copies} copies, so \`replicas\` cannot be lowered to ${copies}. ` +
         'To give a bucket fewer, use `copyset bucket placement`',
     );
+}
+
+/**
+ * Rejects a raised `replicas` that the volumes cannot hold, because new buckets might take no writes. A volume counts
+ * until it is forgotten, so that no failure prevents a start.
+ */
+export async function checkRaisedCopies(kv: Kv, stored: StoreEntry, { copies }: StoreSettings): Promise<void> {
+  if (copies === undefined || (copies <= stored.copies && stored.copiesSource !== 'domains')) return;
+  const volumes = await collectRecords(kv, volumeCodec, allVolumes);
+  const domains = new Set(volumes.map(({ domain }) => domain.join('/'))).size;
+  // A new site gets its first volumes only after this check.
+  if (domains === 0 || copies <= domains) return;
+  throw new CopysetError(
+    'request.invalid',
+    `${copies} copies need at least ${copies} failure domains, but this store has ${domains}. Start without ` +
+      '`replicas`, add disks with `copyset volume add`, and raise it then',
+  );
 }
 
 /** Records the new paths if the data directory was moved. */

@@ -71,6 +71,7 @@ test('a number from the first start stays until the option is raised', async () 
   const { directory, start, run, add, copies } = machineWithFourDisks('chosen');
   const first = await start('--replicas', '1');
   await first.end();
+  await expect(start('--replicas', '3')).rejects.toThrow('3 copies need at least 3 failure domains');
   const second = await start();
   await run('bucket', 'create', 'early');
   await add(2, 3);
@@ -83,6 +84,20 @@ test('a number from the first start stays until the option is raised', async () 
   await run('bucket', 'create', 'later');
   await followAdvice('bucket.few_copies', directory, { choose: '--copies 1' });
   expect(await copies()).toEqual({ early: 1, later: 3 });
+});
+
+test('a raised number does not prevent a start after the loss of a disk', async () => {
+  const { directory, volume, start, add } = machineWithFourDisks('raised');
+  const first = await start();
+  await add(2, 3);
+  await first.end();
+  const second = await start('--replicas', '3');
+  await expect.poll(async () => (await second.status()).catalog.journals, waiting).toHaveLength(3);
+  await rm(volume(3), { recursive: true });
+  await untilReported('volume.lost', directory);
+  await second.end();
+  await using again = await start('--replicas', '3');
+  await new StoredObjects().write(again, 1);
 });
 
 test('a bucket that would fill more than half of the disks waits for the operator', async () => {
