@@ -67,6 +67,8 @@ export async function withOldCatalog(
     ...withIssues(status, [problem, ...status.issues]),
     oldCatalog: { reachesMs, missingMs },
     safety: atBestDegraded(status.safety),
-    summary: 'The catalog is older than the volumes: recent changes are missing, and no blocks are deleted.',
+    summary: isGapKnown
+      ? 'The catalog is older than the volumes: recent changes are missing, and no blocks are deleted.'
+      : 'The catalog was recovered or restored. No blocks are deleted until you accept it.',
   };
 }

@@ -84,11 +84,10 @@ function describeSource({ node, copy }: Pick<Source, 'node' | 'copy'>): string {
   return `the copy of ${new Date(copy.atMs).toISOString()} in ${copy.path} on node ${node}`;
 }
 
-function describeLoss(copy: Source['copy'], { answering, silent }: SurveyedSite): string {
+function describeLoss(copy: Source['copy'], site: SurveyedSite): string {
   const objects = 'objects that had copies only on lost disks.';
   if (copy !== undefined) return `all changes after ${new Date(copy.atMs).toISOString()}; and ${objects}`;
-  const isPair = answering.length + silent.length === 2 && answering.every(({ voterCount }) => voterCount === 2);
-  if (isPair) return `only ${objects} Each of two members has every change that was acknowledged.`;
+  if (site.hasEveryCommit) return `only ${objects} Each of two members has every change that was acknowledged.`;
   const changes = 'the changes that the member had not received';
   return `${changes}, which are the last few unless it was off or cut off earlier; and ${objects}`;
 }

@@ -205,14 +205,14 @@ async function examineManaged(directory: string, failure: CopysetError): Promise
   if (isStopped(failure)) return notServing(failure, 'The members of etcd were not examined.');
   const isInRecovery = replaced?.attempt !== undefined;
   try {
-    const { silent, answering } = await surveySite(directory, { force: false, maxVerifyMs: 60_000 });
+    const { silent, answering, hasEveryCommit } = await surveySite(directory, { force: false, maxVerifyMs: 60_000 });
     const names = silent.map(({ name }) => name);
     const [damage] = answering.flatMap((survey) => survey.damage ?? []);
     if (damage !== undefined) return { state: 'members_damaged', message: damage, silent: names };
     const message = isInRecovery
       ? 'A recovery was interrupted. The nodes that took part serve nothing until it is repeated.'
       : 'No node that answers can read the catalog, because etcd has no majority.';
-    return { state: 'majority_lost', message, silent: names };
+    return { state: 'majority_lost', message, silent: names, hasEveryCommit };
   } catch (error) {
     if (!isCopysetError(error, 'precondition_failed', 'busy')) throw error;
     if (halted !== undefined && !isInRecovery) return { state: 'node_excluded', message: halted };

@@ -11,7 +11,8 @@ export type CatalogFinding = { readonly message: string } & (
   | { readonly state: 'healthy' | 'degraded' | 'old' | 'volumes_withheld' | 'database_damaged' }
   | { readonly state: 'node_excluded' | 'journal_damaged' | 'unsafe_to_stop' | keyof typeof manualSteps }
   | { readonly state: 'journals_lost'; readonly loss: JournalLoss }
-  | { readonly state: 'majority_lost' | 'members_damaged'; readonly silent: readonly string[] }
+  | { readonly state: 'members_damaged'; readonly silent: readonly string[] }
+  | ({ readonly state: 'majority_lost' } & LostMajority)
   /** `command` is the command line that the hint quotes, if any. */
   | { readonly state: 'waiting'; readonly hint: string; readonly command: string | undefined }
   | {
@@ -20,6 +21,8 @@ export type CatalogFinding = { readonly message: string } & (
       readonly engine?: string | undefined;
     }
 );
+
+type LostMajority = { readonly silent: readonly string[]; readonly hasEveryCommit: boolean };
 
 export type Step = { readonly text: string; readonly loses?: string; readonly command?: string };
 /** The steps are alternatives, and those that lose nothing come first. */
@@ -80,7 +83,7 @@ function stepsFor(found: CatalogFinding, commands: Commands): readonly Step[] {
     case 'journals_lost':
       return journalSteps(found.loss, commands);
     case 'majority_lost':
-      return majoritySteps(found.silent, commands);
+      return majoritySteps(found, commands);
     case 'members_damaged':
       return damageSteps(found.silent, commands);
     case 'volumes_withheld':
@@ -168,9 +171,10 @@ function journalSteps({ lost, kept, disksLeft }: JournalLoss, { copyset }: Comma
   ];
 }
 
-function majoritySteps(silent: readonly string[], { copyset }: Commands): readonly Step[] {
+function majoritySteps({ silent, hasEveryCommit }: LostMajority, { copyset }: Commands): readonly Step[] {
   const action = 'make a new cluster from what is left. The command shows the loss and asks first.';
-  const loses = 'the changes that no remaining member or copy has, and objects that were only on lost disks';
+  const changes = hasEveryCommit ? '' : 'the changes that no remaining member or copy has, and ';
+  const loses = `${changes}objects that were only on lost disks`;
   if (silent.length === 0) {
     return [
       { text: "All nodes answer. If a member of etcd has failed, its node's log says why. Try to repair that." },

@@ -48,11 +48,13 @@ test('the loss of the first system disk loses nothing, not even a write whose co
   await untilStatusFails(b, 'copyset catalog recover');
   const steps = await expectDiagnosis('majority_lost', b.directory);
   expect(steps.at(-1)?.command).toBe(`copyset catalog replace-etcd --lost a --dir ${b.directory}`);
+  expect(steps.at(-1)?.loses).toBe('objects that were only on lost disks');
   const { mayBeLost } = await b.json('catalog', 'replace-etcd', '--lost', 'a', '--yes');
   expect(mayBeLost).toContain('every change that was acknowledged');
   expect((await b.run('ls', 's3://data/acknowledged-49')).out).toContain('acknowledged-49');
   for (const key of keys) await expectObject(b, key);
 
+  expect((await b.status()).summary).toContain('The catalog was recovered');
   await b.json('catalog', 'accept-old', '--yes');
   await site.invite(b);
   await site.join('a');

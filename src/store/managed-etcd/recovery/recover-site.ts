@@ -31,6 +31,8 @@ export type SurveyedSite = {
   readonly answering: readonly NodeSurvey[];
   readonly silent: readonly SiteNode[];
   readonly plan: RecoveryPlan;
+  /** Whether an intact one of two members is left. Both have every commit that was acknowledged. */
+  readonly hasEveryCommit: boolean;
 };
 
 /** `force` goes on although most voters run, a voter cannot be read, a node has another key, or the catalog moved. */
@@ -84,7 +86,9 @@ export async function surveySite(directory: string, options: SurveyOptions): Pro
   const silent = [...new Map([...asked.values()].filter(isSilent).map((node) => [node.name, node])).values()];
   const plan = planRecovery(answering, options);
   if (!options.force) refuseOtherKeys(silent.map(({ name }) => name).filter((name) => refusing.has(name)));
-  return { entrance, answering, silent: silent.sort(byName), plan };
+  const isPair = answering.length + silent.length === 2 && answering.every(({ voterCount }) => voterCount === 2);
+  const hasEveryCommit = isPair && plan.voters.length > 0 && damage === undefined;
+  return { entrance, answering, silent: silent.sort(byName), plan, hasEveryCommit };
 }
 
 /** A verification compares all members, so the next node is asked only if one fails. */
