@@ -47,7 +47,7 @@ import { refreshSiteFile } from '../store/managed-etcd/follow-site.ts';
 import { withFormerSettings } from '../store/managed-etcd/former-node.ts';
 import { openManagedStore } from '../store/managed-etcd/open-store.ts';
 import { BlockThreads } from '../store/rpc/blocks/block-threads.ts';
-import { bucketDefaultsOf } from '../store/startup/bucket-defaults.ts';
+import { bucketDefaultsOf, lastingCopies } from '../store/startup/bucket-defaults.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../store/startup/cache-tiers.ts';
 import { identifyHolder } from '../store/startup/directory/holder.ts';
 import { makeDirectory } from '../store/startup/directory/make-directory.ts';
@@ -236,7 +236,11 @@ async function startInto(
     console: consoleService({ account, dataKey, traffic: monitoring.traffic, node: cluster?.name, adminUrl, options }),
     signOn: options.signOn,
     kubernetes: options.kubernetes,
-    settings: options.siteSettings && { ...comparedSettings(options.siteSettings), ...comparedBackupKey(options) },
+    settings: options.siteSettings && {
+      // A node that repeats the store's number agrees with one that does not set the option.
+      ...comparedSettings({ ...options.siteSettings, replicas: options.copies ?? lastingCopies(store) }),
+      ...comparedBackupKey(options),
+    },
     hasPeers: options.peerSettings !== undefined,
     memory: () => ({
       availableBytes: availableMemory(),

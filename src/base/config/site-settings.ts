@@ -69,7 +69,7 @@ export const scopes: Readonly<Record<keyof ServerValues, Scope>> = {
   adminTlsKey: 'machine',
   allowedDirectories: 'machine',
   volumes: 'machine',
-  replicas: 'store',
+  replicas: 'site',
   buckets: 'machine',
   blockBytes: 'site',
   memoryBytes: 'machine',

@@ -26,9 +26,13 @@ catalog: ${managedCatalog}
 
 const print = (name: OptionName, value: unknown) => (table[name] as Option).type.print(value);
 
+export function isInNoFile(name: OptionName, origin: string): boolean {
+  return [flagOf(name), variableOf(name)].includes(origin);
+}
+
 /** The options that are in no file yet. */
 export function chosen({ options, origins }: Given): Map<OptionName, unknown> {
-  const names = keptOptionNames.filter((name) => [flagOf(name), variableOf(name)].includes(origins[name]));
+  const names = keptOptionNames.filter((name) => isInNoFile(name, origins[name]));
   return new Map<OptionName, unknown>([
     ['catalog', managedCatalog],
     ...names.map((name) => [name, options[name]] as const),

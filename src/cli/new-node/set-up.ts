@@ -1,9 +1,10 @@
 /** The work of `node init` and `node join`. It is loaded on demand, because etcd's libraries delay every command. */
 import { join, resolve } from 'node:path';
 import { present } from '../../base/assert.ts';
-import type { KeptOptionName } from '../../base/config/node-file.ts';
+import { type KeptOptionName, nodeConfigName } from '../../base/config/node-file.ts';
 import type { InheritedValues } from '../../base/config/site-settings.ts';
 import { isUrl } from '../../base/config/volume-location.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { sh } from '../../base/shell.ts';
 import { isLoopback } from '../../clients/admin/wire.ts';
 import type { Call, CommandContext } from '../../clients/terminal/command.ts';
@@ -11,13 +12,13 @@ import { printCount } from '../../clients/terminal/print.ts';
 import { rootKeyOf } from '../../server/server-options.ts';
 import { urlOf } from '../../server/url.ts';
 import { parseAddress } from '../../store/managed-etcd/addresses.ts';
-import type { NewNode } from '../../store/managed-etcd/admission/check-machine.ts';
+import { inspectDirectory, type NewNode } from '../../store/managed-etcd/admission/check-machine.ts';
 import { initSite, type NewSite } from '../../store/managed-etcd/admission/init-site.ts';
 import { parseInvitation } from '../../store/managed-etcd/admission/invitation.ts';
 import { type JoinOptions, joinSite } from '../../store/managed-etcd/admission/join-site.ts';
 import { fileOwnerBelowRoot, makeDirectoryFor } from '../../store/startup/directory/file-owner.ts';
 import { pathsOf } from '../../store/startup/directory/open-directory.ts';
-import { checkConfiguration, chosen, writeConfiguration } from './configure.ts';
+import { checkConfiguration, chosen, isInNoFile, writeConfiguration } from './configure.ts';
 import {
   firstSettings,
   type Inheritance,
@@ -37,6 +38,7 @@ type Machine = Omit<NewNode, 'configure'> &
 export async function runInit(call: Call<InitName>, { output }: CommandContext): Promise<void> {
   const { options } = call;
   const machine = await machineOf(call);
+  await refuseForgottenCopies(machine.directory, call);
   const added = firstSettings(machine.own);
   const configure: NewNode['configure'] = (place) => writeConfiguration(machine.directory, call, place, added);
   const store = { copies: options.replicas, rootKey: await rootKeyOf(options), configure };
@@ -54,6 +56,18 @@ export async function runInit(call: Call<InitName>, { output }: CommandContext):
       welcome(site, node, next(machine, isStarted)),
     );
   });
+}
+
+/** Only a new store records its number of copies, so an existing one needs it in a file that each start reads. */
+async function refuseForgottenCopies(directory: string, call: Call<InitName>): Promise<void> {
+  if (!isInNoFile('replicas', call.origins.replicas)) return;
+  const { store } = await inspectDirectory(directory);
+  if (store?.initialised !== true || store.catalog !== undefined) return;
+  throw new CopysetError(
+    'request.invalid',
+    `${directory} has a store already, which keeps its number of copies. Leave out ${call.origins.replicas}. To ` +
+      `raise the number, set \`replicas\` in ${join(directory, nodeConfigName)} afterwards, before other nodes join`,
+  );
 }
 
 export async function runJoin(

@@ -15,3 +15,8 @@ export function bucketDefaultsOf(
   const bucketDefaults = { copies, writeQuorum: defaultQuorum(copies), blockBytes, md5Etags: true };
   return { bucketDefaults, copiesSource: source };
 }
+
+/** The copies of new buckets without the option `replicas`, or undefined if they follow the failure domains. */
+export function lastingCopies({ copies, copiesSource }: StoreEntry): number | undefined {
+  return copiesSource === 'domains' ? undefined : copies;
+}
