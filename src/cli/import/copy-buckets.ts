@@ -32,12 +32,14 @@ import {
 } from '../s3-location.ts';
 import { contextOf, endsAll } from '../transfer/run-transfers.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
+import { requireDenials } from './copy-denials.ts';
 import {
   copyAfterLocks,
   copySettings,
   deniedResults,
   enableObjectLock,
   hasObjectLock,
+  isPolicyCopied,
   prepareDefaultRetention,
   type SettingResult,
   type SettingsCopy,
@@ -106,6 +108,11 @@ function isOtherHalf({ options }: CopyCall): boolean {
   return options.allBuckets && options.force;
 }
 
+/** With `--all-buckets`, the flag has the meaning above, and overrides no refusal. */
+function isForced({ options }: CopyCall): boolean {
+  return options.force && !options.allBuckets;
+}
+
 /** Two halves of a site list their older objects alike, so only a new write tells them from one store. */
 async function refuseSameCatalog({ source, target }: S3Ends): Promise<void> {
   const probe = `copyset-probe-${hex(systemRandom.bytes(8))}`;
@@ -162,6 +169,8 @@ async function copyBucket(call: CopyCall, context: CommandContext, copy: BucketC
   const ends = { ...settingsCopy(call, copy), record, ...(keepsSettings && { keepsSettings, overwrite: false }) };
   const isLocked = await hasObjectLock(ends.from);
   const settings = isWhole ? [...(await copySettings(ends, isLocked))] : [];
+  const hasPolicy = isWhole && isPolicyCopied(settings);
+  if (!keepsSettings) await requireDenials(ends, { from, to, hasPolicy, isForced: isForced(call) });
   const needsVersions = targetExists && (versioning === 'Enabled' || versioning === 'Suspended');
   const enabled = needsVersions ? await enableVersioning(ends, { wanted: versioning, isWhole }) : undefined;
   settings.push(...(enabled?.results ?? []));
@@ -245,7 +254,7 @@ const differences: readonly FindingKind[] = [
 
 /** Copies the objects and prints the report. */
 export async function copyObjects(call: CopyCall, context: CommandContext, copy: ObjectsCopy): Promise<ExitCode> {
-  const options = { ...call.options, isOtherHalf: isOtherHalf(call) };
+  const options = { ...call.options, isOtherHalf: isOtherHalf(call), isForced: isForced(call) };
   const progress = new TransferProgress(context, systemClock);
   const findings = new Findings(context);
   const transfer = contextOf(options, copy.target, progress);

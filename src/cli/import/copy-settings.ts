@@ -89,6 +89,11 @@ export async function copySettings(
   return [...results.filter((result) => result !== undefined), ...deniedResults(denied)];
 }
 
+/** Whether the target has the source's policy after `copySettings` has returned these results. */
+export function isPolicyCopied(results: readonly SettingResult[]): boolean {
+  return results.every(({ setting, result }) => result === 'copied' || !setting.includes(copied.policy));
+}
+
 /**
  * Copies the settings that must wait until all copies have their locks. Lifecycle rules would delete versions that are
  * locked at the source, and a default retention would lock versions that are not.
@@ -142,7 +147,7 @@ async function readCopied(end: End, name: CopiedName): Promise<string | undefine
 }
 
 /** Reads the policy of the source, in the words that have the same meaning in the target. */
-async function readPolicy(copy: SettingsCopy): Promise<string | undefined> {
+export async function readPolicy(copy: SettingsCopy): Promise<string | undefined> {
   const { from, to } = copy;
   const policy = await readSetting(from, 'policy');
   if (policy === undefined) return undefined;
@@ -289,7 +294,7 @@ async function saveDocument({ directory }: SettingsCopy, file: string, text: str
  * Reads the document of a setting. Returns undefined if the bucket has no such document or the service does not know
  * the setting. A missing bucket also gives undefined, because a dry run does not create the target.
  */
-async function readSetting({ client, bucket }: End, name: S3BucketSetting): Promise<string | undefined> {
+export async function readSetting({ client, bucket }: End, name: S3BucketSetting): Promise<string | undefined> {
   try {
     return await client.getBucketSetting(bucket, name);
   } catch (error) {
@@ -299,7 +304,7 @@ async function readSetting({ client, bucket }: End, name: S3BucketSetting): Prom
 }
 
 /** Replaces the name of the source bucket with that of the target, because a policy refers to its bucket by name. */
-function renameBucketIn(document: string | undefined, { from, to }: SettingsCopy): string | undefined {
+export function renameBucketIn(document: string | undefined, { from, to }: SettingsCopy): string | undefined {
   return document?.replaceAll(/arn:aws:s3:::([^/"*]+)/g, (arn, bucket: string) =>
     bucket === from.bucket ? `arn:aws:s3:::${to.bucket}` : arn,
   );
@@ -312,7 +317,7 @@ function canonical(document: string | undefined): string {
   return text.startsWith('{') ? sortedJson(JSON.parse(text)) : sortedXml(parseXml(utf8(text)));
 }
 
-function sortedJson(value: unknown): string {
+export function sortedJson(value: unknown): string {
   if (Array.isArray(value)) return `[${value.map(sortedJson).toSorted().join()}]`;
   if (typeof value !== 'object' || value === null) return JSON.stringify(value);
   const fields = Object.entries(value).map(([name, field]) => `${JSON.stringify(name)}:${sortedJson(field)}`);

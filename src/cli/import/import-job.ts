@@ -30,6 +30,8 @@ type ImportOptions = {
   readonly overwrite: boolean;
   /** Whether the source is the other half of the target's site. Its state may then be the outdated one. */
   readonly isOtherHalf?: boolean;
+  /** Whether `delete` also applies to a source without files. */
+  readonly isForced?: boolean;
   readonly dryRun: boolean;
 };
 

@@ -47,7 +47,9 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
   const { source, transfer, progress, cache } = given;
   const lastFiles = new LastFiles(given);
   const job: RunningImport = { ...given, lastFiles, deletions: [], skipped: new Set() };
+  let hasFiles = false;
   await listing.write(source.objects(), (object) => {
+    hasFiles ||= !`/${object.name}`.endsWith('/');
     progress.expect({ bytes: bytesOf(object.versions) });
     lastFiles.noteListed(object);
   });
@@ -60,6 +62,10 @@ export async function importObjects(given: ImportJob, listing: ListingFile): Pro
     keyOf: ({ name, problem }) => name + (problem === undefined ? '' : '*'),
     copy: (object, heldBack) => importObject(job, object, heldBack),
   });
+  if (!hasFiles && job.deletions.length > 0 && !job.options.isForced) {
+    const problem = `${source.urlOf('')} has no files, so --delete would delete all copies; nothing was deleted`;
+    throw new CopysetError('conflict', `${problem}. Check the source, or repeat this for it alone with --force`);
+  }
   await deleteGone(job, job.deletions, lastFiles);
   if (job.options.dryRun) return;
   await findChanges(job, listing);
@@ -95,8 +101,11 @@ async function importObject(job: RunningImport, listed: Listed, heldBack?: Copys
     const object = await compare(job, (await lastFiles.wasRemoved(name)) ? await listAgain(job, listed) : listed, {
       isLastFile: isLastFile(name),
     });
-    for (const { source: version } of object.plan.same.filter((pair) => !pair.source.isDeleteMarker))
-      if (job.record?.has(entryOf(object, version)) === false) job.record.set(entryOf(object, version), unknownTags);
+    for (const { source: version, target: copy } of object.plan.same) {
+      if (version.isDeleteMarker || job.record?.has(entryOf(object, version))) continue;
+      job.record?.set(entryOf(object, version), unknownTags);
+      if (copy.origin !== '') lastFiles.noteUnrecorded(name);
+    }
     // The failure of a tag or a lock must not keep newer versions from being copied.
     for (const update of job.cache ? [] : [updateTags, updateLocks])
       await update(job, object).catch((error: unknown) => {

@@ -111,6 +111,26 @@ test.each([
   }
 });
 
+test('no file is replaced if its last file may not be deleted', async () => {
+  await source.putObjects(saved('old'));
+  await importWith();
+  await source.putObjects(saved('new'));
+  target.proxy.decide = (asked) => (asked.method === 'DELETE' ? 'deny' : undefined);
+  expect(await importWith()).toMatchObject({ code: 3, last: { copied: 0 } });
+  expect(await target.objects()).toEqual(saved('old'));
+});
+
+test('--delete refuses a source without files, unless --force is given', async () => {
+  await source.putObjects(saved('old'));
+  await importWith();
+  for (const name of Object.keys(saved(''))) await source.client.delete(source.object(name));
+  await source.putObjects({ 't/': '' });
+  expect(await importWith('--delete')).toMatchObject({ code: 3, err: expect.stringContaining('has no files') });
+  expect(await target.objects()).toMatchObject(saved('old'));
+  expect(await importWith('--delete', '--force')).toMatchObject({ code: 0, last: { deleted: 3 } });
+  expect((await importWith('--delete')).code).toBe(0);
+});
+
 test('an import fails if a listed object never arrives', async () => {
   await source.putObjects({ a: 'a' });
   source.proxy.before = async (asked) => {

@@ -39,6 +39,27 @@ test.each([false, true])('a deleted object returns only if the source changes it
   expect(await target.objects()).toEqual(await source.objects());
 });
 
+test('the import of a folder adds nothing to it, and a later import of more knows what it has copied', async () => {
+  await source.putObjects({ 'step-1/a': 'a', 'step-1/.metadata': '', 'step-2/a': 'a' });
+  await importOf(source.url('step-1/'));
+  expect(await target.api.keys()).toEqual([recordName, 'home/step-1/.metadata', 'home/step-1/a']);
+  expect((await target.run('rm', '-r', '--yes', target.url('step-1/'))).code).toBe(0);
+  expect(await runImport()).toMatchObject({ code: 0, last: { copied: 1, hidden: 2 } });
+});
+
+test.each([false, true])('a narrow key keeps the record as far out as it may (lists all: %s)', async (listsAll) => {
+  await source.putObjects({ 'step-1/a': 'a' });
+  await target.allowOnly('ListBucket', 'GetObject', 'PutObject');
+  if (listsAll)
+    await target.usePolicy([
+      { Effect: 'Allow', Action: 's3:*', Resource: ['arn:aws:s3:::bucket', 'arn:aws:s3:::bucket/home/*'] },
+    ]);
+  expect((await importOf(source.url('step-1/'))).code).toBe(0);
+  await target.client.delete(target.object('step-1/a'));
+  expect(await importOf(source.url())).toMatchObject({ code: 0, last: { copied: 0 } });
+  expect(await target.api.keys()).toEqual([`home/${recordName}`]);
+});
+
 test('a removed public policy does not return, even if the record is lost', async () => {
   const policy = (Action: string) =>
     JSON.stringify({ Statement: [{ Effect: 'Allow', Principal: '*', Action, Resource: 'arn:aws:s3:::bucket/*' }] });
@@ -77,6 +98,8 @@ test('a last file returns although the import that removed it could not record t
   expect((await runImport()).code).toBe(3);
   expect(await target.objects()).toEqual({ a: 'new' });
   target.proxy.decide = () => undefined;
+  await source.putObjects({ 'other/b': 'b' });
+  expect((await importOf(source.url('other/'))).code).toBe(0);
   expect((await runImport()).code).toBe(0);
   expect(await target.objects()).toEqual(await source.objects());
 });

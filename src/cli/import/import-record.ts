@@ -1,12 +1,12 @@
 /**
  * Remembers what imports have copied, so that a later one can tell a change at the source from one in the target. The
- * record is an object beside the copies, so every machine and user finds it. docs/formats/imports.md has its format.
+ * record is an object in the target's bucket, so every machine and user finds it. docs/formats/imports.md has its format.
  */
 import { hash } from 'node:crypto';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { foldersAround } from '../../base/last-files/names.ts';
-import type { S3Client, S3ListedObject, S3Path } from '../../clients/s3/client.ts';
+import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { checksumOf } from '../../clients/transfer/checksums.ts';
 import { isDenied, unlessDenied } from '../../clients/transfer/denied.ts';
 import { firstObject } from '../../clients/transfer/first-object.ts';
@@ -17,7 +17,8 @@ export const recordName = '.copyset/imported';
 
 const header = Buffer.from('CSIMPORT\0\0\0\x01');
 const rowBytes = 12;
-const maxAttempts = 4;
+/** The imports of all folders of a bucket share one record, and may end together. */
+const maxAttempts = 32;
 /** With this entry, a setting that has no entry was absent. Otherwise somebody may have removed it after an import. */
 const beganEmpty = 'began empty';
 
@@ -38,12 +39,14 @@ export class ImportRecord implements Disposable {
   readonly #change: StatementSync;
   readonly #client: S3Client;
   readonly #ownPath: S3Path;
-  /** The record of an import into a folder further out also covers this folder. */
+  /**
+   * A new record lies as far out as the key allows. There it covers later imports of other folders, and does not become
+   * a file of an imported checkpoint or table.
+   */
   #path: S3Path;
   #etag: string | undefined;
   #hasChanges = false;
   #isDenied = false;
-  #savedAtMs = 0;
 
   private constructor(client: S3Client, { bucket, key }: S3Path) {
     this.#client = client;
@@ -59,24 +62,20 @@ export class ImportRecord implements Disposable {
   static async open(client: S3Client, to: S3Path, { exists }: { readonly exists: boolean }): Promise<ImportRecord> {
     using stack = new DisposableStack();
     const record = stack.use(new ImportRecord(client, to));
-    for (const folder of exists ? foldersAround(`${prefixBelow(to.key)}file`).reverse() : []) {
-      const path = { bucket: to.bucket, key: folder + recordName };
-      const found = await record.#load(path).catch((error: unknown) => {
+    for (const path of exists ? record.#places().reverse() : []) {
+      const isFound = await record.#load(path).catch((error: unknown) => {
         record.#isDenied ||= path.key === record.#ownPath.key;
         return unlessDenied(error);
       });
-      record.#savedAtMs = found?.modifiedAtMs ?? 0;
-      if (found !== undefined || record.#isDenied) break;
+      if (isFound !== undefined) record.#path = path;
+      if (isFound || record.#isDenied) break;
     }
-    const isEmpty = async () => !exists || (await firstObject(client, to)) === undefined;
-    if (to.key === '' && !record.#isDenied && (await isEmpty())) record.#change.run(nameOf(beganEmpty), 0);
+    const isEmpty = async () => !exists || (await firstObject(client, { ...to, key: '' })) === undefined;
+    const mayListAll = !exists || (record.#path.key === recordName && !record.#isDenied);
+    // A key may be allowed to list the record, and not the whole bucket.
+    if (mayListAll && (await isEmpty().catch(unlessDenied))) record.#change.run(nameOf(beganEmpty), 0);
     stack.move();
     return record;
-  }
-
-  /** When the record was last saved before this import, by the target's clock. */
-  get savedAtMs(): number {
-    return this.#savedAtMs;
   }
 
   /** The URL of the record, if the key may not read or write it. */
@@ -116,8 +115,9 @@ export class ImportRecord implements Disposable {
         await this.#write();
       } catch (error) {
         if (isDenied(error)) {
-          this.#isDenied = this.#path.key === this.#ownPath.key;
-          this.#path = this.#ownPath;
+          const next = this.#places().find(({ key }) => key.length > this.#path.key.length);
+          this.#isDenied = next === undefined;
+          this.#path = next ?? this.#path;
           this.#etag = undefined;
         } else if (attempt < maxAttempts && isCopysetError(error, 'precondition_failed', 'not_found')) {
           this.#etag = undefined;
@@ -131,14 +131,22 @@ export class ImportRecord implements Disposable {
     this.#database.close();
   }
 
+  /** Where a record would cover the target, from the root inward. */
+  #places(): S3Path[] {
+    const { bucket, key } = this.#ownPath;
+    return foldersAround(key)
+      .slice(0, -1)
+      .map((folder) => ({ bucket, key: folder + recordName }));
+  }
+
   #valueOf(name: string): unknown {
     return this.#select.get(nameOf(name))?.value ?? undefined;
   }
 
-  async #load(path: S3Path): Promise<S3ListedObject | undefined> {
+  async #load(path: S3Path): Promise<boolean> {
     // A key for one prefix gets the same answer to a GET whether the object is missing or forbidden.
     const found = await firstObject(this.#client, path);
-    if (found?.key !== path.key) return undefined;
+    if (found?.key !== path.key) return false;
     const { info, chunks } = await this.#client.get(path);
     const content = Buffer.concat(await Array.fromAsync(chunks));
     if (!content.subarray(0, rowBytes).equals(header) || content.byteLength % rowBytes !== 0) {
@@ -149,9 +157,8 @@ export class ImportRecord implements Disposable {
     const insert = this.#database.prepare('INSERT OR IGNORE INTO entries VALUES (?, ?, 0)', { readBigInts: true });
     for (let at = rowBytes; at < content.byteLength; at += rowBytes)
       insert.run(content.readBigInt64BE(at), content.readInt32BE(at + 8));
-    this.#path = path;
     this.#etag = info.etag;
-    return found;
+    return true;
   }
 
   async #write(): Promise<void> {

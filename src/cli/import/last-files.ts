@@ -22,7 +22,7 @@ export class LastFiles {
   readonly #listed = new Map<string, SourceObject>();
   /** For the folder of each last file, the date of the newest file that an import has written below it. */
   readonly #importedAtMs = new Map<string, number>();
-  /** The folders of last files below which an import has written a file after the record was last saved. */
+  /** The folders of last files below which an import has written a file that the record lacks. */
   readonly #unrecorded = new Set<string>();
   readonly #removals = new Map<string, Promise<boolean>>();
 
@@ -39,11 +39,12 @@ export class LastFiles {
 
   /** `atMs` is infinite for a file that this import has written. */
   noteImported(name: string, atMs: number): void {
-    const isUnrecorded = Number.isFinite(atMs) && atMs > (this.#job.record?.savedAtMs ?? 0);
-    for (const folder of foldersAround(name)) {
+    for (const folder of foldersAround(name))
       if (atMs > (this.#importedAtMs.get(folder) ?? atMs)) this.#importedAtMs.set(folder, atMs);
-      if (isUnrecorded && this.#importedAtMs.has(folder)) this.#unrecorded.add(folder);
-    }
+  }
+
+  noteUnrecorded(name: string): void {
+    for (const folder of foldersAround(name)) if (this.#importedAtMs.has(folder)) this.#unrecorded.add(folder);
   }
 
   /** Removes the last files that vouch for this file. Fails if the source cannot send `versions`. */

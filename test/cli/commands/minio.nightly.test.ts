@@ -141,7 +141,7 @@ describeClient('MinIO', await programsOf('minio', [minioService.condaPackage]), 
   test('export keeps an edit in MinIO that has the size and the metadata of the exported object', async () => {
     const runExport = () => box.run('export', box.url(), 's3://edited', '--delete', ...ends('to'));
     const path = { bucket: 'edited', key: 'a' };
-    await box.putObjects({ a: 'old' });
+    await box.putObjects({ a: 'old', b: 'stays' });
     await runExport();
     await minio.put(path, Buffer.from('new'), { headers: (await minio.head(path)).headers });
     await box.client.delete(box.object('a'));

@@ -91,7 +91,7 @@ describe.skipIf(missing !== undefined)(`HDFS${missing === undefined ? '' : `, sk
     expect(imported).toMatchObject({ err: '', code: 0, last: { copied: names.length, failed: 0 } });
     const objects = await client.list('names');
     expect(objects.map(({ key }) => key)).toEqual(
-      [...names, '.copyset/imported'].map((name) => `from hdfs/${name}`).toSorted(),
+      ['.copyset/imported', ...names.map((name) => `from hdfs/${name}`)].toSorted(),
     );
   });
 
