@@ -1,4 +1,7 @@
 /** Distinguishes objects (`s3://bucket/key`) from local paths. */
+import { existsSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { refuseUnexpandedPath } from '../base/config/unexpanded.ts';
 import { CopysetError } from '../base/errors.ts';
 
 export type S3Location = { readonly kind: 'remote'; readonly bucket: string; readonly key: string };
@@ -20,13 +23,26 @@ export function parseLocation(text: string): Location {
       'request.invalid',
       `${text} can only be the source of \`copyset cp\`; \`hf upload\` writes there`,
     );
-  if (/^(?:[a-z][a-z\d+.-]*:\/\/|s3:\/|~[\w-]*(?:\/|$))/i.test(text)) {
+  if (/^(?:[a-z][a-z\d+.-]*:\/\/|s3:\/|~[\w-]*(?:\/|$))/i.test(text) || namesHost(text)) {
     const advice = text.startsWith('~') ? 'Copyset does not expand ~' : 'objects are at s3://BUCKET/KEY';
     throw new CopysetError('request.invalid', `"${text}": ${advice}. For a local path of that name, put ./ before it`);
   }
   if (text === '' || text.includes('\0'))
     throw new CopysetError('request.invalid', 'a path must not be empty or contain NUL');
   return { kind: 'local', path: text };
+}
+
+/** Recognizes `remote:bucket` of rclone and `user@host:/data` of rsync, but not a time of day in a name. */
+function namesHost(text: string): boolean {
+  const [first = ''] = text.split('/');
+  return first.includes(':') && !/^[^:]*\d\d:\d\d/.test(first) && !existsSync(first);
+}
+
+/** Like `parseLocation`, but also throws if the copy would create a directory such as `$HOME`. */
+export function parseTarget(text: string, recursive: boolean): Location {
+  const target = parseLocation(text);
+  if (target.kind === 'local') refuseUnexpandedPath(recursive || text.endsWith('/') ? text : dirname(text));
+  return target;
 }
 
 /** Parses an argument that can only be in a bucket, so that `s3://` is optional. */

@@ -7,6 +7,7 @@ import { parentFolder } from '../last-files/names.ts';
 /** This folder of a run belongs to the store. */
 export const ownFolder = '.copyset/';
 export const commitsFolder = `${ownFolder}commits/`;
+const marksFolder = `${ownFolder}always-keep/`;
 
 const digits = 12;
 export const maxCommitNumber = 10 ** digits - 1;
@@ -32,7 +33,11 @@ export function parseCommitKey(key: string): { readonly run: string; readonly nu
  */
 export function markKey(path: string): string {
   const run = parentFolder(path);
-  return `${run}${ownFolder}always-keep/${path.slice(run.length).replace(/\/$/, '')}`;
+  return `${run}${marksFolder}${path.slice(run.length).replace(/\/$/, '')}`;
+}
+
+export function isMark(key: string): boolean {
+  return `/${key}`.includes(`/${marksFolder}`);
 }
 
 /** Returns the subfolder of the run that contains the key, or else the key itself. */

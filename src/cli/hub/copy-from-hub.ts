@@ -26,7 +26,7 @@ import type { Connection, Transfer, TransferContext } from '../../clients/transf
 import { defaultStateDirectory } from '../../clients/transfer/upload-states.ts';
 import { connectS3 } from '../connect-s3.ts';
 import { toCommandError, withHint } from '../report-error.ts';
-import { parseLocation, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
+import { parseTarget, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 import { downloadFile, type RemoteFile } from '../transfer/download.ts';
 import { infoOf, isDirectory, keyFor, lastName } from '../transfer/plan-transfers.ts';
 import { runInOrder } from '../transfer/run-in-order.ts';
@@ -60,7 +60,7 @@ export async function copyFromHub(call: CopyCall, context: CommandContext): Prom
       'a hub has no version ids; name a revision, as in hf://NAMESPACE/NAME@v1',
     );
   if (args[1] === '-') throw new CopysetError('request.invalid', 'the target must be s3://BUCKET/KEY or a local path');
-  const [from, to] = [parseHubLocation(args[0] ?? ''), parseLocation(args[1] ?? '')];
+  const [from, to] = [parseHubLocation(args[0] ?? ''), parseTarget(args[1] ?? '', recursive)];
   const filter = filterOf({ recursive, ...onlyIncluded(options) });
   await using cleanup = new AsyncDisposableStack();
   const hub = cleanup.adopt(clientOf(context), (client) => client.close());
@@ -78,12 +78,14 @@ export async function copyFromHub(call: CopyCall, context: CommandContext): Prom
     client = cleanup.use(await connectS3(call, context, options.parallel + 2));
     transfers = await uploads(sources, to, { ...options, ...contextOf(options, client, progress) });
   }
-  const chosen = force ? transfers.map((transfer) => ({ ...transfer, isUnchanged: undefined })) : transfers;
+  const chosen = force
+    ? transfers.map((transfer) => ({ ...transfer, isUnchanged: undefined, isSame: transfer.isUnchanged }))
+    : transfers;
   if (!recursive) return await runAll(chosen, progress, { ...options, isOnly: true });
   const canSend = (name: string) => sources.some((source) => source.name === name);
   const run = (transfer: Transfer) => runOne(transfer, progress, { ...options, isOnly: to.kind !== 'local' });
   for (const transfer of chosen) progress.expect(transfer);
-  await runInOrder(chosen, { ...options, to, client, canSend, run }).finally(() => progress.clear());
+  await runInOrder(chosen, { ...options, to, client, filter, canSend, run }).finally(() => progress.clear());
   progress.end(options.dryRun);
   return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
 }

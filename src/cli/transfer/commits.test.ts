@@ -61,6 +61,22 @@ test('sync --delete spares commits, and rm -r does not', async () => {
   expect(await latest()).toEqual({ outcome: 'none' });
 });
 
+test('sync --delete spares a checkpoint that is marked to be kept, in a bucket and in a directory', async () => {
+  for (const step of [1, 10, 11]) await save(step);
+  await box.putObjects({ 'run/.copyset/always-keep/step-1': '', 'run/.copyset/always-keep/a.pt': '', 'run/a.pt': 'a' });
+  await box.run('sync', box.url('run'), box.path('mirror'));
+  for (const step of [1, 10]) await rm(box.path(`run/step-${step}`), { recursive: true });
+  const spared = { code: 0, err: expect.stringContaining('step-1/ is marked to be kept'), last: { deleted: 1 } };
+  expect(await sync('--delete', '--exclude', '.*')).toMatchObject(spared);
+  expect(await box.objects()).toMatchObject({ 'run/step-1/shard': 'weights', 'run/a.pt': 'a' });
+
+  await box.run('rm', '-r', box.url('run/step-1/'), '--yes');
+  expect(await box.run('sync', box.url('run'), box.path('mirror'), '--delete', '--exclude', '.*')).toMatchObject(
+    spared,
+  );
+  expect(await box.files()).toHaveProperty(['mirror/step-1/shard']);
+});
+
 test('sync warns once if it brings back steps that a rule has deleted', async () => {
   for (const step of [1, 2, 3]) await save(step);
   const bringBack = async () => {

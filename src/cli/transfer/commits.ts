@@ -1,9 +1,10 @@
 /** What a copy must know about the commits of training runs, which docs/checkpoints.md explains. */
 import { BoundedMap } from '../../base/bounded-map.ts';
+import { markKey } from '../../base/checkpoints/commit-keys.ts';
 import type { CheckpointPage } from '../../base/checkpoints/contract.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
-import { isLastFile, parentFolder } from '../../base/last-files/names.ts';
+import { foldersAround, isLastFile, parentFolder } from '../../base/last-files/names.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 
@@ -16,6 +17,11 @@ export function isInCommitFolder(key: string): boolean {
 export function runOfCommit(key: string): string | undefined {
   const at = `/${key}`.indexOf('/.copyset/');
   return at < 0 ? undefined : key.slice(0, at);
+}
+
+/** Returns the checkpoint that has this file, if it is marked to be kept. All names are relative to one folder. */
+export function keptCheckpointOf(name: string, hasMark: (mark: string) => boolean): string | undefined {
+  return [...foldersAround(name), name].find((path) => path !== '' && hasMark(markKey(path)));
 }
 
 const maxFolders = 1000;

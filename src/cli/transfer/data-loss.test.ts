@@ -1,5 +1,5 @@
 /** Ways in which a command could destroy data or leave some out without saying so. */
-import { chmod, mkdir, rename, rm, stat, symlink, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, rename, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { CommandSandbox, keyKinds } from '../../../test/support/command-sandbox.ts';
 import { runWithText } from '../../../test/support/run-command.ts';
@@ -67,6 +67,36 @@ describe.each(keyKinds)('with %s', (key) => {
     const down = await box.run('sync', box.url('tree'), box.path('to'), '--delete', '--exclude', box.path('to/keep/*'));
     expect([up.code, down.code, await box.objects()]).toEqual([0, 0, { 'tree/a': 'a', 'tree/keep/c': 'c' }]);
     expect(await box.files()).toEqual({ 'from/a': 'a', 'to/a': 'a', 'to/keep/b': 'b' });
+  });
+
+  test('sync --delete refuses an empty mount point below the source, but not a directory that was emptied', async () => {
+    await box.writeFiles({ 'mnt/disk1/a': 'a', 'mnt/more/disk2/deep/b': 'b', 'mnt/logs/c': 'c' });
+    const sync = () => box.run('sync', box.path('mnt'), box.url('tree'), '--delete');
+    await sync();
+    const empty = async (directory: string, name: string, seconds: number) => {
+      await rm(box.path(`${directory}/${name}`), { recursive: true });
+      await utimes(box.path(directory), seconds, seconds);
+    };
+    await empty('mnt/logs', 'c', Date.now() / 1000 + 1);
+    expect(await sync()).toMatchObject({ code: 0, last: { deleted: 1 } });
+    // Without its disk, a mount point shows the time at which it was created.
+    await empty('mnt/more/disk2', 'deep', 1000);
+    expect(await sync()).toMatchObject({ code: 2, err: expect.stringContaining('Check that its disk is mounted') });
+    expect(await box.objects()).toHaveProperty(['tree/more/disk2/deep/b']);
+    await rm(box.path('mnt/more/disk2'), { recursive: true });
+    expect(await sync()).toMatchObject({ code: 0, last: { deleted: 1 } });
+  });
+
+  test('a variable that nothing has expanded does not become the target of a move', async () => {
+    await box.putObjects({ 'tree/a': 'a' });
+    for (const args of [
+      ['-r', box.url('tree'), box.path('$HOME')],
+      [box.url('tree/a'), box.path('$HOME/a')],
+      [box.url('tree/a'), `${box.path('$HOME')}/`],
+    ])
+      expect((await box.run('mv', ...args)).err).toContain('does not expand variables');
+    await box.writeFiles({ '$OWN/b': 'b' });
+    expect((await box.run('mv', box.url('tree/a'), box.path('$OWN/~a'))).code).toBe(0);
   });
 
   test('sync --delete refuses a source without files', async () => {

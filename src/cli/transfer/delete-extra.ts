@@ -3,15 +3,20 @@
  * has succeeded.
  */
 
-import { access, lstat, unlink } from 'node:fs/promises';
-import { relative } from 'node:path';
+import { existsSync } from 'node:fs';
+import { access, lstat, opendir, unlink } from 'node:fs/promises';
+import { join, relative } from 'node:path';
+import { BoundedMap } from '../../base/bounded-map.ts';
+import { isMark } from '../../base/checkpoints/commit-keys.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { DeleteOrder, lastFileStays } from '../../base/last-files/delete-order.ts';
+import { foldersAround } from '../../base/last-files/names.ts';
+import { getOrCreate } from '../../base/memoize.ts';
 import type { S3Client } from '../../clients/s3/client.ts';
 import type { CommandContext } from '../../clients/terminal/command.ts';
 import { toCommandError } from '../report-error.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
-import { isInCommitFolder } from './commits.ts';
+import { isInCommitFolder, keptCheckpointOf } from './commits.ts';
 import { localFiles } from './local-files.ts';
 import { removeEmptyTree } from './obstacles.ts';
 import type { TransferPlan } from './plan-transfers.ts';
@@ -110,6 +115,41 @@ function refuseEmptySource({ from, mustWrite }: TransferPlan, { names }: Deletio
   throw new CopysetError('request.invalid', `${problem}. ${advice}, or add --force if you mean that`);
 }
 
+const maxRememberedDirectories = 1000;
+
+/**
+ * Returns a check that throws for an object below a mount point without its disk. Deleting the files of a directory
+ * changes its time, so one that has been empty since before the object was written did not lose them that way.
+ */
+function mountPointCheck({ from, mustWrite }: TransferPlan): (name: string, writtenAtMs: number) => Promise<void> {
+  const known = new BoundedMap<string, Promise<number>>(maxRememberedDirectories);
+  return async (name, writtenAtMs) => {
+    if (from.kind !== 'local' || mustWrite) return;
+    for (const path of foldersAround(name).map((folder) => join(from.path, folder))) {
+      if ((await getOrCreate(known, path, () => emptySinceMs(path).catch(() => Infinity))) >= writtenAtMs) continue;
+      const problem = `${path} is empty, and older than the objects that --delete would delete for it`;
+      const advice = 'Check that its disk is mounted, or remove the directory if you mean that';
+      throw new CopysetError('request.invalid', `${problem}. ${advice}`);
+    }
+  };
+}
+
+async function emptySinceMs(path: string): Promise<number> {
+  await using directory = await opendir(path);
+  return (await directory.read()) === null ? (await lstat(path)).mtimeMs : Infinity;
+}
+
+/** Returns a test for the files of checkpoints that are marked to be kept. It notes each such checkpoint once. */
+function keptCheck(hasMark: (mark: string) => boolean, { progress }: Deletion): (name: string) => boolean {
+  const noted = new Set<string | undefined>([undefined]);
+  return (name) => {
+    const kept = keptCheckpointOf(name, hasMark);
+    if (!noted.has(kept)) progress.note(`${kept} is marked to be kept in the target, so --delete spares it.`);
+    noted.add(kept);
+    return kept !== undefined;
+  };
+}
+
 /**
  * Deletes the extra files. The whole directory is read first, so that nothing is deleted if part of it is unreadable or
  * belongs to a store.
@@ -121,11 +161,13 @@ async function deleteFiles(root: string, plan: TransferPlan, deletion: Deletion)
   const fail = (path: string, error: unknown) =>
     progress.fail({ from: path, to: path, bytes: 0 }, toCommandError(error));
   const extra = new Set<string>();
+  const isKept = keptCheck((mark) => existsSync(join(root, mark)), deletion);
   for await (const entry of localFiles(root, { filter: plan.filter, deletes: true })) {
     const { path, name } = entry;
     if (entry.kind === 'skipped' || isInCommitFolder(name)) continue;
     if (entry.kind === 'unreadable' && !entry.isLink) fail(path, entry.error);
-    else if (!(await plan.directory.isAllocated(name)) && !(await isInSource(name, plan, deletion))) extra.add(path);
+    else if (!(await plan.directory.isAllocated(name)) && !(await isInSource(name, plan, deletion)) && !isKept(name))
+      extra.add(path);
   }
   for (const { path, obstacles } of postponed) {
     const staying = obstacles.find((file) => !extra.has(file));
@@ -166,14 +208,21 @@ async function deleteObjects({ bucket, key }: S3Location, plan: TransferPlan, de
     order.stays(object.key);
     progress.fail({ from: url, to: url, bytes: 0 }, error);
   };
+  // The listing meets the marks of a run before its steps, because their folder begins with a dot.
+  const marks = new Set<string>();
+  const isKept = keptCheck((mark) => marks.has(prefix + mark), deletion);
+  const refuseMountPoint = mountPointCheck(plan);
   async function* extraPages() {
     for await (const { objects } of client.list(bucket, { prefix })) {
+      for (const object of objects) if (isMark(object.key)) marks.add(object.key);
       const extra: { readonly key: string }[] = [];
       for (const object of objects) {
         const name = object.key.slice(prefix.length);
         if (isInCommitFolder(object.key) || !plan.filter.includes(name) || (await isInSource(name, plan, deletion)))
           continue;
+        if (isKept(name)) continue;
         refuseEmptySource(plan, deletion);
+        await refuseMountPoint(name, object.modifiedAtMs);
         if (deletion.isConfirmed?.(objectAtStake(name, object)) ?? true) extra.push(object);
         else fail(object, notConfirmed());
       }

@@ -1,3 +1,6 @@
+import { mkdirSync, mkdtempDisposableSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
 import { expect, test } from 'vitest';
 import { type FilterUse, nameFilter } from './name-filter.ts';
 
@@ -65,4 +68,28 @@ test.each(['', './dir/*', '../dir/*', '~/dir/*', '/dir/*', 's3://bucket/dir/*', 
 test.each(['data/dir/*', 'tree/dir/*', 'bucket/tree/dir/*'])('a command that deletes refuses %s', (pattern) => {
   expect(() => filterOf([`-${pattern}`], { ends, deletes: true })).toThrow('write dir/*');
   expect(filterOf([`-${pattern}`], { ends, deletes: false }).includes(pattern)).toBe(false);
+});
+
+test.each([
+  ['*/keep', ['keep/x', 'keeper/x', 'x,y']],
+  ['**/keep/**', ['keeper/x', 'x,y']],
+  ['a/**/keep', ['keep/x', 'keeper/x', 'x,y']],
+  ['x[,]y', ['keep/x', 'a/keep/x', 'keeper/x']],
+])('--exclude %s leaves %j', (pattern, expected) => {
+  const filter = filterOf([`-${pattern}`], { ends, deletes: true });
+  expect(['keep/x', 'a/keep/x', 'keeper/x', 'x,y'].filter((name) => filter.includes(name))).toEqual(expected);
+});
+
+test.each(['{keep,tmp}/*', 'keep/*,tmp/*', 'keep, tmp', 'keep//*', 'a/./keep/*'])('%s deletes nothing', (pattern) => {
+  expect(() => filterOf([`-${pattern}`], { ends, deletes: true })).toThrow(`the pattern "${pattern}"`);
+});
+
+test('a pattern may begin with the name of the directory only if that has such a subdirectory', () => {
+  const use = (path: string): FilterUse => ({ ends: [{ kind: 'local', path }], deletes: true });
+  const here = import.meta.dirname;
+  for (const start of ['transfer', 'cli/transfer'])
+    expect(() => filterOf([`-${start}/keep/*`], use(here))).toThrow('write keep/*');
+  using outer = mkdtempDisposableSync(join(tmpdir(), 'copyset-filter-'));
+  mkdirSync(join(outer.path, basename(outer.path)));
+  expect(filterOf([`-${basename(outer.path)}/keep/*`], use(outer.path)).includes('keep/x')).toBe(true);
 });

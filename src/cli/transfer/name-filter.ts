@@ -6,7 +6,8 @@
  * A pattern that misses lets `sync --delete` delete what it was meant to spare. So the patterns that people bring from
  * other tools either work or are refused.
  */
-import { posix, resolve } from 'node:path';
+import { existsSync } from 'node:fs';
+import { join, posix, resolve } from 'node:path';
 import type { OrderedPattern } from '../../base/config/value.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type Location, prefixBelow, printS3Location } from '../s3-location.ts';
@@ -26,7 +27,7 @@ export type FilterUse = { readonly ends: readonly Location[]; readonly deletes: 
 export function nameFilter(filters: Filters, use: FilterUse = { ends: [], deletes: false }): NameFilter {
   const relative = (each: OrderedPattern) => ({ ...each, pattern: relativePattern(each.pattern, use) });
   const withFolder = (each: OrderedPattern) =>
-    /[*?]/.test(each.pattern) ? each : [each, { ...each, pattern: `${each.pattern}/*` }];
+    /[*?][^/]*$/.test(each.pattern) ? each : [each, { ...each, pattern: `${each.pattern}/*` }];
   const rules = [
     ...filters.exclude
       .map(relative)
@@ -36,7 +37,7 @@ export function nameFilter(filters: Filters, use: FilterUse = { ends: [], delete
   ]
     .toSorted((left, right) => right.position - left.position)
     .map(({ pattern, isIncluded }) => ({
-      expression: expressionOf(pattern),
+      expression: expressionOf(pattern, isIncluded),
       isIncluded,
       isOpen: pattern.endsWith('*'),
     }));
@@ -59,6 +60,10 @@ function relativePattern(typed: string, { ends, deletes }: FilterUse): string {
   // `*/` selects the objects that mark folders.
   if (pattern.endsWith('/') && pattern !== '*/')
     throw refuse(`matches no file; write ${pattern}* for that folder, and */${pattern}* for such folders further down`);
+  if (/\/\.{0,2}\//.test(pattern))
+    throw refuse('matches no file; write the path without //, /./ and /../, or [/] for such a slash in a key');
+  if ((deletes ? /,/ : /\{[^{}]*,|\*,/).test(pattern.replaceAll(/\[[^[\]]+\]/g, '')))
+    throw refuse('looks like a list; repeat the flag for each pattern, or write [,] for a comma in a name');
   for (const end of deletes && root === undefined ? ends : []) {
     const repeated = shortRoots(end).find((each) => each !== '' && pattern.startsWith(each));
     if (repeated === undefined) continue;
@@ -73,14 +78,20 @@ function fullRoot(end: Location): string {
 }
 
 function shortRoots(end: Location): readonly string[] {
-  return (end.kind === 'local' ? [posix.normalize(end.path)] : [end.key, `${end.bucket}/${end.key}`]).map(prefixBelow);
+  if (end.kind === 'remote') return [end.key, `${end.bucket}/${end.key}`].map(prefixBelow);
+  const parts = existsSync(end.path) ? resolve(end.path).split('/') : [];
+  // A project often has a subdirectory with its own name, and a pattern then means that one.
+  const endings = parts.map((_, at) => parts.slice(at).join('/')).filter((each) => !existsSync(join(end.path, each)));
+  return [posix.normalize(end.path), ...endings].map(prefixBelow);
 }
 
-function expressionOf(pattern: string): RegExp {
+function expressionOf(pattern: string, isIncluded: boolean): RegExp {
   // Harmless pattern: Its input is an argument of the command.
-  const parts = pattern.split(/(\*+|\?|\[!?[^\]]+\])/).map((part, at) => {
+  const parts = pattern.split(/((?<=^|\/)\*\*\/|\*+|\?|\[!?[^\]]+\])/).map((part, at) => {
     if (at % 2 === 0) return RegExp.escape(part);
     if (part === '?') return '.';
+    // In a .gitignore this also matches no folder at all. The wider meaning is safe only for what is left out.
+    if (part === '**/') return isIncluded ? '.*/' : '(?:.*/)?';
     if (part.startsWith('*')) return '.*';
     const isNegated = part.startsWith('[!');
     return `[${isNegated ? '^' : ''}${part.slice(isNegated ? 2 : 1, -1).replaceAll(/[\\^[]/g, '\\$&')}]`;

@@ -75,12 +75,10 @@ async function* uploads(
       await plan.moved?.deleteFile(path, source.version);
       return outcome;
     };
-    const isUnchanged =
-      recursive && !mustWrite
-        ? async () => isUploaded(path, { path: target, info: await existing() }, context, plan.added)
-        : undefined;
+    const isSame = async () => isUploaded(path, { path: target, info: await existing() }, context, plan.added);
+    const isUnchanged = recursive && !mustWrite ? isSame : undefined;
     const replaces = async () => (await existing()) !== undefined;
-    return { from: path, to: printS3Location(target), bytes, isUnchanged, replaces, run };
+    return { from: path, to: printS3Location(target), bytes, isUnchanged, isSame, replaces, run };
   };
   if (!recursive) {
     await using source = await openSource(from.path);
@@ -117,9 +115,9 @@ async function* downloads(
       await plan.moved?.deleteObject(source, outcome.etag);
       return outcome;
     };
-    const isUnchanged =
-      recursive && !mustWrite ? () => isDownloaded(path, { ...object, ...source }, context) : undefined;
-    return { from: printS3Location(source), to: path, bytes: object.bytes, isUnchanged, run };
+    const isSame = () => isDownloaded(path, { ...object, ...source }, context);
+    const isUnchanged = recursive && !mustWrite ? isSame : undefined;
+    return { from: printS3Location(source), to: path, bytes: object.bytes, isUnchanged, isSame, run };
   };
   if (!recursive) {
     const info = await headObject(context.client, withKey(from), { advice: 'use -r', ...version });
@@ -171,9 +169,10 @@ async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: Tran
       return outcome;
     };
     const existing = once(() => infoOf(target, context));
-    const isUnchanged = recursive && !mustWrite ? async () => isCopied(source, await existing(), context) : undefined;
+    const isSame = async () => isCopied(source, await existing(), context);
+    const isUnchanged = recursive && !mustWrite ? isSame : undefined;
     const replaces = async () => (await existing()) !== undefined;
-    return { from: printS3Location(source), to: printS3Location(target), bytes, isUnchanged, replaces, run };
+    return { from: printS3Location(source), to: printS3Location(target), bytes, isUnchanged, isSame, replaces, run };
   };
   if (!recursive) {
     const { bytes } = await headObject(context.client, withKey(from), { advice: 'use -r', ...version });

@@ -125,11 +125,34 @@ test.each(['/a', '/meta.pt'])('a directory stays whole if the source cannot send
   expect(await box.files()).toEqual(filesOf('to'));
 });
 
-test('a download keeps a last file that the source lacks, or that is excluded', async () => {
+test.each(['sync ./from s3:to', 'mv -r s3:from s3:to', 'cp -r s3:from ./to'])(
+  '%s replaces nothing beside a last file that the source lacks',
+  async (line) => {
+    const files = { 'from/part/z': 'new' };
+    await (line.includes('./from') ? box.writeFiles(files) : box.putObjects(files));
+    await (line.includes('./to') ? box.writeFiles(filesOf('to')) : box.putObjects(filesOf('to')));
+    const { code, lines } = await run(line);
+    expect([code, JSON.stringify(lines)]).toEqual([3, expect.stringContaining('the source has no such file')]);
+    expect(await contents()).toEqual({ ...files, ...filesOf('to') });
+  },
+);
+
+test.each(['mv -r ./from s3:to', 'mv -r s3:from s3:to', 'mv -r s3:from ./to'])(
+  '%s finishes a move that has already deleted the last file of the source',
+  async (line) => {
+    const files = { 'from/a': 'data' };
+    await (line.includes('./from') ? box.writeFiles(files) : box.putObjects(files));
+    await (line.includes('./to') ? box.writeFiles(filesOf('to')) : box.putObjects(filesOf('to')));
+    expect((await run(line)).code).toBe(0);
+    expect(await contents()).toEqual(filesOf('to'));
+  },
+);
+
+test('a download keeps a last file that is excluded', async () => {
   await box.putObjects({ 'from/a': 'new', 'from/meta.pt.old': '', 'from/_SUCCESS': '' });
   const kept = { 'to/meta.pt': 'data', 'to/_SUCCESS': 'data' };
   await box.writeFiles({ ...kept, 'to/a': 'data' });
-  expect((await run('sync s3:from ./to --exclude _SUCCESS')).code).toBe(0);
+  expect((await run('sync s3:from ./to --exclude _SUCCESS --exclude meta.pt')).code).toBe(0);
   expect(await box.files()).toMatchObject({ ...kept, 'to/a': 'new' });
 });
 

@@ -5,7 +5,7 @@
 import { lstat, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { BoundedMap } from '../../base/bounded-map.ts';
-import { isCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { type CopyResult, copyInOrder, lastFileInTheWay } from '../../base/last-files/copy-order.ts';
 import { lastFilesAround } from '../../base/last-files/names.ts';
 import { getOrCreate, once } from '../../base/memoize.ts';
@@ -16,6 +16,7 @@ import type { Protection, Transfer } from '../../clients/transfer/transfer.ts';
 import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
 import { type Location, prefixBelow, printS3Location } from '../s3-location.ts';
 import { fileAtStake, objectAtStake } from './delete-extra.ts';
+import type { NameFilter } from './name-filter.ts';
 import { syncDirectory } from './target-directory.ts';
 
 type OrderedTransfers = {
@@ -23,10 +24,12 @@ type OrderedTransfers = {
   /** Only a target in a bucket needs a client. */
   readonly client?: S3Client | undefined;
   readonly parallel: number;
-  /** Whether the copy includes the file with this name. Rejects if the source has it, but cannot begin to send it. */
+  /** A last file that it excludes stays as it is. */
+  readonly filter: NameFilter;
+  /** Whether the source has the file with this name. Rejects if it has, but cannot begin to send it. */
   readonly canSend: (name: string) => Promise<boolean> | boolean;
-  /** Whether the command will delete this last file, which the copy does not include. */
-  readonly mayDelete?: (name: string, atStake: unknown) => boolean;
+  /** Whether the command will delete this last file, which the source lacks. */
+  readonly mayDelete?: (atStake: unknown) => boolean;
   readonly onDeleted?: (path: string) => void;
   readonly run: (transfer: Transfer) => Promise<CopyResult>;
 };
@@ -41,13 +44,17 @@ export function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<Transfe
   const found = new BoundedMap<string, Promise<OldFile | undefined>>(maxRemembered);
   const removed = new Map<string, Protection>();
 
-  async function removeLastFiles(name: string): Promise<void> {
-    for (const last of lastFilesAround(name).filter((each) => !removed.has(each))) {
+  async function removeLastFiles({ name = '', isSame }: Transfer): Promise<void> {
+    for (const last of lastFilesAround(name).filter((each) => !removed.has(each) && how.filter.includes(each))) {
       const old = await getOrCreate(found, last, () => findOld(last, how));
       if (old === undefined) continue;
       // If the source cannot send both files, the target may have the only whole copy of the folder.
       const returns = await how.canSend(last);
-      if (!returns && !how.mayDelete?.(last, old.atStake)) continue;
+      if (!returns && !how.mayDelete?.(old.atStake)) {
+        // An interrupted move has deleted the last file of its source first, and now writes the same bytes again.
+        if (await isSame?.()) continue;
+        throw sourceIsIncomplete(old.path);
+      }
       await how.canSend(name);
       const protection = await old.remove();
       if (!returns && !removed.has(last)) how.onDeleted?.(old.path);
@@ -62,12 +69,17 @@ export function runInOrder(transfers: AsyncIterable<Transfer> | Iterable<Transfe
       const { name = '', replaces = async () => (await findOld(name, how)) !== undefined } = transfer;
       const run = async () => {
         if (heldBack !== undefined) throw heldBack;
-        if (await replaces()) await removeLastFiles(name);
+        if (await replaces()) await removeLastFiles(transfer);
         return await transfer.run(removed.get(name));
       };
       return how.run({ ...transfer, run });
     },
   });
+}
+
+function sourceIsIncomplete(lastFile: string): CopysetError {
+  const problem = `not replaced, because ${lastFile} marks its folder as complete, and the source has no such file`;
+  return new CopysetError('conflict', `${problem}; wait until the source is complete, or delete or exclude that file`);
 }
 
 async function findOld(name: string, { to, client }: OrderedTransfers): Promise<OldFile | undefined> {

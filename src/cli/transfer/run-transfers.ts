@@ -23,7 +23,7 @@ import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts'
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { currentObjects } from '../import/s3-objects.ts';
 import { toCommandError } from '../report-error.ts';
-import { parseLocation, prefixBelow, printS3Location } from '../s3-location.ts';
+import { parseLocation, parseTarget, prefixBelow, printS3Location } from '../s3-location.ts';
 import { refuseMountedOverlap } from './bucket-mounts.ts';
 import { AddedFiles } from './commits.ts';
 import {
@@ -105,9 +105,9 @@ export async function runTransfers(
   const lastFiles = {
     to: plan.to,
     client,
-    canSend: (name: string) => plan.filter.includes(name) && canSend(client, plan.from, name),
-    mayDelete: (name: string, atStake: unknown) =>
-      task.delete === true && plan.filter.includes(name) && isConfirmed?.(atStake) !== false,
+    filter: plan.filter,
+    canSend: (name: string) => canSend(client, plan.from, name),
+    mayDelete: (atStake: unknown) => task.delete === true && isConfirmed?.(atStake) !== false,
     onDeleted: (path: string) => progress.deleted(path, false),
   };
   try {
@@ -234,7 +234,7 @@ function planOf(
   if (to === '-') throw new CopysetError('request.invalid', 'to write an object to standard output, use `copyset cat`');
   if (from === '-')
     throw new CopysetError('request.invalid', 'standard input cannot be uploaded; save it to a file first');
-  const ends = { from: parseLocation(from), to: parseLocation(to) };
+  const ends = { from: parseLocation(from), to: parseTarget(to, recursive) };
   const use = { ends: [ends.from, ends.to], deletes: move || task.delete === true };
   const filter = filterOf({ recursive, exclude, include }, use);
   if (versionId !== undefined && (recursive || ends.from.kind === 'local'))

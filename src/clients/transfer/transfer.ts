@@ -37,6 +37,8 @@ export type Transfer = {
   readonly check?: () => Promise<unknown>;
   /** Checks whether the target already has the same content. Without this function, the object is always copied. */
   readonly isUnchanged?: (() => Promise<boolean>) | undefined;
+  /** The same comparison, which is also there if the copy must be written anyway. */
+  readonly isSame?: (() => Promise<boolean>) | undefined;
   /** Whether the target has the name already. This may reuse what `isUnchanged` has read. */
   readonly replaces?: () => Promise<boolean>;
   /** A last file gets the protection of the object that was removed for the time of the copy. */
