@@ -718,6 +718,15 @@ groups:
           description: "Stop all servers of the site, and then start them with the new root key."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#root_keynot_replaced
 
+      - alert: CopysetRootKeyFewDisks
+        expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="root_key.few_disks"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A machine has only two disks, so one of them alone can lose or reveal the root key."
+          description: "Add a volume on a third disk. Or configure the root key of a single server, or add a node to a site."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#root_keyfew_disks
+
       - alert: CopysetRootKeyWellKnown
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="root_key.well_known"}) > 0
         for: 15m

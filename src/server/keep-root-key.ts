@@ -1,11 +1,14 @@
 /** Keeps the shares of the root key in line with the volumes, while they come and go. */
-import type { Host } from '../api/admin/feature.ts';
+import type { Feature, Host, Report } from '../api/admin/feature.ts';
 import { raceAbort } from '../base/async/abort.ts';
 import { Semaphore } from '../base/async/semaphore.ts';
 import { deadline, systemClock } from '../base/clock.ts';
+import type { VolumeId } from '../base/ids.ts';
 import { diskNamesOfNew } from '../base/mounts.ts';
 import { systemRandom } from '../base/random.ts';
+import { issue } from '../clients/admin/issues.ts';
 import type { VolumeEntry } from '../store/catalog/records/volume-entry.ts';
+import { hasWholeSecret, type KeyPlaces } from '../store/startup/directory/key-shares.ts';
 import { spreadRootKey } from '../store/startup/directory/root-key.ts';
 import { chooseHolders, keyPlacesOf } from '../store/startup/directory/root-key-holders.ts';
 import type { StoreDirectory } from '../store/startup/directory/store-directory.ts';
@@ -17,42 +20,129 @@ const pauseMs = 2_000;
 /** How soon the volumes are read again if nothing has changed. */
 const repeatMs = { done: 600_000, unfinished: 60_000 };
 
-/** Starts the job. The returned function does a round at once, for a command that takes a volume out. */
-export function keepRootKey(host: Host<ServerOptions>, directory: StoreDirectory): () => Promise<void> {
-  const { options, storage, account, dataKey, runner, log } = host;
-  const rounds = new Semaphore('renewals of the shares of the root key', 1, Number.POSITIVE_INFINITY);
-  let last = { state: '', untilMs: 0 };
-  const round = async () => {
-    // This root key may be a mistake, and the volumes may have the right one.
-    if (options.rootKey !== undefined && dataKey === undefined) return;
+/** The job that renews the shares, and the report on a machine that has too few disks for them. */
+export class RootKeyKeeper implements Feature {
+  readonly service = {};
+  readonly #host: Host<ServerOptions>;
+  readonly #directory: StoreDirectory;
+  readonly #rounds = new Semaphore('renewals of the shares of the root key', 1, Number.POSITIVE_INFINITY);
+  /** Whether a volume had the whole key when it last answered, or may have received it since. */
+  readonly #hasWhole = new Map<string, boolean>();
+  #last = { state: '', untilMs: 0 };
+  #lookup: { state: string; untilMs: number; ids: Promise<readonly VolumeId[]> } | undefined;
+
+  constructor(host: Host<ServerOptions>, directory: StoreDirectory) {
+    this.#host = host;
+    this.#directory = directory;
+    const rules = { on: 'every-node', withOldCatalog: 'run', pauseMs } as const;
+    host.runner.every('shares of the root key', rules, () => this.renew());
+  }
+
+  renew(): Promise<void> {
+    return this.#rounds.use(1, () => this.#round());
+  }
+
+  /** Repeats an erasure that has failed. Resolves with whether this leaving volume may still have the whole key. */
+  async mayKeepKey(id: VolumeId): Promise<boolean> {
+    const mayHaveKey = () => this.#hasWhole.get(id) ?? this.#survey().isWanted;
+    if (mayHaveKey()) this.#last = { state: '', untilMs: 0 };
+    await this.renew();
+    return mayHaveKey();
+  }
+
+  /** With two disks, the one without the data directory cannot both reveal nothing and rebuild the key. */
+  async report(): Promise<Report> {
+    const { nodes, entries } = this.#survey();
+    const active = entries.filter(({ state }) => state === 'active');
+    if (nodes > 1 || active.length < 2) return { fields: {} };
+    const others = await this.#offSystemDisk(active);
+    const [other] = others;
+    if (other === undefined || others.length === active.length) return { fields: {} };
+    if (others.some(({ domain }) => domain.join('/') !== other.domain.join('/'))) return { fields: {} };
+    const { directory, managed } = this.#host.options;
+    const exposure =
+      managed === undefined
+        ? `losing the disk of ${directory} loses the root key, and with it all access keys`
+        : `the disk of ${other.path} reveals the root key, because the catalog must survive the loss of the other one`;
+    const remedy =
+      managed === undefined
+        ? ', or keep the key elsewhere too, and configure it with root-access-key-id and root-secret-key-file'
+        : ', or add a node';
+    const message =
+      `This machine has only two disks, so ${exposure}. ` +
+      `Add a volume on a third disk with \`copyset volume add PATH\`${remedy}.`;
+    return { fields: {}, issues: [issue('root_key.few_disks', {}, message)], exposure };
+  }
+
+  #survey() {
+    const { options, storage } = this.#host;
     const { registry } = storage;
     const nodes = options.managed?.file.record.nodes.length ?? new Set(registry.all().map(({ node }) => node)).size;
     const isWanted = options.rootKey === undefined && nodes < enoughNodes;
-    const entries = isWanted ? directory.local.flatMap(({ id }) => registry.get(id)?.entry ?? []) : [];
+    const entries = isWanted ? this.#directory.local.flatMap(({ id }) => registry.get(id)?.entry ?? []) : [];
+    return { nodes, isWanted, entries };
+  }
+
+  async #round(): Promise<void> {
+    const { options, storage, account, dataKey } = this.#host;
+    // This root key may be a mistake, and the volumes may have the right one.
+    if (options.rootKey !== undefined && dataKey === undefined) return;
+    const { nodes, entries } = this.#survey();
     const { key } = account.current;
-    const seen = entries.map(({ id, state, cause, domain }) => [state, cause, domain, registry.isAvailable(id)]);
-    const state = JSON.stringify([key, nodes, directory.local, seen]);
-    if (state === last.state && systemClock.monotonicMs() < last.untilMs) return;
-    const candidates = options.managed !== undefined && nodes === 1 ? await offSystemDisk(host, entries) : entries;
-    const local = directory.local.filter(({ id }) => registry.get(id)?.isOnOtherNode !== true);
+    const seen = entries.map(({ id, state, cause, domain }) => [
+      state,
+      cause,
+      domain,
+      storage.registry.isAvailable(id),
+    ]);
+    const state = JSON.stringify([key, nodes, this.#directory.local, seen]);
+    if (state === this.#last.state && systemClock.monotonicMs() < this.#last.untilMs) return;
+    const places = await this.#choosePlaces(nodes, entries);
+    if (places.groups.length === 1) for (const { id } of places.groups.flat()) this.#hasWhole.set(id, true);
+    const isDone = await spreadRootKey(places, key, systemRandom);
+    await Promise.all(
+      [...places.groups.flat(), ...places.others].map(async (place) => {
+        const hasWhole = await place.use(hasWholeSecret);
+        if (hasWhole !== undefined) this.#hasWhole.set(place.id, hasWhole);
+      }),
+    );
+    this.#last = { state, untilMs: systemClock.monotonicMs() + repeatMs[isDone ? 'done' : 'unfinished'] };
+  }
+
+  async #choosePlaces(nodes: number, entries: readonly VolumeEntry[]): Promise<KeyPlaces> {
+    const { options, storage, log } = this.#host;
+    const directory = this.#directory;
+    const local = directory.local.filter(({ id }) => storage.registry.get(id)?.isOnOtherNode !== true);
     const places = keyPlacesOf({ local, identifyVolume: (path) => directory.identifyVolume(path) }, log);
-    const isDone = await spreadRootKey(chooseHolders(places, candidates), key, systemRandom);
-    last = { state, untilMs: systemClock.monotonicMs() + repeatMs[isDone ? 'done' : 'unfinished'] };
-  };
-  const renew = () => rounds.use(1, round);
-  runner.every('shares of the root key', { on: 'every-node', withOldCatalog: 'run', pauseMs }, renew);
-  return renew;
+    // A site of one node needs the root key to read the copies of its catalog. So it must be able to rebuild that key
+    // without the disk of its data directory, even if only one volume is left then.
+    const elsewhere = options.managed !== undefined && nodes === 1 ? await this.#offSystemDisk(entries) : [];
+    const chosen = chooseHolders(places, elsewhere.some(({ state }) => state === 'active') ? elsewhere : entries);
+    // The key survives in the data directory of the other node, so no volume needs all of it.
+    return nodes > 1 && chosen.groups.length === 1 ? { groups: [], others: places } : chosen;
+  }
+
+  /** Keeps its findings for a while, because every `status` asks, and a hanging disk blocks a thread each time. */
+  async #offSystemDisk(entries: readonly VolumeEntry[]): Promise<VolumeEntry[]> {
+    const { local } = this.#directory;
+    const state = JSON.stringify([local, local.map(({ id }) => this.#host.storage.registry.isAvailable(id))]);
+    const nowMs = systemClock.monotonicMs();
+    if (this.#lookup?.state !== state || nowMs > this.#lookup.untilMs)
+      this.#lookup = { state, untilMs: nowMs + repeatMs.unfinished, ids: volumesOnSystemDisk(this.#directory) };
+    const ids = await this.#lookup.ids;
+    return entries.filter(({ id }) => !ids.includes(id));
+  }
 }
 
-/**
- * A site of one node needs the root key to read the copies of its catalog. So it must be able to rebuild that key
- * without the disk of its data directory, even if only one volume is left then.
- */
-async function offSystemDisk({ options }: Host<ServerOptions>, entries: readonly VolumeEntry[]) {
+async function volumesOnSystemDisk(directory: StoreDirectory): Promise<VolumeId[]> {
   using limit = deadline(systemClock, pauseMs, 'finding the disks of the volumes');
-  const disksOf = (path: string) => raceAbort(diskNamesOfNew(path), limit.signal).catch((): readonly string[] => []);
-  const system = await disksOf(options.directory);
-  const disks = await Promise.all(entries.map(({ path }) => disksOf(path)));
-  const elsewhere = entries.filter((_, at) => !disks[at]?.some((disk) => system.includes(disk)));
-  return elsewhere.some(({ state }) => state === 'active') ? elsewhere : entries;
+  const orNone = (disks: Promise<readonly string[]>) =>
+    raceAbort(disks, limit.signal).catch((): readonly string[] => []);
+  const { local } = directory;
+  const system = await orNone(diskNamesOfNew(directory.path));
+  // An empty mount point is on the system disk, but its volume is not.
+  const disksOf = async (id: VolumeId, path: string) =>
+    (await directory.identifyVolume(path))?.id === id ? diskNamesOfNew(path) : [];
+  const disks = await Promise.all(local.map(({ id, path }) => orNone(disksOf(id, path))));
+  return local.filter((_, at) => disks[at]?.some((disk) => system.includes(disk))).map(({ id }) => id);
 }

@@ -65,7 +65,7 @@ import { connectAdmission, reportSiteKey } from './connect-admission.ts';
 import { consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
 import { createBuckets } from './create-buckets.ts';
-import { keepRootKey } from './keep-root-key.ts';
+import { RootKeyKeeper } from './keep-root-key.ts';
 import { LastingParts } from './lasting-parts.ts';
 import { availableMemory, type MemoryShares } from './memory-shares.ts';
 import { explainInStatus, explainWhileOpening, explainWhileWaiting } from './missing-catalog.ts';
@@ -204,6 +204,7 @@ async function startInto(
   const { endpoint, backend } = await announce({ cluster, address: s3.address, metricsUrl: monitoring.url }, options);
   warnAboutConfiguration({ dataKey, directory, storage, log }, options);
   const adminUrl = () => admin;
+  const keyShares = new RootKeyKeeper(host, directory);
   // `status` lists the issues of the features in this order. A feature that is started here stops before the S3 API.
   const features = [
     replication,
@@ -215,6 +216,7 @@ async function startInto(
     startTargets(host, sites.attachments),
     reportSiteKey(host),
     reportWellKnownKey(host),
+    keyShares,
     reportRivals(host),
     startCheckpoints(host),
     startMoreCopies(host),
@@ -252,7 +254,7 @@ async function startInto(
     directory,
     account: () => account.current,
     saveRootKey: rootKeySaver(options),
-    renewKeyShares: keepRootKey(host, directory),
+    keyShares,
     repairRate: options.repairRate,
     teamUsage: () => monitoring.teams.lastMinute(),
     admittedNodes: () => options.managed?.file.record.nodes ?? [],

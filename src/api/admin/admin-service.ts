@@ -189,6 +189,7 @@ async function storeStatus(parts: ServiceParts, surveys: Surveys, options: CallO
       ...facts,
       bucketCount: buckets.length,
       featureDegradation: features.degradation,
+      featureExposure: features.exposure,
       copies,
       sharesOneDisk: isOneDisk,
       dependsOnOneNode: dependsOnOneNode(storage, classes),

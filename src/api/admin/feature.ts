@@ -51,6 +51,8 @@ export type Report = {
   readonly issues?: readonly Issue[];
   /** Says why the data is not fully protected, as the end of a sentence. It makes a safe store `degraded`. */
   readonly degradation?: string | undefined;
+  /** Says what harm one disk can do, as the end of a sentence. It makes a safe store `exposed`. */
+  readonly exposure?: string | undefined;
 };
 
 export type Feature<Service = unknown> = {
@@ -88,5 +90,6 @@ export async function joinReports(
     fields: Object.assign({}, ...reports.map(({ fields }) => fields)),
     issues: reports.flatMap(({ issues = [] }) => issues),
     degradation: reports.find(({ degradation }) => degradation !== undefined)?.degradation,
+    exposure: reports.find(({ exposure }) => exposure !== undefined)?.exposure,
   };
 }

@@ -32,6 +32,8 @@ export type SafetyFacts = Pick<
   readonly dependsOnOneNode?: boolean;
   /** The degradation that a feature reports, as the end of a sentence. */
   readonly featureDegradation?: string | undefined;
+  /** The harm that one disk can do according to a feature, as the end of a sentence. */
+  readonly featureExposure?: string | undefined;
 };
 
 type Judgment = { readonly summary: string; readonly safety: Safety };
@@ -73,6 +75,8 @@ function judge(facts: SafetyFacts): Judgment {
     return { safety: 'degraded', summary: `Your data is intact but not fully protected: ${degradation}.` };
   const exposure = describeExposure(facts);
   if (exposure !== undefined) return { safety: 'exposed', summary: exposure };
+  if (facts.featureExposure !== undefined)
+    return { safety: 'exposed', summary: `Your data is intact, but ${facts.featureExposure}.` };
   return { safety: 'safe', summary: describeSafe(facts) };
 }
 

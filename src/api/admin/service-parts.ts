@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { ComparedSettings } from '../../base/config/site-settings.ts';
+import type { VolumeId } from '../../base/ids.ts';
 import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
 import type { FailingJob } from '../../base/jobs/runner.ts';
 import type { ConsoleService } from '../../clients/admin/console-service.ts';
@@ -43,8 +44,12 @@ export type ServiceParts = {
   readonly account: () => Account;
   readonly dataKey: Uint8Array | undefined;
   readonly saveRootKey: ((key: AccessKey | undefined) => Promise<void>) | undefined;
-  /** Erases the shares of the root key on volumes that are leaving, and gives the others new ones. */
-  readonly renewKeyShares?: () => Promise<void>;
+  readonly keyShares?: {
+    /** Erases the shares of the root key on volumes that are leaving, and gives the others new ones. */
+    renew(): Promise<void>;
+    /** Works like `renew`, and says whether this leaving volume may still have the whole key. */
+    mayKeepKey(volume: VolumeId): Promise<boolean>;
+  };
   /** The OpenID provider of the console, if it has single sign-on. */
   readonly signOn?: { readonly issuer: string; readonly clientId: string } | undefined;
   /** The Kubernetes cluster in which the server runs. */

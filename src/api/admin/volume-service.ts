@@ -215,11 +215,22 @@ async function emptyVolume(
     registered.entry = { ...registered.entry, ...unwanted };
     await refreshLayouts(parts, job);
   }
-  await parts.renewKeyShares?.();
+  await parts.keyShares?.renew();
   // A volume that takes no writes stops counting as offline once it is draining.
   if (registered.entry.state === 'draining') await volumeMonitor.look(registered, job.signal);
   else if (state === 'retired') await volumeMonitor.releaseIfSilent(registered, job.signal);
   await waitUntilEmpty(parts, [registered.entry.id], job);
+  await eraseRootKey(parts, registered, job);
+}
+
+/** New shares do not help against a whole key, so the operator must learn of it before the disk is given away. */
+async function eraseRootKey(parts: ServiceParts, { entry, isOnOtherNode }: RegisteredVolume, job: JobControl) {
+  if (isOnOtherNode || isUrl(entry.path)) return await parts.keyShares?.renew();
+  if ((await parts.keyShares?.mayKeepKey(entry.id)) !== true) return;
+  const problem =
+    'this disk may still have the whole root key, because it could not be erased. Before you give the disk away, ' +
+    'wipe it, or run `copyset key replace-root`';
+  job.find({ where: entry.path, problem });
 }
 
 /**
@@ -362,7 +373,7 @@ async function forgetVolume(parts: ServiceParts, registered: RegisteredVolume, j
   const remedy = `reconnect the disk. If the store does not pick it up automatically, run ${add}`;
   await refuseOnlyCopies(storage, { volumes: [registered], subject: `volume ${id}`, remedy }, job);
   // The volume can be reached only until it is removed, but a lost one may count as a holder until then.
-  await parts.renewKeyShares?.();
+  await eraseRootKey(parts, registered, job);
   await parts.remove(registered, job);
-  await parts.renewKeyShares?.();
+  await parts.keyShares?.renew();
 }

@@ -103,8 +103,8 @@ export type OpenUploads = {
 
 /**
  * `safe`: all configured copies exist, and the loss of any one disk loses nothing. `exposed`: they all exist, but one
- * disk has the only copy of some data or metadata. `degraded`: everything can be read, but copies are missing here or
- * in another site. `unknown`: the search for lost data is running.
+ * disk has the only copy of some data or metadata, or can lose or reveal the root key. `degraded`: everything can be
+ * read, but copies are missing here or in another site. `unknown`: the search for lost data is running.
  */
 export type Safety = 'safe' | 'exposed' | 'degraded' | 'unknown' | 'lost';
 

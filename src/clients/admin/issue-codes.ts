@@ -290,6 +290,11 @@ export const issueCodes = {
     'Stop all servers of the site, and then start them with the new root key.',
     { see: 'replace-secrets.md' },
   ),
+  'root_key.few_disks': warning(
+    'A machine has only two disks, so one of them alone can lose or reveal the root key.',
+    'Add a volume on a third disk. Or configure the root key of a single server, or add a node to a site.',
+    { see: 'access-keys.md#the-root-key' },
+  ),
   'root_key.well_known': warning(
     'The secret of the root key is well known, and other machines can reach the server.',
     'Replace the root key.',

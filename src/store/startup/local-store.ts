@@ -14,6 +14,7 @@ import { collectRecords } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import { migrateLocalCatalog, migrateUncheckedLocal, type OnWaiting } from './catalog/earlier-format.ts';
 import { type OpenCatalogOptions, openCatalog } from './catalog/open-catalog.ts';
+import { forgetFoundVolumes, noteFoundVolumes } from './directory/found-volumes.ts';
 import { type DirectoryOptions, openDirectory } from './directory/open-directory.ts';
 import { loadRootKey, spreadRootKey } from './directory/root-key.ts';
 import { chooseHolders, keyPlacesOf } from './directory/root-key-holders.ts';
@@ -38,6 +39,8 @@ export async function openLocalStore(
   const directory = await openDirectory(own, call);
   stack.defer(() => directory.close());
   if (!directory.initialised) refuseUnexpandedSecret(options.rootKey?.secretAccessKey);
+  const paths = directory.known.map(({ path }) => path);
+  if (!directory.isWritten) await noteFoundVolumes(own.home, paths);
   const { clock, random, log } = own;
   const parts: OpenCatalogOptions = {
     directory,
@@ -58,6 +61,7 @@ export async function openLocalStore(
   await migrateLocalCatalog(kv, directory, options, call);
   const places = placesOf(own.initialVolumes);
   const store = await prepareStore({ kv, directory, clock: systemClock, copies, places });
+  await forgetFoundVolumes(own.home);
   const key = options.rootKey ?? (await ownRootKey(kv, directory, own, call));
   return { directory, catalog, store, key, dataKey: await openDataKey({ kv, random }, key.secretAccessKey, call) };
 }

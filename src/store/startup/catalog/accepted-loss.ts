@@ -19,6 +19,7 @@ import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 import type { Refusal, Remaining } from '../../kv/journal/core/recovery.ts';
 import { examineJournals } from '../../kv/journal/inspect.ts';
 import { inspectCatalogFile } from '../../kv/sqlite/catalog-file.ts';
+import { readFoundVolumes } from '../directory/found-volumes.ts';
 import { readStoreDirectory } from '../directory/open-directory.ts';
 import type { StoreDirectory } from '../directory/store-directory.ts';
 import { refuseMissingDisk } from '../volumes/volumes.ts';
@@ -93,14 +94,10 @@ export async function findJournalLoss(path: string): Promise<JournalLoss | undef
 }
 
 /** Reads the data directory without locking or changing it. */
-export function readStore(path: string): Promise<StoreDirectory> {
-  return readStoreDirectory({
-    home: openOsDisk(path),
-    path,
-    clock: systemClock,
-    random: systemRandom,
-    log: silentLog,
-  });
+export async function readStore(path: string): Promise<StoreDirectory> {
+  const home = openOsDisk(path);
+  const options = { home, path, clock: systemClock, random: systemRandom, log: silentLog };
+  return await readStoreDirectory(options, await readFoundVolumes(home));
 }
 
 function isVersion(key: Uint8Array): boolean {

@@ -69,6 +69,10 @@ async function readContent(disk: Disk): Promise<Content> {
   return { whole: await readWholeFile(disk, wholeFileName), shares };
 }
 
+export async function hasWholeSecret(disk: Disk): Promise<boolean> {
+  return (await disk.stat(wholeFileName)) !== undefined;
+}
+
 async function writeShares(disk: Disk, shares: readonly Share[]): Promise<true> {
   await replaceFile(disk, sharesFileName, printCheckedJson({ shares }));
   return true;

@@ -77,6 +77,11 @@ export class StoreDirectory {
     return this.#file.initialised;
   }
 
+  /** False while the list of volumes is only reconstructed, and not yet in store.json. */
+  get isWritten(): boolean {
+    return this.#isWritten;
+  }
+
   get formatLevel(): number {
     return this.#file.format ?? lowestFormatLevel;
   }
