@@ -78,3 +78,12 @@ test('a trusted proxy that does not name its client does not lend it its address
   const headers = new HeaderFields(['X-Forwarded-Proto', 'https']);
   expect(proxies.clientOf({ address: '10.0.0.1', isSecure: false }, headers).otherAddresses).toEqual(['0.0.0.0']);
 });
+
+test.each([
+  ['X-Forwarded-For', 'X-Real-IP'],
+  ['X-Real-IP', 'X-Forwarded-For'],
+])('a client cannot hide the address that an untrusted proxy puts into %s behind many lines of %s', (own, other) => {
+  const padding = Array.from({ length: 20 }, () => [own, '198.51.100.1', other, '198.51.100.2']).flat();
+  const headers = new HeaderFields([...padding, own, '192.0.2.1']);
+  expect(proxies.clientOf({ address: '203.0.113.9', isSecure: false }, headers).otherAddresses).toContain('192.0.2.1');
+});

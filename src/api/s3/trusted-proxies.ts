@@ -65,8 +65,8 @@ export class TrustedProxies {
     const scheme = listOf(headers, 'x-forwarded-proto').at(-1);
     const isHttps = scheme?.toLowerCase() === 'https';
     if (!this.#isTrusted(plainAddress(peer.address))) {
-      // An edge adds one more address.
-      const claimed = [...hops, ...headers.all('x-real-ip')].slice(2 - maxOtherAddresses).map(addressOf);
+      // A proxy writes the last entry of either header, so the client must not push those out. An edge adds one more.
+      const claimed = [...hops, ...listOf(headers, 'x-real-ip').slice(-1)].slice(2 - maxOtherAddresses).map(addressOf);
       const isSecure = peer.isSecure && (scheme === undefined || isHttps);
       return { ...peer, otherAddresses: [anywhere(peer), ...claimed], isSecure };
     }
