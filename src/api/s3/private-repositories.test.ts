@@ -60,12 +60,20 @@ test('the old versions of a repository that was made private are not public', as
   expect(await Promise.all([published, hidden[0] ?? '', 'z'].map(statusOfVersion))).toEqual([403, 403, 200]);
 });
 
+test('a listing of versions shows strangers no file or commit of a repository', async () => {
+  for (const query of ['', '&max-keys=1', '&delimiter=file', '&prefix=models%2Fteam%2Fmodel%2F&delimiter=%2F']) {
+    expect(await anonymous(`?versions${query}`)).toEqual({ status: 403, text: expect.not.stringContaining(commit) });
+    expect((await api.get(`/bucket?versions${query}`)).text).toContain(commit);
+  }
+});
+
 test.each([
   ['list-type=2&max-keys', 'continuation-token', 'NextContinuationToken'],
   ['max-keys', 'marker', 'NextMarker'],
-  ['versions&max-keys', 'key-marker', 'NextKeyMarker'],
+  ['versions&prefix=p&max-keys', 'key-marker', 'NextKeyMarker'],
   ['uploads&max-uploads', 'key-marker', 'NextKeyMarker'],
 ])('the listing ?%s leaves private repositories out, also of its markers', async (query, marker, next) => {
+  const prefix = new URLSearchParams(query).get('prefix') ?? '';
   for (const size of [1, 2, 3, 1000]) {
     const keys: string[] = [];
     for (let after = '', isTruncated = true; isTruncated;) {
@@ -76,7 +84,7 @@ test.each([
       after = elementTexts(text, next)[0] ?? keys.at(-1) ?? '';
       expect(text + Buffer.from(after, 'base64url').toString()).not.toContain('secret');
     }
-    expect(keys).toEqual(shown);
+    expect(keys).toEqual(shown.filter((key) => key.startsWith(prefix)));
   }
   expect((await api.get(`/bucket?${query}=1000`)).text).toContain('secret');
 });

@@ -7,6 +7,7 @@ import { memoize } from '../../base/memoize.ts';
 import { isRevisionKey, privateRoots } from '../../clients/hub/format/layout.ts';
 import type { Identity } from '../../store/access/credentials.ts';
 import type { Policy, Statement } from '../../store/access/policy.ts';
+import type { VersionPage } from '../../store/object/store.ts';
 import { s3Error } from './errors.ts';
 import type { ScopedPermission } from './existing-tags.ts';
 
@@ -36,6 +37,16 @@ function choosesSenders({ principals, conditions, resources }: Statement): boole
 export function requirePublicPrefix(identity: Identity, prefix: string): void {
   if (identity.kind !== 'anonymous' || !privateRoots.some((root) => root.startsWith(prefix))) return;
   throw s3Error('AccessDenied', 'Without an access key, this listing needs a prefix that leaves out private/');
+}
+
+/**
+ * Throws if a page of versions would show the files of a repository to an anonymous client. The repository may have
+ * become private. Leaving them out instead would cost as much as there are files, and the marker would name them.
+ */
+export function requireNoRevisions(identity: Identity, { versions, commonPrefixes }: VersionPage): void {
+  if (identity.kind !== 'anonymous') return;
+  if (!versions.some(({ key }) => isRevisionKey(key)) && !commonPrefixes.some(isRevisionKey)) return;
+  throw s3Error('AccessDenied', 'Without an access key, a listing of versions needs a prefix without repositories');
 }
 
 /** The position in a listing: a key, or a key with the id of a version or an upload. */

@@ -15,7 +15,7 @@ import { uploadChecksumElements } from '../fields/checksums.ts';
 import { quoteEtag } from '../fields/object-headers.ts';
 import { countField, isoTimes, nameEncoding, owner } from '../fields/values.ts';
 import { type AnyOperation, type Call, longXmlReply, type Operation } from '../operation.ts';
-import { listVisible } from '../private-repositories.ts';
+import { listVisible, requireNoRevisions } from '../private-repositories.ts';
 import type { BucketTarget } from '../request.ts';
 import { elements, escapeXml, WrittenXml, type XmlFields } from '../xml.ts';
 
@@ -195,6 +195,7 @@ const listObjectVersions = {
     const page = await listVisible(identity, 'versions', listing.after, (after) =>
       store.listVersions(target.bucket, { ...listing, after }, { requester, signal }),
     );
+    requireNoRevisions(identity, page);
     const versions = page.versions.values().map((version) => elements(versionElements(version, { encode, time })));
     return await longXmlReply('ListVersionsResult', [
       { Name: target.bucket, MaxKeys: listing.limit, ...versionsRequest(query), ...nextElements(page, encode) },
