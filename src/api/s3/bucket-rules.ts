@@ -18,7 +18,7 @@ const maxOrdinaryCorsLength = 4096;
 
 export function bucketRules(store: ObjectStore): { readonly accessOf: AccessOf; readonly corsOf: CorsOf } {
   const policies = new ParsedDocuments((text, bucket) => parsePolicy(text, bucket, { isStored: true }));
-  const blocks = new ParsedDocuments(parsePublicAccessBlock);
+  const blocks = new ParsedDocuments((text) => parsePublicAccessBlock(text));
   // Most buckets have the same block. It is parsed once, because they would not all fit into the cache.
   const usualBlock = parsePublicAccessBlock(newPublicAccessBlock);
   const blockOf = (bucket: string, text: string) =>
@@ -104,15 +104,20 @@ const settings = ['BlockPublicAcls', 'IgnorePublicAcls', 'BlockPublicPolicy', 'R
 
 type PublicAccessBlock = Readonly<Record<(typeof settings)[number], boolean>>;
 
-export function parsePublicAccessBlock(text: string): PublicAccessBlock {
+/** A setting that the document leaves out has its value in `defaults`, or is false. */
+export function parsePublicAccessBlock(text: string, defaults: Partial<PublicAccessBlock> = {}): PublicAccessBlock {
   const document = readShortXml([utf8(text)], 'PublicAccessBlockConfiguration');
   document.expectOnly(...settings);
   const values = settings.map((name) => {
-    const value = document.textOf(name)?.trim().toLowerCase() ?? 'false';
+    const value = document.textOf(name)?.trim().toLowerCase() ?? String(defaults[name] ?? false);
     if (value !== 'true' && value !== 'false') throw s3Error('MalformedXML', `${name} must be true or false`);
     return [name, value === 'true'] as const;
   });
   return Object.fromEntries(values) as PublicAccessBlock;
+}
+
+export function ignoresPublicAcls({ publicAccessBlock }: BucketDocuments): boolean {
+  return publicAccessBlock !== undefined && parsePublicAccessBlock(publicAccessBlock).IgnorePublicAcls;
 }
 
 /**

@@ -130,7 +130,8 @@ async function createBucket(deployment: Deployment, bucket: BucketPlan): Promise
       if (answer.status >= 300 && !answer.body.includes('BucketAlreadyOwnedByYou')) throw new S3Refusal(ask, answer);
     });
   await put('', '');
-  await put('?publicAccessBlock=', '<PublicAccessBlockConfiguration></PublicAccessBlockConfiguration>');
+  const block = '<IgnorePublicAcls>false</IgnorePublicAcls>';
+  await put('?publicAccessBlock=', `<PublicAccessBlockConfiguration>${block}</PublicAccessBlockConfiguration>`);
   await put('?policy=', bucketPolicyOf(name, (await retry(() => firstNode(site).admin.status({}))).accountId));
   if (versioning !== 'off') await put('?versioning=', documents.versioning('Enabled'));
   if (versioning === 'suspended') await put('?versioning=', documents.versioning('Suspended'));

@@ -9,7 +9,7 @@ import type { Action, ConditionValues } from '../../../store/access/action.ts';
 import { isPublicAcl } from '../../../store/access/decide.ts';
 import type { BucketInfo } from '../../../store/object/store.ts';
 import { readDocument } from '../body.ts';
-import { parsePublicAccessBlock } from '../bucket-rules.ts';
+import { ignoresPublicAcls, parsePublicAccessBlock } from '../bucket-rules.ts';
 import { accessDenied, s3Error } from '../errors.ts';
 import { owner, versionHeaders, versionIdField } from '../fields/values.ts';
 import {
@@ -133,8 +133,11 @@ export function headerAcl(headers: HeaderFields): CannedAcl | undefined {
 export async function newObjectAcl({ target, headers, store, may, signal }: Call): Promise<CannedAcl | undefined> {
   const acl = headerAcl(headers);
   if (acl === undefined || target.level === 'service') return undefined;
-  checkAcl(acl, await store.headBucket(target.bucket, { signal }));
-  // The owner may allow public ACLs later, and that must not publish the objects of a sender who may not publish.
+  const bucket = await store.headBucket(target.bucket, { signal });
+  checkAcl(acl, bucket);
+  // A later change of the public access block must not publish what was private when it was uploaded.
+  if (isPublicAcl(acl) && ignoresPublicAcls(bucket.documents)) return undefined;
+  // The bucket may still have ignored the ACL when the request was authorized.
   return aclPermissions(headers).every(may) ? acl : undefined;
 }
 

@@ -1,6 +1,6 @@
 /**
  * The policy, CORS configuration, public access block and ownership controls of a bucket
- * (docs.aws.amazon.com/AmazonS3/latest/userguide/bucket-policies.html, cors.html). Documents are stored and returned
+ * (docs.aws.amazon.com/AmazonS3/latest/userguide/bucket-policies.html, cors.html). Policies and CORS rules are returned
  * exactly as the client sent them. A document with unknown elements is refused.
  */
 
@@ -8,7 +8,7 @@ import { utf8 } from '../../../base/bytes.ts';
 import { isPublicAcl } from '../../../store/access/decide.ts';
 import { parsePolicy } from '../../../store/access/policy.ts';
 import { readDocument, readText } from '../body.ts';
-import { isPublic, parsePublicAccessBlock } from '../bucket-rules.ts';
+import { ignoresPublicAcls, isPublic, parsePublicAccessBlock } from '../bucket-rules.ts';
 import { parseCors } from '../cors.ts';
 import { s3Error } from '../errors.ts';
 import { type AnyOperation, emptyReply, type Operation, textReply, xmlReply } from '../operation.ts';
@@ -149,11 +149,13 @@ const putPublicAccessBlock = {
   action: 's3:PutBucketPublicAccessBlock',
   body: 'document',
   async handle({ target, store, body, signal }) {
-    const publicAccessBlock = await readText(body);
-    if (publicAccessBlock.length > maxBytes)
-      throw s3Error('MalformedXML', `The document is larger than ${maxBytes} bytes`);
-    // Parsing throws if the document is invalid.
-    parsePublicAccessBlock(publicAccessBlock);
+    const text = await readText(body);
+    if (text.length > maxBytes) throw s3Error('MalformedXML', `The document is larger than ${maxBytes} bytes`);
+    const { documents } = await store.headBucket(target.bucket, { signal });
+    // The owner may never have seen this default, so adding another setting must not remove it.
+    const settings = Object.entries(parsePublicAccessBlock(text, { IgnorePublicAcls: ignoresPublicAcls(documents) }));
+    const elements = settings.map(([name, isSet]) => `<${name}>${isSet}</${name}>`).join('');
+    const publicAccessBlock = `<PublicAccessBlockConfiguration>${elements}</PublicAccessBlockConfiguration>`;
     await store.changeBucket(target.bucket, { publicAccessBlock }, { signal });
     return emptyReply(200);
   },

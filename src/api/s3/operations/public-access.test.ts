@@ -75,7 +75,20 @@ test('a new bucket ignores public ACLs until its owner allows them, and the uplo
   expect([(await s3Api.put('/new/by-owner', 'x', headers)).status, await upload()]).toEqual([200, 200]);
   expect(await statuses()).toEqual([403, 403, 403]);
   await s3Api.delete('/new?publicAccessBlock');
-  // The application has no right to publish, so its object stays private.
+  expect(await statuses()).toEqual([200, 403, 403]);
+  expect([(await s3Api.put('/new/by-owner', 'x', headers)).status, await upload()]).toEqual([200, 403]);
   expect(await statuses()).toEqual([200, 200, 403]);
-  expect(await upload()).toBe(403);
+});
+
+test('tightening a new bucket publishes nothing, and only IgnorePublicAcls=false lets uploads publish', async () => {
+  await using s3Api = await startTestS3Api();
+  const upload = () => s3Api.put('/bucket/key', 'x', [['x-amz-acl', 'public-read']]);
+  await s3Api.put('/bucket?publicAccessBlock', block('BlockPublicPolicy'));
+  await upload();
+  expect(await anonymousStatus(s3Api)).toBe(403);
+  // Terraform sends every setting that its user has left out as false.
+  await s3Api.put('/bucket?publicAccessBlock', block('IgnorePublicAcls').replace('true', 'false'));
+  expect(await anonymousStatus(s3Api)).toBe(403);
+  await upload();
+  expect(await anonymousStatus(s3Api)).toBe(200);
 });
