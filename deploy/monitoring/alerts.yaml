@@ -295,6 +295,15 @@ groups:
           description: "Run `copyset bucket placement`, or set the option `replicas`."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#bucketfew_copies
 
+      - alert: CopysetBucketPublicAcls
+        expr: max by (code, job) (copyset_issue{code="bucket.public_acls"}) > 0
+        for: 1h
+        labels: { severity: info }
+        annotations:
+          summary: "Buckets have no public access block, so an upload with a public ACL publishes its object."
+          description: "Give each a public access block, with IgnorePublicAcls set to true or false."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#bucketpublic_acls
+
       - alert: CopysetVolumeOffline
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="volume.offline"}) > 0
         for: 5m

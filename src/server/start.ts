@@ -2,6 +2,7 @@ import { hostname } from 'node:os';
 import { createAdminService } from '../api/admin/admin-service.ts';
 import { type Host, joinServices } from '../api/admin/feature.ts';
 import { startMoreCopies } from '../api/admin/more-copies.ts';
+import { reportPublicAcls } from '../api/admin/public-acls.ts';
 import type { ServiceParts } from '../api/admin/service-parts.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BlockMemory } from '../base/block-memory.ts';
@@ -220,6 +221,7 @@ async function startInto(
     reportRivals(host),
     startCheckpoints(host),
     startMoreCopies(host),
+    reportPublicAcls(host),
   ] as const;
   const serviceParts: ServiceParts = {
     storage,

@@ -92,6 +92,11 @@ export const issueCodes = {
     'Run `copyset bucket placement`, or set the option `replicas`.',
     { after: '1h', per: [], see: 'replace-a-disk.md#more-disks-more-copies' },
   ),
+  'bucket.public_acls': warning(
+    'Buckets have no public access block, so an upload with a public ACL publishes its object.',
+    'Give each a public access block, with IgnorePublicAcls set to true or false.',
+    { alert: 'info', after: '1h', per: [], see: 'access-keys.md#public-objects' },
+  ),
   'volume.offline': problem(
     'A volume is missing, does not answer, or takes no writes.',
     'Reconnect it. If its node has new disks, run `copyset node replace`.',
