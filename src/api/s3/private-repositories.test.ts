@@ -1,5 +1,6 @@
 import { afterAll, expect, test } from 'vitest';
 import { elementTexts, startTestS3Api } from '../../../test/support/s3-api.ts';
+import { withCanonicalQuery } from '../../../test/support/s3-signer.ts';
 
 const api = await startTestS3Api();
 afterAll(() => api[Symbol.asyncDispose]());
@@ -63,7 +64,7 @@ test('the old versions of a repository that was made private are not public', as
 test('a listing of versions shows strangers no file or commit of a repository', async () => {
   for (const query of ['', '&max-keys=1', '&delimiter=file', '&prefix=models%2Fteam%2Fmodel%2F&delimiter=%2F']) {
     expect(await anonymous(`?versions${query}`)).toEqual({ status: 403, text: expect.not.stringContaining(commit) });
-    expect((await api.get(`/bucket?versions${query}`)).text).toContain(commit);
+    expect((await api.get(withCanonicalQuery(`/bucket?versions${query}`))).text).toContain(commit);
   }
 });
 
@@ -86,7 +87,7 @@ test.each([
     }
     expect(keys).toEqual(shown.filter((key) => key.startsWith(prefix)));
   }
-  expect((await api.get(`/bucket?${query}=1000`)).text).toContain('secret');
+  expect((await api.get(withCanonicalQuery(`/bucket?${query}=1000`))).text).toContain(hidden[0]);
 });
 
 test('prefixes, delimiters, locks and checkpoints reveal no name either', async () => {
