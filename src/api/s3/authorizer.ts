@@ -113,6 +113,8 @@ export class Authorizer {
   readonly #clock: Clock;
   readonly #domains: readonly string[];
   readonly #accessOf: AccessOf;
+  readonly #accessOfStranger: AccessOf = (bucket, { signal }) =>
+    this.#accessOf(bucket, { signal, isForStranger: true });
   readonly #store: ObjectStore;
   readonly #edge: EdgeView | undefined;
 
@@ -147,7 +149,7 @@ export class Authorizer {
     if (admitting !== undefined) await admitting;
     const { headers } = request.head;
     const isEdgesOwn = limitToEdge(head, target, identity);
-    const policies = new Policies(this.#accessOf);
+    const policies = new Policies(identity.kind === 'anonymous' ? this.#accessOfStranger : this.#accessOf);
     if (identity.kind === 'anonymous')
       await refuseUnlessPublic({ request, target, policies, edge: this.#edge }, options);
     const operation =

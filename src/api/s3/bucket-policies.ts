@@ -9,7 +9,7 @@ import type { BucketInfo, ObjectStore } from '../../store/object/store.ts';
 type BucketRules = BucketAccess & BucketSitesInfo & Partial<Pick<BucketInfo, 'id' | 'isRootOnly'>>;
 
 /** Reads the policy and ACL of a bucket. Rejects with `not_found` if there is no such bucket. */
-export type AccessOf = (bucket: string, options: CallOptions) => Promise<BucketRules>;
+export type AccessOf = (bucket: string, options: CallOptions & { isForStranger?: boolean }) => Promise<BucketRules>;
 
 export const ownerOnly: BucketRules = { policy: undefined, acl: 'private', hasObjectAcls: false };
 

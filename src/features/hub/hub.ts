@@ -28,7 +28,6 @@ import { anonymous } from '../../store/access/credentials.ts';
 import { CredentialFinder } from '../../store/access/temporary-credentials.ts';
 import { checkBucketName } from '../../store/object/names.ts';
 import type { BucketSitesInfo } from '../../store/object/replication-info.ts';
-import type { BucketInfo } from '../../store/object/store.ts';
 import { authenticate, scopedToken, unverifiedKeyOf } from './authenticate.ts';
 import { DocumentCache } from './document-cache.ts';
 import { errorReply, hubError, isHubError } from './errors.ts';
@@ -86,7 +85,7 @@ export class Hub implements HubApi {
     const { name, path, query, route, params, holder, isEdgesOwn } = await this.#identify(request);
     const identity = holder?.credential.identity ?? anonymous;
     const requester = await request.admit(identity);
-    const sites = await this.#findSites(name, request);
+    const sites = await this.#findSites(name, request, identity.kind === 'anonymous');
     const bucketIds = new Map([[name, sites.id]]);
     if (isEdgesOwn) requireGranted(head, bucketIds);
     const rules = { bucketIds, limits: unlimited, beginAccessChange: route.isWrite && request.beginAccessChange };
@@ -183,8 +182,8 @@ export class Hub implements HubApi {
     return await readBytes(copiesOf(charged(source, hold)), bytes, 'The body');
   }
 
-  async #findSites(bucket: string, { head: { forwarded }, signal }: SideCall): Promise<BucketInfo> {
-    const info = await this.#options.store.headBucket(bucket, { signal }).catch((error: unknown) => {
+  async #findSites(bucket: string, { head: { forwarded }, signal }: SideCall, isForStranger: boolean) {
+    const info = await this.#options.store.headBucket(bucket, { signal, isForStranger }).catch((error: unknown) => {
       if (!isCopysetError(error, 'not_found')) throw error;
       throw hubError('RepoNotFound', `There is no bucket ${bucket}. Create it with ${cmd`copyset mb s3://${bucket}`}`);
     });

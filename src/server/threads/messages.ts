@@ -120,7 +120,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   },
   changeBucket: { args: 2, options: { origin: true, testsWebhooks: true } },
   deleteBucket: { args: 1, options: {} },
-  headBucket: { args: 1, options: { withRules: true, awaitsHome: true, hasFailed: true } },
+  headBucket: { args: 1, options: { withRules: true, awaitsHome: true, hasFailed: true, isForStranger: true } },
   freeQuota: { args: 1, options: {} },
   listBuckets: { args: 0, options: { page: true, requester: true } },
   findKeyChain: { args: 1, options: {} },

@@ -416,6 +416,8 @@ type HeadBucketOptions = CallOptions & {
   readonly awaitsHome?: boolean;
   /** With `awaitsHome`, says that the caller has just failed to reach the home. */
   readonly hasFailed?: boolean;
+  /** A replica that is a day behind then counts as incomplete, because the home may have closed the bucket since. */
+  readonly isForStranger?: boolean;
 };
 
 /** A commit of a checkpoint is an object, so it can be fenced and encrypted like one. */

@@ -20,6 +20,7 @@ import type { CheckpointInfo, CheckpointPage, LatestCheckpoint } from '../../../
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import type { BucketChangeOptions } from '../../../base/notifications.ts';
+import { dayMs } from '../../../base/units.ts';
 import type { Wrapper } from '../../../base/wrapper.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import {
@@ -92,7 +93,10 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
       if (options?.awaitsHome === true) await parts.availability.awaitHome(bucket, options);
       const info = await store.headBucket(bucket, options);
       if (info.sites !== undefined) parts.exchange.noteReplicatedBucket();
-      return info;
+      const { replicaOf } = info;
+      if (replicaOf === undefined || options?.isForStranger !== true) return info;
+      const isOld = await isTooOldForStrangers(parts, bucket, { signal: options.signal });
+      return isOld ? { ...info, replicaOf: { ...replicaOf, isIncomplete: true } } : info;
     },
     get: (bucket, key, options) => read({ bucket, key }, options, () => store.get(bucket, key, options)),
     head: (bucket, key, options) => read({ bucket, key }, options, () => store.head(bucket, key, options)),
@@ -176,6 +180,15 @@ async function changeBucket(
 async function findReplicated({ context }: SiteParts, name: string, options: CallOptions) {
   const bucket = (await readRecord(context.kv, bucketCodec, bucketKey(name), options))?.record;
   return bucket !== undefined && isReplicated(bucket) ? bucket : undefined;
+}
+
+/** Whether this replica cannot show that it has every change that the home made until a day ago. */
+async function isTooOldForStrangers(parts: SiteParts, name: string, options: CallOptions): Promise<boolean> {
+  const bucket = await findReplicated(parts, name, options);
+  // A copy that the operator has left out no longer follows the home's settings.
+  if (bucket === undefined || !isReplica(bucket) || bucket.sites.dropped !== undefined) return false;
+  const report = await readOwnReport(parts.context.kv, bucket, bucket.sites.home, options);
+  return Math.abs(parts.wallMs() - (report?.record.watermarkMs ?? 0)) > dayMs;
 }
 
 /** `isForCopy` marks the source of a copy. That read cannot be forwarded, because the copy may go to another bucket. */
