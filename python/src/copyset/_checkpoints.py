@@ -130,9 +130,30 @@ def keep(
             if len(wanted) != len(tags):
                 bucket.call("put_object_tagging", Key=key, Tagging={"TagSet": wanted})
         # Unlike the tag, the mark survives a copy through a directory, and a second upload.
-        run = run_of(path)
-        mark = f"{run}.copyset/always-keep/{path.removeprefix(run).removesuffix('/')}"
-        bucket.call("delete_object" if off else "put_object", Key=mark)
+        bucket.call("delete_object" if off else "put_object", Key=_mark_of(path))
+
+
+def keep_best(url: str, timeout: float) -> None:
+    """Moves the run's mark of its best checkpoint to `url`, if that is committed.
+
+    This mark has content. `keep` writes an empty one, also over this one, and those are never removed here.
+    """
+    name, path = parse_url(url)
+    with connect(None, None, timeout) as connection, closing(Bucket(connection, name, timeout)) as bucket:
+        if "firstKey" not in patiently(lambda: progress_of(connection, name, path), timeout):
+            return
+        mark = _mark_of(path)
+        marks = bucket.sizes(run_of(mark))
+        if mark not in marks:
+            bucket.call("put_object", Key=mark, Body=b"best")
+        for key, size in marks.items():
+            if key != mark and size > 0:
+                bucket.call("delete_object", Key=key)
+
+
+def _mark_of(path: str) -> str:
+    run = run_of(path)
+    return f"{run}.copyset/always-keep/{path.removeprefix(run).removesuffix('/')}"
 
 
 def run_of(path: str) -> str:

@@ -9,7 +9,7 @@ from accelerate.utils import gather_object
 from s3fs import S3FileSystem
 from transformers import TrainerCallback, TrainerControl, TrainerState, TrainingArguments
 
-from ._checkpoints import latest, parse_folder
+from ._checkpoints import keep_best, latest, parse_folder
 from ._commit import log_too_small
 from ._errors import TooSmall
 from ._group import Group
@@ -22,6 +22,7 @@ class CommitCallback(TrainerCallback):
     """Uploads each save to `RUN/checkpoint-N/`, and commits it. A failure stops the training in all processes.
 
     A checkpoint that the store refuses as too small is only logged. `allow_smaller` is that of `copyset.commit`.
+    With `load_best_model_at_end`, the best step so far is marked to be kept.
     """
 
     def __init__(self, run: str, *, allow_smaller: bool = False, timeout: float = 60) -> None:
@@ -69,3 +70,6 @@ class CommitCallback(TrainerCallback):
                 if state.is_world_process_zero:
                     log_too_small(step, error)
             self._saved_step = step
+        if args.load_best_model_at_end:
+            best = f"{self._run}checkpoint-{state.best_global_step}/"
+            Group(gather_object, self._run).one(lambda: state.best_global_step and keep_best(best, self._timeout))

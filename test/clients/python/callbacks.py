@@ -10,6 +10,7 @@ from copyset import lightning, transformers
 from lightning.pytorch import Trainer
 from lightning.pytorch.callbacks import ModelCheckpoint
 from lightning.pytorch.demos.boring_classes import BoringModel
+from s3fs import S3FileSystem
 from transformers import TrainerState, TrainingArguments
 
 os.chdir(sys.argv[1])
@@ -56,3 +57,17 @@ trainer = Trainer(max_steps=4, callbacks=[lightning.CommitCallback(f"{run}other/
 trainer.fit(Shrinking())
 assert [each.step for each in copyset.checkpoints(f"{run}other/")] == [4, 0]
 assert [record.args[0] for record in log.buffer] == [4, 2]
+
+# The rule must spare the Trainer's best step. Step 9 was evaluated but not saved, and a person keeps step 2.
+tuned = f"{run}tuned/"
+args = TrainingArguments("tuned", load_best_model_at_end=True, eval_strategy="steps")
+saves = [(1, None, []), (2, 2, [2]), (3, 3, [2, 3]), (4, 3, [2, 3]), (10, 9, [2, 3]), (11, 11, [2, 11])]
+for step, best, kept in saves:
+    os.makedirs(f"tuned/checkpoint-{step}")
+    with open(f"tuned/checkpoint-{step}/optimizer.pt", "w") as file:
+        file.write("whole")
+    transformers.CommitCallback(tuned).on_save(args, TrainerState(global_step=step, best_global_step=best))
+    marks = S3FileSystem(use_listings_cache=False).find(f"{tuned}.copyset/always-keep/")
+    assert sorted(int(mark.rsplit("-", 1)[1]) for mark in marks) == kept, (step, marks)
+    if step == 2:
+        copyset.keep(f"{tuned}checkpoint-2/")
