@@ -28,7 +28,7 @@ def save(run, write):
     return save
 
 
-def test_latest_is_the_newest_commit(run, write, save):
+def test_latest_is_the_newest_commit(s3, bucket, run, write, save):
     assert copyset.latest(run) is None
     write("step-1100/shard")
     with pytest.raises(copyset.CannotResume):
@@ -37,6 +37,9 @@ def test_latest_is_the_newest_commit(run, write, save):
     assert copyset.latest(f"{run}/") == new == f"{run}/step-1000/"
     with pytest.raises(copyset.Refused):
         copyset.commit(old, step=900)
+    with pytest.raises(copyset.Refused, match="step-1100/ is not committed"):
+        copyset.commit(old, step=900, rollback=True)
+    s3.delete_object(Bucket=bucket, Key="a run+1/step-1100/shard")
     assert copyset.commit(old, step=900, rollback=True) == copyset.latest(run) == old
 
 

@@ -160,6 +160,7 @@ export type CommitRequest = { readonly path: string } & (
       readonly expected?: FileCount | undefined;
       /** The folder must have a file of this name, and no newer file unless `isAnyOrder` is set. */
       readonly lastFile?: string | undefined;
+      /** Also allows a rollback while the run has saves without a commit. */
       readonly isAnyOrder?: boolean | undefined;
     }
   /**

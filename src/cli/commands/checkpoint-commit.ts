@@ -4,8 +4,6 @@ import { mapBounded } from '../../base/async/promises.ts';
 import type { CommitRequest } from '../../base/checkpoints/contract.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { parentFolder } from '../../base/last-files/names.ts';
-import { cmd } from '../../base/shell.ts';
 import type { S3Client, S3Path } from '../../clients/s3/client.ts';
 import { defineCommand, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
 import { type Output, printBytes, printLine } from '../../clients/terminal/print.ts';
@@ -45,35 +43,11 @@ export const checkpointCommit = defineCommand({
         ? await renewEach(session, run, { force })
         : await commitEach(session, run, each, checks);
     }
-    if (rollback && !force) await requireAllCommitted(client, { bucket, key: parentFolder(key) }, key);
     const url = await commit(session, { path: key, step, isRollback: rollback, ...checks });
     if (rollback) await redirectDeepSpeed(client, parseS3Location(url), context.output);
     return exitCodes.ok;
   },
 });
-
-/**
- * `--each` passes over the abandoned saves that have commits, but could not tell the others from new ones. It takes
- * only names with a number, and either folders or objects. So logs, and DeepSpeed's `latest` and `zero_to_fp32.py`, are
- * no saves.
- */
-async function requireAllCommitted(client: S3Client, run: S3Path, target: string): Promise<void> {
-  const url = printS3Location({ ...run, key: target });
-  const runUrl = printS3Location(run);
-  const listed = await readRun(client, run);
-  const entries = listed?.run.uncommitted.entries ?? [];
-  const isFolder = url.endsWith('/') || ![...entries, ...(listed?.checkpoints ?? [])].some((each) => each.url === url);
-  const other = entries
-    .filter((entry) => ![url, `${url}/`].includes(entry.url) && parentFolder(entry.url) === runUrl)
-    .find((entry) => entry.url.endsWith('/') === isFolder && /\d/.test(entry.url.slice(runUrl.length)));
-  if (other === undefined) return;
-  throw new CopysetError(
-    'precondition_failed',
-    `${printLine(other.url)} is not committed. If it is a save that you give up, --each would commit it later, and ` +
-      `so undo this rollback. Remove such saves first; ${cmd`copyset checkpoint ls ${runUrl}`} ` +
-      'prints the commands. If you do not use --each, add --force',
-  );
-}
 
 /** Returns the URL of the checkpoint. */
 async function commit({ client, bucket, output }: Session, request: CommitRequest): Promise<string> {

@@ -35,6 +35,7 @@ import { isSmaller, minBytesAfter, retentionOf } from './judge.ts';
 import { choose } from './latest.ts';
 import { requireNoneKeptAbove } from './marks.ts';
 import { type Checkpoint, printable, type RunReader } from './run-reader.ts';
+import { findOutside } from './uncommitted.ts';
 import { wholeChecksumOf } from './whole-checksum.ts';
 
 export type Committed = { readonly checkpoint: Checkpoint; readonly isWritten: boolean; readonly warnings: string[] };
@@ -88,6 +89,7 @@ async function add(run: RunReader, request: NewCommit, options: CommitOptions): 
   await checkFiles(run, { ...request, path }, survey);
   const { fileCount, bytes } = survey;
   const header = { checkpoint: path.slice(run.folder.length), step: request.step, fileCount, bytes };
+  if (request.isRollback === true && request.isAnyOrder !== true) await requireAllCommitted(run, path, header.step);
 
   const { newest, chosen } = await choose(run, run.commits());
   if (chosen === newest && chosen?.path === path && chosen.step === header.step && chosen.fileCount === fileCount)
@@ -111,6 +113,25 @@ async function add(run: RunReader, request: NewCommit, options: CommitOptions): 
   const hasShrunk = follows && isSmaller(header, previous);
   const advice = 'Check that the save has succeeded. No rule deletes a checkpoint for a smaller one.';
   return { checkpoint, isWritten: true, warnings: hasShrunk ? [`${compareSizes(header, previous)}. ${advice}`] : [] };
+}
+
+/**
+ * `--each` passes over the abandoned saves that have commits, but could not tell the others from new ones. It takes
+ * only names with a number, and either folders or objects. So logs, and DeepSpeed's `zero_to_fp32.py`, are no saves.
+ */
+async function requireAllCommitted(run: RunReader, path: string, step: number): Promise<void> {
+  const [url, runUrl] = [run.urlOf(path), run.urlOf(run.folder)];
+  const { entries } = await findOutside(run, await Array.fromAsync(run.commits()));
+  const other = entries.find(
+    (each) =>
+      each.url !== url && each.url.endsWith('/') === url.endsWith('/') && /\d/.test(each.url.slice(runUrl.length)),
+  );
+  if (other === undefined) return;
+  throw refusal(
+    `${printable(other.url)} is not committed. If it is a save that you give up, --each would commit it later, and ` +
+      `so undo this rollback. Remove such saves first; ${cmd`copyset checkpoint ls ${runUrl}`} prints the commands. ` +
+      `If you do not use --each, run ${cmd`copyset checkpoint commit ${url} --step ${step} --rollback --force`}`,
+  );
 }
 
 function requireSize(run: RunReader, header: Header, previous: Header): void {

@@ -149,6 +149,16 @@ test.each([
   expect(await answer(store)).toBe('step 2');
 });
 
+test('a rollback is refused while the run has a save without a commit', async () => {
+  const { store } = await start();
+  await saveSteps(store, [1, 2]);
+  await putFiles(store, filesOf(3));
+  for (const step of [1, 2])
+    await expect(commitStep(store, step, { isRollback: true })).rejects.toThrow('run/step-3/ is not committed');
+  await store.commitCheckpoint('runs', { path: 'run/step-1/', step: 1, isRollback: true, isAnyOrder: true });
+  expect(await answer(store)).toMatch('step 1');
+});
+
 test('a rollback may be smaller only if it turns the run back', async () => {
   const { store } = await start();
   await saveSteps(store, [2]);

@@ -113,7 +113,7 @@ export class Training extends RolesStory {
     // The rule may be deleting an earlier save of this checkpoint, and the test must know what it has committed.
     const expected = earlier && files.size > 0 ? { files: files.size, bytes: bytesOf(files.values()) } : undefined;
     this.checker.pending = { name: path.slice(run.length), step, files };
-    const isAccepted = await this.#send({ path, step, isRollback, allowsSmaller, expected });
+    const isAccepted = await this.#send({ path, step, isRollback, allowsSmaller, expected, isAnyOrder: true });
     const hasLostFiles = filesAt(this.files(), path).length < files.size;
     if (isAccepted ? !isAllowed : isAllowed && !hasLostFiles)
       throw new Error(`${path} was ${isAccepted ? 'accepted' : 'refused'} as step ${step}, with a limit of ${limit}`);
