@@ -58,6 +58,7 @@ describeClient('awscli', await pythonTool('awscli'), ({ python }) => {
         await aws(at, 's3', 'cp', '--acl', 'public-read', source, 's3://odd/public');
         expect((await fetch(url)).status).toBe(403);
         await api(at, 'delete-public-access-block', { bucket: 'odd' });
+        await aws(at, 's3', 'cp', '--acl', 'public-read', source, 's3://odd/public');
         expect((await fetch(url)).status).toBe(200);
         await api(at, 'put-object-acl', { bucket: 'odd', key: 'public', acl: 'private' });
         expect((await fetch(url)).status).toBe(403);
