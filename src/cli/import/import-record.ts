@@ -1,6 +1,6 @@
 /**
  * Remembers what imports have copied, so that a later one can tell a change at the source from one in the target. The
- * record is an object in the target's bucket, so every machine and user finds it. docs/formats/imports.md has its format.
+ * record is an object in the target, so every machine and user finds it. docs/formats/imports.md has its format.
  */
 import { hash } from 'node:crypto';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
