@@ -46,6 +46,12 @@ const database = (engine: 'etcd' | 'PostgreSQL', needed: number, redundancy: 'no
   database: { engine, needed, redundancy, members: [], urls: [] },
 });
 
+const membersAt = (...hosts: string[]) => {
+  const member = { state: 'up', counts: true, nodes: [], isMachineUnknown: false } as const;
+  const members = hosts.map((host, at) => ({ ...member, name: `m${at}`, address: `${host}:${2379 + at}` }));
+  return { database: { ...database('etcd', 2, 'none').database, members } };
+};
+
 test.each<[Partial<SafetyFacts>, string, string]>([
   [{}, 'safe', 'Your data is safe: every block has 3 copies.'],
   [{ copies: [3, 2], sharesOneDisk: true }, 'exposed', 'at least 2 copies, but all volumes share one disk.'],
@@ -67,6 +73,9 @@ test.each<[Partial<SafetyFacts>, string, string]>([
   [{ catalog: twoJournals }, 'safe', 'a disk failure stops the store'],
   [database('etcd', 1, 'none'), 'exposed', 'the latest metadata has only one copy'],
   [database('etcd', 2, 'none'), 'safe', 'but the site stops if a member of etcd fails'],
+  [membersAt('127.0.0.2', '127.0.0.3'), 'exposed', 'all members of etcd share one machine'],
+  [membersAt('10.0.0.1', '10.0.0.1'), 'exposed', 'all members of etcd share one machine'],
+  [membersAt('10.0.0.1', '10.0.0.2'), 'safe', 'but the site stops if a member of etcd fails'],
   [database('PostgreSQL', 2, 'none'), 'exposed', 'the latest metadata has only one copy'],
   [database('PostgreSQL', 2, 'unknown'), 'safe', 'every block has 3 copies.'],
   [{ lost: undefined }, 'unknown', 'may be lost'],

@@ -6,6 +6,8 @@ import type { CatalogDatabase } from '../../clients/admin/catalog-database.ts';
 import type { ClassStatus } from '../../clients/admin/class-status.ts';
 import type { Safety, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
 import { linksOf } from '../../clients/admin/replication-status.ts';
+import { isLoopback } from '../../clients/admin/wire.ts';
+import { hostOf } from '../../store/kv/members.ts';
 import { describeLoss } from './problems.ts';
 import { offlineWithNode } from './site-status.ts';
 
@@ -73,7 +75,7 @@ function judge(facts: SafetyFacts): Judgment {
   const degradation = describeDegradation(facts, offline) ?? facts.featureDegradation;
   if (degradation !== undefined)
     return { safety: 'degraded', summary: `Your data is intact but not fully protected: ${degradation}.` };
-  const exposure = describeExposure(facts);
+  const exposure = describeExposure(facts) ?? describeSharedMachine(facts);
   if (exposure !== undefined) return { safety: 'exposed', summary: exposure };
   if (facts.featureExposure !== undefined)
     return { safety: 'exposed', summary: `Your data is intact, but ${facts.featureExposure}.` };
@@ -181,4 +183,13 @@ function describeSafe(facts: SafetyFacts): string {
     return 'Your data is intact, but a disk failure stops the store: the catalog needs a third disk.';
   if (database?.redundancy === 'none') return `${start}, but the site stops if a member of etcd fails.`;
   return `${start}.`;
+}
+
+/** The disks of the members are unknown, so only different machines show that a commit is on two of them. */
+function describeSharedMachine({ database }: SafetyFacts): string | undefined {
+  if (database?.engine !== 'etcd') return undefined;
+  const hosts = database.members.filter(({ counts }) => counts).map(({ address }) => hostOf(address));
+  const machines = new Set(hosts.map((host) => (isLoopback(host) ? 'localhost' : host)));
+  if (hosts.length < 2 || machines.size > 1) return undefined;
+  return 'Your data is intact, but all members of etcd share one machine, and perhaps one disk.';
 }
