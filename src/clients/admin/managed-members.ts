@@ -65,7 +65,7 @@ function withoutRedundancy({ voters, wantedVoters, change }: ManagedMembers): Is
       ? 'The catalog is on a single node. Its failure stops the site, and the loss of its data directory can lose ' +
         'the latest writes.'
       : 'The catalog is on two nodes. The failure of either stops the site until it returns, or until you follow ' +
-        'the steps of a recovery on the other one. No acknowledged write is lost.';
+        'the steps of a recovery on the other one. No acknowledged write is lost, but new ones need a second node.';
   return issue('catalog.no_redundancy', {}, (offer) =>
     wantedVoters < 3 && voters >= wantedVoters
       ? `${risk} Add nodes until there are three; ${offer('copyset node invite')} prints the command for that.`
