@@ -5,6 +5,7 @@ import type { Option as OptionEntry } from '../base/config/option.ts';
 import { byTopic, defaultText, flagOf, hasFlag, type OptionName, options } from '../base/config/options.ts';
 import type { Given } from '../base/config/resolve.ts';
 import { seeChangelog } from '../base/config/spelling.ts';
+import { refuseUnexpandedPath } from '../base/config/unexpanded.ts';
 import { variableOf } from '../base/config/variables.ts';
 import { type Command, commandsOf, type ExitCode, exitCodes, hasTopics } from '../clients/terminal/command.ts';
 import { headings } from '../clients/terminal/headings.ts';
@@ -140,6 +141,7 @@ type Line = { readonly given: Given; readonly positional: readonly string[] };
 async function runCommand(command: Command, { given, positional }: Line, terminal: Terminal): Promise<ExitCode> {
   try {
     const { values, origins, configuredKey } = await optionsOf(command, given, terminal.environment);
+    for (const path of [values.stateDir, values.out]) if (path !== undefined) refuseUnexpandedPath(path);
     const output = createOutput(terminal, values.json);
     const call = { args: positional, options: values, origins };
     return await runWithConfirmation(withAudit(command), call, {

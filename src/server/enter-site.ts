@@ -2,6 +2,7 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import { nodeConfigName } from '../base/config/node-file.ts';
+import { refuseUnexpandedSiteKey } from '../base/config/unexpanded.ts';
 import { managedCatalog } from '../base/config/value.ts';
 import { throwIfBug, toCopysetError } from '../base/errors.ts';
 import { inspectDirectory } from '../store/managed-etcd/admission/check-machine.ts';
@@ -36,6 +37,7 @@ export async function enterSite(
     monitoring.log.warn('This stays a single server. To make it a site, first start it as the only one of node-peers.');
     return { ...options, catalog: undefined };
   }
+  refuseUnexpandedSiteKey(settings.siteKey);
   await findEtcd();
   // The file tells commands in the container where the catalog is.
   const configure = async () =>

@@ -4,6 +4,7 @@ import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { freePort } from '../../tools/engines/child.ts';
 import { TestSite } from '../support/joined-sites.ts';
 import { runHere, runWithText } from '../support/run-command.ts';
 
@@ -43,6 +44,28 @@ test('the name of a variable never becomes the secret of a new store', async () 
   await expect(site.start({ rootAccessKeyId: 'root', rootSecretKey: variable })).rejects.toThrow('name of a variable');
   await site.start({ rootSecretKey: 'a-real-secret' });
   await expect(site.admin.replaceRootKey({ secretAccessKey: variable })).rejects.toThrow('name of a variable');
+});
+
+test('the name of a variable never becomes the key of a new site', async () => {
+  const [folder, key] = [await scratch(), variable.replace('ROOT', 'THE_LONG_NAME_OF_THE_SITES')];
+  const [refusal, address] = ['the site key is the name of a variable', `127.0.0.1:${await freePort()}`];
+  expect((await runHere('node', 'rekey', key, '--dir', folder)).err).toContain(refusal);
+  const peers = ['--node-peers', address, '--node-address', address, '--catalog', 'managed', '--listen', '127.0.0.1:0'];
+  const served = await runWithText(['serve', '--dir', folder, ...peers], { COPYSET_SITE_KEY: key });
+  expect(served.err).toContain(refusal);
+});
+
+test('a shorthand never becomes the directory of uploads, of plots or of a target', async () => {
+  const folder = await scratch();
+  await using site = await TestSite.start('a', { buckets: 'models' });
+  const [path, dir] = [join(folder, '~'), ['--dir', site.directory]];
+  for (const args of [
+    ['sync', folder, 's3://models', '--state-dir', path, ...dir],
+    ['plan', 'model', '--out', path],
+    ['target', 'add', 'nas', 's3://models', path, ...dir],
+  ])
+    expect((await runHere(...args)).err, args[0]).toContain('not expand ~');
+  expect(await readdir(folder)).toEqual([]);
 });
 
 test('a secret and a policy may have a byte order mark, and UTF-16 is named', async () => {
@@ -94,6 +117,7 @@ test.each([
   [['--volumes', '/mnt/a', '--volumes', '/mnt/b'], '"/mnt/a,/mnt/b"'],
   [['--volumes', '2', '--volumes', '/mnt/a'], '"/mnt/a"'],
   [['--volumes', 'hdfs://h1,h2/a, /mnt/b'], '"hdfs://h1,h2/a,/mnt/b"'],
+  [['--volumes', 'hdfs://h1/a  hdfs://h2/a'], '"hdfs://h1/a,hdfs://h2/a"'],
   [['--webhooks', 'a=http://h1/x,y, b=http://h2/x'], '"a=http://h1,b=http://h2"'],
   [['--cache', 'redis://h1?ttl=1h, redis://h2'], '"redis://h1,redis://h2"'],
 ])('no item of a list is lost: %j', async (flags, shown) => {

@@ -40,7 +40,9 @@ export const initialVolumes: ValueType<InitialVolumes> = {
 
 /** Splits a comma-separated list of locations. A URL can itself contain commas: hdfs://HOST1,HOST2/PATH. */
 function readPaths(text: string): readonly VolumeSpec[] | undefined {
-  const locations = splitList(text, /^(?:\/|[a-z0-9]+:\/\/|$)/);
+  // A URL has no second scheme, so spaces before one separate two URLs.
+  const list = text.replaceAll(/(?<![, ]) +(?=(?:hdfs|s3):\/\/)/g, ',');
+  const locations = splitList(list, /^(?:\/|[a-z0-9]+:\/\/|$)/);
   const paths = locations.map((location) =>
     isUrl(location) || !location.includes(',') ? absolute(location) : undefined,
   );

@@ -35,3 +35,10 @@ export function refuseUnexpandedSecret(secret: string | undefined): void {
       'into COPYSET_ROOT_SECRET_KEY, or into the file that root-secret-key-file names',
   );
 }
+
+/** Throws `request.invalid` if a key that is about to protect a site is only the name of a variable. */
+export function refuseUnexpandedSiteKey(siteKey: string): void {
+  if (!isPlaceholder(siteKey)) return;
+  const problem = 'the site key is the name of a variable, which Copyset does not expand';
+  throw new CopysetError('request.invalid', `${problem}. Give the key itself`);
+}

@@ -3,6 +3,7 @@
 import { resolve } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { keptOptionNames } from '../../base/config/node-file.ts';
+import { refuseUnexpandedSiteKey } from '../../base/config/unexpanded.ts';
 import { systemRandom } from '../../base/random.ts';
 import { sh } from '../../base/shell.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
@@ -81,6 +82,7 @@ const nodeRekey = defineCommand({
     refuseRemote(context, 'node rekey');
     const directory = resolve(options.dir);
     const entered = given === undefined ? undefined : parseSiteKey(await secretFrom(given, context), 'This');
+    if (entered !== undefined) refuseUnexpandedSiteKey(entered);
     await becomeFileOwner(directory);
     const { self, record } = await readSiteFile(directory);
     const siteKey = entered ?? (await findNextSiteKey(directory)) ?? newSiteKey(systemRandom);

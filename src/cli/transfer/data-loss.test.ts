@@ -69,7 +69,7 @@ describe.each(keyKinds)('with %s', (key) => {
     expect(await box.files()).toEqual({ 'from/a': 'a', 'to/a': 'a', 'to/keep/b': 'b' });
   });
 
-  test('sync --delete refuses an empty mount point below the source, but not a directory that was emptied', async () => {
+  test('sync --delete refuses an empty mount point in the source, but not an emptied directory', async () => {
     await box.writeFiles({ 'mnt/disk1/a': 'a', 'mnt/more/disk2/deep/b': 'b', 'mnt/logs/c': 'c' });
     const sync = () => box.run('sync', box.path('mnt'), box.url('tree'), '--delete');
     await sync();

@@ -3,6 +3,7 @@
 import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { withoutLinks } from '../../base/config/real-path.ts';
+import { refuseUnexpandedPath } from '../../base/config/unexpanded.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { cmd } from '../../base/shell.ts';
@@ -25,6 +26,7 @@ export async function addTarget(parts: TargetParts, input: NewTarget, options: C
   const { kv, random } = parts;
   const { name, bucket, url, prefix = '', deletes = false, overwrites = false, bytesPerSecond } = input;
   if (prefix !== '') checkKey(prefix);
+  if (url.startsWith('/')) refuseUnexpandedPath(url);
   const { id: bucketId, encryption } = (await findBucket(kv, bucket, options)).record;
   const encrypted = input.plainText ? ('plain-text' as const) : ('encrypted' as const);
   if (encryption !== undefined && !input.plainText && locate(url).kind !== 's3')
