@@ -56,7 +56,8 @@ export function accessKeyService(parts: Parts): AccessKeyService {
       const encryptedSecret = box.encrypt(accessKeyId, secretAccessKey, random);
       const { modifiedAtMs: createdAtMs } = stamps.next();
       const isDisabled = input.enabled === false || undefined;
-      const record = { accessKeyId, name, createdAtMs, encryptedSecret, policy, parent, isDisabled };
+      const state = { isDisabled, wasNeverEnabled: isDisabled };
+      const record = { accessKeyId, name, createdAtMs, encryptedSecret, policy, parent, ...state };
       return { ...statusOf(await addToTeam(kv, record, input, options)), secretAccessKey };
     },
     listKeys: async (_, options) =>
@@ -155,6 +156,7 @@ async function enableHere(
   const enable = (old: AccessKeyRecord) => ({
     ...switchKey(old, { enabled: true, nowMs: context.clock.wallMs() }),
     isDisabled: old.isDisabled,
+    wasNeverEnabled: old.wasNeverEnabled,
   });
   if (!(await group.isRevoking(accessKeyId, options))) {
     const record = await changeAccessKey(context.kv, accessKeyId, enable, options);

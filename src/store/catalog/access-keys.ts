@@ -92,10 +92,8 @@ export function listAccessKeys(kv: Kv, options: CallOptions = {}): Promise<Acces
 }
 
 type KeyChange = Partial<
-  Pick<
-    AccessKeyRecord,
-    'policy' | 'isDisabled' | 'isDisabledHere' | 'enabledAtMs' | 'revokedAtMs' | 'encryptedSecret' | 'trust' | 'limits'
-  >
+  Pick<AccessKeyRecord, 'policy' | 'encryptedSecret' | 'trust' | 'limits'> &
+    Pick<AccessKeyRecord, 'isDisabled' | 'isDisabledHere' | 'enabledAtMs' | 'revokedAtMs' | 'wasNeverEnabled'>
 >;
 
 /**
@@ -106,8 +104,10 @@ export function switchKey(
   record: AccessKeyRecord,
   { enabled, nowMs }: { readonly enabled: boolean; readonly nowMs: number },
 ): KeyChange {
-  const flags = { isDisabled: !enabled, isDisabledHere: undefined };
-  if (!enabled || !isRefused(record)) return flags;
+  const isUnused = record.wasNeverEnabled === true && record.isDisabled === true;
+  const wasNeverEnabled = (isUnused && !enabled) || undefined;
+  const flags = { isDisabled: !enabled, isDisabledHere: undefined, wasNeverEnabled };
+  if (!enabled || !isRefused(record) || isUnused) return flags;
   return { ...flags, enabledAtMs: 1 + Math.max(Math.floor(nowMs), record.enabledAtMs ?? 0) };
 }
 

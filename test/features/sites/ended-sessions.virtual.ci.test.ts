@@ -1,5 +1,8 @@
 /** What was derived from a key or a role before it was disabled stays ended after it is enabled, at every site. */
+import { createHmac } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { S3 } from '@aws-sdk/client-s3';
+import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import { expect, test } from 'vitest';
 import { presignTarget } from '../../../src/clients/s3/sigv4/sign.ts';
 import type { AccessKey } from '../../../src/store/access/credentials.ts';
@@ -8,6 +11,7 @@ import { findText, S3Client } from '../../support/client.ts';
 import { joinGroup } from '../../support/linked-sites.ts';
 import { type SiteNode, startSite } from '../../support/machine-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
+import { presignV2 } from '../../support/s3-signer.ts';
 import { VirtualNetwork } from '../../virtual/stories/network.ts';
 
 const everything = policy({ Action: 's3:*', Resource: '*' });
@@ -43,6 +47,41 @@ test('sessions of roles, presigned URLs and tokens of the hub do not return with
   expect(await switchOffAndOn((enabled) => a.admin.setRole({ name: 'ops', enabled }))).toEqual(onlySession);
   const withPolicy = (enabled: boolean) => a.admin.setRole({ name: 'ops', enabled, policy: everything });
   expect(await switchOffAndOn(withPolicy)).toEqual(onlySession);
+});
+
+test('forms end with their key, and so does Signature Version 2, except at the first enabling', async () => {
+  await using network = new VirtualNetwork();
+  const [{ admin, client, target }] = (await startSite(network, { name: 'a' })).nodes;
+  const { endpoint } = target;
+  await client.createBucket('hub');
+  const { accessKeyId, secretAccessKey } = await admin.createKey({ name: 'ann', policy: everything, enabled: false });
+  const credentials = { accessKeyId, secretAccessKey };
+  const s3 = new S3({ endpoint, credentials, region: 'us-east-1', forcePathStyle: true });
+  const signForm = async () => (await createPresignedPost(s3, { Bucket: 'hub', Key: 'form' })).fields;
+  const post = (fields: Record<string, string>) => {
+    const body = new FormData();
+    for (const [name, value] of Object.entries(fields)) body.append(name, value);
+    body.append('file', new Blob(['text']));
+    return fetch(`${endpoint}/hub`, { method: 'POST', body });
+  };
+  const endMs = Date.now() + 3_600_000;
+  const conditions = [{ bucket: 'hub' }, { key: 'form' }];
+  const document = btoa(JSON.stringify({ expiration: new Date(endMs), conditions }));
+  const signature = createHmac('sha1', secretAccessKey).update(document).digest('base64');
+  const formV2 = { key: 'form', AWSAccessKeyId: accessKeyId, policy: document, signature };
+  const urlV2 =
+    endpoint + presignV2(credentials, { method: 'PUT', path: '/hub/url', expires: Math.ceil(endMs / 1000) });
+  const form = await signForm();
+  const statusesAfter = async (...switches: boolean[]) => {
+    await sleep(2_000);
+    for (const enabled of switches) await admin.setKey({ accessKeyId, enabled });
+    const replies = await Promise.all([post(form), post(formV2), fetch(urlV2, { method: 'PUT' })]);
+    return replies.map(({ status }) => status);
+  };
+  expect(await statusesAfter(false, true)).toEqual([204, 204, 200]);
+  expect(await statusesAfter(false, true)).toEqual([403, 403, 403]);
+  expect(await (await fetch(urlV2, { method: 'PUT' })).text()).toContain('sign with Version 4');
+  expect((await post(await signForm())).status).toBe(204);
 });
 
 /** Resolves with a function that tells which of the derived credentials work. */

@@ -129,7 +129,7 @@ export class Authenticator {
     };
     const expected = seed?.key.signAsHex(policy) ?? signPolicyV2(secretAccessKey, policy);
     if (!sameSignature(expected, signature)) throw s3Error('SignatureDoesNotMatch');
-    if (version4 !== undefined) refuseEnded(credential, version4.amzDate);
+    refuseEnded(credential, version4?.amzDate);
     const formSizes = checkPolicy(form, this.#clock.wallMs());
     return { ...unsigned, identity, seed, formSizes };
   }
@@ -157,6 +157,7 @@ export class Authenticator {
     if (credential === undefined) throw s3Error('InvalidAccessKeyId');
     const hostBucket = bucketOfHost(headers.all('host'), request.head.forwarded?.domains ?? this.#domains);
     verifyV2(effective, parsed, { secret: credential.secretAccessKey, hostBucket });
+    refuseEnded(credential, undefined);
     return { ...effective, identity: credential.identity, mode, seed: undefined };
   }
 
@@ -183,9 +184,15 @@ export class Authenticator {
 
 type VerifyOptions = CallOptions & { readonly isPresigned?: boolean };
 
-function refuseEnded(credential: Credential, amzDate: string): void {
-  if (!hasEnded(credential, parseAmzDate(amzDate))) return;
-  throw s3Error('AccessDenied', 'The access key has been disabled since this request was signed; sign it again');
+/** Version 2 has no `amzDate`, so its new signatures cannot be told from those that have ended. */
+function refuseEnded(credential: Credential, amzDate: string | undefined): void {
+  if (!hasEnded(credential, amzDate === undefined ? undefined : parseAmzDate(amzDate))) return;
+  throw s3Error(
+    'AccessDenied',
+    amzDate === undefined
+      ? 'A key that was disabled once cannot use Signature Version 2; sign with Version 4 (s3v4), or use a new key'
+      : 'The access key has been disabled since this request was signed; sign it again',
+  );
 }
 
 const tokenField = 'x-amz-security-token';

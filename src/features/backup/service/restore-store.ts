@@ -108,7 +108,7 @@ async function restoreAccessKeys(parts: BackupParts, { repository, snapshot }: S
   let lostKeys = 0;
   for await (const { key, value } of readRecords(repository, snapshot, ['accessKey'], job)) {
     const record = accessKeyCodec.decode(value);
-    const { accessKeyId, name, createdAtMs, policy, parent, trust, limits, enabledAtMs } = record;
+    const { accessKeyId, name, createdAtMs, policy, parent, trust, limits, enabledAtMs, wasNeverEnabled } = record;
     if (!theirs.canDecrypt(accessKeyId, record.encryptedSecret)) {
       job.find({
         where: `access key ${accessKeyId} (${name})`,
@@ -120,7 +120,8 @@ async function restoreAccessKeys(parts: BackupParts, { repository, snapshot }: S
     const encryptedSecret = ours.encrypt(accessKeyId, theirs.decrypt(accessKeyId, record.encryptedSecret), random);
     const isDisabled = isRefused(record) || undefined;
     const restored = { accessKeyId, name, createdAtMs, policy, parent, trust, limits, encryptedSecret, isDisabled };
-    commits.push({ expect: [absent(key)], put: [{ key, value: accessKeyCodec.encode({ ...restored, enabledAtMs }) }] });
+    const put = [{ key, value: accessKeyCodec.encode({ ...restored, enabledAtMs, wasNeverEnabled }) }];
+    commits.push({ expect: [absent(key)], put });
   }
   // Policies can be large, so several keys might not fit into one commit.
   for (const commit of commits) await kv.commit(commit, job);

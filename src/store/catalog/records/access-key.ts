@@ -62,6 +62,8 @@ const fields = {
   enabledAtMs: optional(13, uintField),
   /** The time in the latest revocation that the home has taken from another site. Each is applied only once. */
   revokedAtMs: optional(14, uintField),
+  /** The key was created disabled, and has not worked yet. Its first enabling has nothing to end. */
+  wasNeverEnabled: optional(15, flagField),
   /** Only roles have this field. */
   trust: optional(50, recordField(defineRecord('trust', 1, trustFields))),
 };
