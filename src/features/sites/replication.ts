@@ -130,7 +130,13 @@ export type RoleChange = {
 export type PartnerOptions = CallOptions & { readonly site?: string | undefined };
 
 /** A write to these keys that this site has forwarded to `site`. A change of settings has no keys. */
-export type ForwardedWrite = { readonly bucket: string; readonly site: string; readonly keys: readonly string[] };
+export type ForwardedWrite = {
+  readonly bucket: string;
+  readonly site: string;
+  readonly keys: readonly string[];
+  /** Set for the grant of a lock, which only needs the later reads to be current. */
+  readonly isGrant?: true;
+};
 
 /** A copy is `writing` in the home and in a writer, and `following` if it is complete but accepts no writes. */
 export const copyStates = ['incomplete', 'following', 'writing', 'restored'] as const;
@@ -202,7 +208,7 @@ export type Replication = {
   /**
    * Call this when another site has answered a forwarded write. Afterwards, a request for one of its keys through
    * `guard` sees the result or fails. The call waits up to ten seconds for the write itself, and resolves with whether
-   * this site now has everything that the other one had.
+   * reads at this site now see everything that the other one had.
    */
   readonly awaitForwarded: (write: ForwardedWrite, options?: CallOptions) => Promise<boolean>;
   /** In a writer, resolves when the home has every change that this site committed before the call. */

@@ -1,6 +1,8 @@
-/** An edge that cannot learn whether a bucket is still public stops serving it to strangers. */
+/** An edge that cannot show that it is current serves no strangers, and grants no lock. */
+import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
+import { S3Client } from '../../support/client.ts';
 import { TestSite } from '../../support/joined-sites.ts';
 import { download, TestEdge } from '../../support/test-edge.ts';
 import { leap } from '../../virtual/scheduler.ts';
@@ -64,4 +66,31 @@ test('a running edge stops serving strangers, and serves them again when the lin
   expect(await statusesOfStranger(edge)).toEqual([503, 503, 503]);
   edge.link.heal();
   await expect.poll(() => statusesOfStranger(edge), { timeout: 60_000 }).toEqual([200, 200, 200]);
+});
+
+test('an edge grants no lock until the changes that fill its link have arrived', async () => {
+  await using site = await TestSite.start('main');
+  await publish(site);
+  const policy = JSON.stringify({
+    Version: '2012-10-17',
+    Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }],
+  });
+  const { accessKeyId, secretAccessKey } = await site.admin.createKey({ name: 'job', policy });
+  await using edge = await TestEdge.start(site.admin, 'near', [Bucket]);
+  using client = new S3Client({ endpoint: edge.status.endpoint, accessKeyId, secretAccessKey });
+  const ask = (name: string) => client.ask({ method: 'POST', target: `/${Bucket}/${name}?copyset-lock=` });
+  expect((await ask('before')).status).toBe(200);
+
+  const { quality } = edge.link;
+  edge.link.quality = { ...quality, bytesPerSecond: 8_000 };
+  const s3 = site.client();
+  const put = () => s3.putObject({ Bucket, Key: randomBytes(500).toString('hex'), Body: randomBytes(2_000) });
+  for (let round = 0; round < 10; round++) await Promise.all(Array.from({ length: 20 }, put));
+  await s3.putObject({ Bucket, Key: 'key', Body: 'changed' });
+  const refusal = await ask('behind');
+  expect([refusal.status, String(refusal.body)]).toEqual([503, expect.stringContaining('has yet to catch up')]);
+
+  edge.link.quality = quality;
+  await expect.poll(async () => (await ask('after')).status, { timeout: 60_000 }).toBe(200);
+  expect(String(await download(edge.client(), Bucket, 'key'))).toBe('changed');
 });

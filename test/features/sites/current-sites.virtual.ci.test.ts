@@ -39,3 +39,32 @@ test('a replica grants no lock while a checkpoint fills its link, and does not k
   await increment(b);
   expect(String((await a.client.get(bucket, 'counter'))?.body)).toBe('2');
 });
+
+test('a replica with --reads latest grants locks during its scan, and behind a full link', async () => {
+  await using network = new VirtualNetwork();
+  const sites = await Promise.all([startSite(network, { name: 'a' }), startSite(network, { name: 'b' })]);
+  const [a, b] = [sites[0].nodes[0], sites[1].nodes[0]];
+  await joinGroup(...sites);
+  await a.client.createBucket(bucket);
+  await a.admin.limitSite({ name: 'b', bytesPerSecond: 32 * KiB });
+  await sleep(2_000);
+  const fillLink = (key: string) =>
+    a.client.ask({ method: 'PUT', target: `/${bucket}/${key}`, body: randomBytes(MiB) });
+  const ask = (name: string) => b.client.ask({ method: 'POST', target: `/${bucket}/${name}?copyset-lock=` });
+  await fillLink('step-1');
+  await increment(a);
+  await a.admin.replicateBucket({ bucket, sites: ['b'], readsLatest: true });
+  await sleep(2_000);
+  expect((await ask('during-scan')).status).toBe(200);
+  await increment(b);
+  expect(String((await a.client.get(bucket, 'counter'))?.body)).toBe('2');
+
+  await sleep(60_000);
+  await untilInSync(sites, bucket);
+  await fillLink('step-2');
+  await increment(a);
+  expect((await ask('behind')).status).toBe(200);
+  // The read may be refused, but it must not return the old value.
+  const read = await b.client.ask({ method: 'GET', target: `/${bucket}/counter` });
+  expect(['3', 503]).toContain(read.status === 200 ? String(read.body) : read.status);
+});

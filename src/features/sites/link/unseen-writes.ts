@@ -64,11 +64,13 @@ export class UnseenWrites {
     return false;
   }
 
-  async #arrivesSoon({ bucket: name, site }: ForwardedWrite, options: CallOptions): Promise<boolean> {
+  async #arrivesSoon({ bucket: name, site, isGrant }: ForwardedWrite, options: CallOptions): Promise<boolean> {
     const parts = this.#parts;
     using limit = deadline(parts.context.clock, maxWaitMs, `catching up with site ${site}`, options);
     const catchUp = async (bucket: BucketRecord) => {
       if (!isReplicated(bucket)) return true;
+      // With `readsLatest`, each read catches up or goes to the home.
+      if (isGrant === true && bucket.sites.readsLatest === true) return true;
       // A scan takes long, and may end at a position before the write.
       if (bucket.sites.isIncomplete === true) return false;
       const source = sourceFor(bucket, site);

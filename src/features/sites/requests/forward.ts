@@ -8,7 +8,7 @@
  * 3. The home sends the head of its reply, and then the body. An edge may get a plan instead (read-plans.ts).
  * 4. If the request may have changed the bucket, the replica makes sure that its clients will see the result
  *    (unseen-writes.ts). Only then does it complete its own reply. The holder of a lock may read any key, so a grant is
- *    passed on only if the replica has caught up.
+ *    passed on only if the replica has caught up, or does so before each read.
  */
 
 import { type CallOptions, LinkedAbort } from '../../../base/async/abort.ts';
@@ -93,7 +93,7 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
   };
   const lagging = new BoundedMap<string, true>(maxLaggingBuckets);
   const requireCurrent = async (bucket: string, site: string, call: CallOptions) => {
-    if (await parts.awaitForwarded({ bucket, site, keys: [] }, call)) return lagging.delete(bucket);
+    if (await parts.awaitForwarded({ bucket, site, keys: [], isGrant: true }, call)) return lagging.delete(bucket);
     lagging.set(bucket, true);
     throw laggingError(bucket);
   };
@@ -134,9 +134,10 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
 }
 
 function laggingError(bucket: string): CopysetError {
-  const problem = `This site has yet to catch up with bucket ${bucket}, so a holder of the lock would read old data`;
+  const problem = `This site has yet to catch up with bucket ${bucket}, so a holder of the lock could read old data`;
   const details = { s3: 'ServiceUnavailable' };
-  return new CopysetError('busy', `${problem}; try again, or use the bucket's home`, { details });
+  const advice = "try again, use the bucket's home, or replicate the bucket with --reads latest";
+  return new CopysetError('busy', `${problem}; ${advice}`, { details });
 }
 
 /** Anonymous clients have their own places, because they get a share for each of their addresses. */
