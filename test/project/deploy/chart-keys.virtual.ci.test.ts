@@ -1,11 +1,14 @@
 /** The chart's job disables what has left its values. Here it runs its commands without Kubernetes in between. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { disableRemoved, readOwner } from '../../../deploy/helm/copyset/scripts/ownership.ts';
 import { command, joinGroup } from '../../support/linked-sites.ts';
-import { type Site, startSite } from '../../support/machine-sites.ts';
+import { machinesOf, type Site, startSite } from '../../support/machine-sites.ts';
 import { VirtualNetwork } from '../../virtual/stories/network.ts';
 
 const release = { namespace: 'storage', name: 'copyset', keys: { kept: {} }, roles: {} };
+const policyWith = (Id: string | undefined) =>
+  JSON.stringify({ Version: '2012-10-17', Id, Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] });
 
 async function jobAt(site: Site) {
   const { admin } = site.nodes[0];
@@ -23,8 +26,6 @@ test('the job disables the keys and roles of its own release that the values lac
   await using network = new VirtualNetwork();
   const [a, b] = await Promise.all([startSite(network, { name: 'a' }), startSite(network, { name: 'b' })]);
   const { admin } = a.nodes[0];
-  const policyWith = (Id: string | undefined) =>
-    JSON.stringify({ Version: '2012-10-17', Id, Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] });
   const create = (name: string, id?: string) => admin.createKey({ name, policy: policyWith(id) });
   const disabled = async () => {
     const all = [...(await admin.listKeys({})), ...(await admin.listRoles({}))];
@@ -45,4 +46,22 @@ test('the job disables the keys and roles of its own release that the values lac
   await b.nodes[0].admin.takeOverGroup({});
   expect([await ofB.run(), await disabled()]).toEqual([[], ['notebooks', 'removed']]);
   expect([await ofA.run(), await disabled()]).toEqual([[], ['in-the-group', 'notebooks', 'removed']]);
+});
+
+test('every round of the job fails until a site that is cut off has confirmed the disabling', async () => {
+  await using network = new VirtualNetwork();
+  const [a, b] = await Promise.all([startSite(network, { name: 'a' }), startSite(network, { name: 'b' })]);
+  await joinGroup(a, b);
+  const job = await jobAt(a);
+  await a.nodes[0].admin.createKey({ name: 'removed', policy: policyWith(job.id) });
+  await sleep(2_000);
+  await network.cut(machinesOf(a), machinesOf(b));
+  const failures = [{ value: 'keys.removed', error: { message: expect.stringContaining('site b may still honor') } }];
+  expect([await job.run(), await job.run()]).toMatchObject([failures, failures]);
+  await network.heal();
+  await expect.poll(job.run, { timeout: 60_000 }).toEqual([]);
+  expect(await b.nodes[0].admin.listKeys({})).toMatchObject([{ state: 'disabled' }]);
+  // A confirmed change is not repeated.
+  await network.cut(machinesOf(a), machinesOf(b));
+  expect(await job.run()).toEqual([]);
 });

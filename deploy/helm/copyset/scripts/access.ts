@@ -4,6 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { AccessKeyStatus } from '../../../../src/clients/admin/contract.ts';
 import type { RoleStatus } from '../../../../src/clients/admin/role-service.ts';
+import { changeAccess } from './change-access.ts';
 import { type Fields, get, readSecret, writeSecret } from './kubernetes.ts';
 import type { Owner } from './ownership.ts';
 import { type Key, type Pod, type Rights, type Role, release, type Word } from './release.ts';
@@ -53,7 +54,7 @@ export async function applyKey(pod: Pod, owner: Owner, name: string, wanted: Key
   const current = keys.find((key) => key.accessKeyId === accessKeyId && secretAccessKey !== '');
   for (const key of keys.filter((each) => each === current || owner.mayOwn(each))) {
     const policy = policyOf(wanted, owner.idFor(key));
-    if (key.policy !== policy) await pod.change('key', 'set', key.accessKeyId, '--policy', { file: policy });
+    await changeAccess(pod, key.policy !== policy, ['key', 'set', key.accessKeyId, '--policy', { file: policy }]);
     if (key !== current) console.log(`An older key of ${name} remains. To end it: copyset key rm ${key.accessKeyId}`);
   }
   if (current?.state === 'disabled')
@@ -112,7 +113,7 @@ export async function applyRole(pod: Pod, owner: Owner, name: string, role: Role
   const wanted = { ...trust, groups, groupsClaim, policy: policyOf(role, owner.idFor(found)) };
   if (found?.state === 'disabled')
     console.log(`The role ${name} stays disabled. To enable it: copyset role set ${name} --enable`);
-  if (isDeepStrictEqual({ ca: '', jwks: '', issuer: undefined, ...found }, { ...found, ...wanted })) return;
+  const differs = !isDeepStrictEqual({ ca: '', jwks: '', issuer: undefined, ...found }, { ...found, ...wanted });
   // An empty name clears a list, and an empty file removes the issuer's keys.
   const list = (flag: string, names: string[]) => (names.length > 0 ? names : ['']).map((each) => `${flag}=${each}`);
   const words: Word[] = ['--policy', { file: wanted.policy }, '--issuer-keys', { file: trust.jwks }];
@@ -120,7 +121,7 @@ export async function applyRole(pod: Pod, owner: Owner, name: string, role: Role
   words.push(...list('--group', groups), `--groups-claim=${groupsClaim}`);
   if (trust.issuer !== undefined) words.push(`--issuer=${trust.issuer}`);
   words.push('--issuer-ca', trust.ca === '' ? 'none' : { file: trust.ca });
-  await pod.change('role', found === undefined ? 'create' : 'set', name, ...words);
+  await changeAccess(pod, differs, ['role', found === undefined ? 'create' : 'set', name, ...words]);
 }
 
 async function trustInProvider(pod: Pod, { subjects = [], groups = [], ...role }: Role) {

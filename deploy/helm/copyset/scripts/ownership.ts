@@ -1,5 +1,6 @@
 /** Tells the keys and roles of this release from all others, and disables those that have left the values. */
 import type { AccessKeyStatus } from '../../../../src/clients/admin/contract.ts';
+import { changeAccess } from './change-access.ts';
 import type { release as current, Pod } from './release.ts';
 
 type Release = Pick<typeof current, 'name' | 'namespace'> & Readonly<Record<'keys' | 'roles', object>>;
@@ -34,11 +35,12 @@ export async function disableRemoved(pod: Pick<Pod, 'copyset' | 'change'>, owner
   for (const [kind, wanted] of Object.entries({ key: release.keys, role: release.roles })) {
     for (const holder of (await pod.copyset<Holder>(kind, 'ls')).filter(owner.mayOwn)) {
       const { name, accessKeyId: id = name, state } = holder;
-      if (Object.hasOwn(wanted, name) || state === 'disabled') continue;
+      if (Object.hasOwn(wanted, name)) continue;
+      const isActive = state !== 'disabled';
       if (owner.owns(holder)) {
-        const value = `${kind}s.${name}`;
-        await pod.change(kind, 'set', id, '--disable').catch((error: unknown) => failures.push({ value, error }));
-      } else {
+        const blame = (error: unknown) => failures.push({ value: `${kind}s.${name}`, error });
+        await changeAccess(pod, isActive, [kind, 'set', id, '--disable']).catch(blame);
+      } else if (isActive) {
         console.log(`The ${kind} ${name} may be that of another site, and stays. To end it: copyset ${kind} rm ${id}`);
       }
     }
