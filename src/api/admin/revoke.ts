@@ -19,7 +19,7 @@ export async function requireConfirmed({ group }: Parts, accessKeyId: string, op
   const sites = await group.findUnconfirmed(accessKeyId, options);
   if (sites.length === 0) return;
   const message = `The change is in force here, but ${nameSites(sites)} may still honor ${accessKeyId} as before`;
-  const hint = 'the change arrives there at the first contact; repeat the command to check';
+  const hint = "the change arrives there at the first contact; to check, repeat the command at the group's home";
   throw new CopysetError('site.unreachable', message, { details: { unconfirmedSites: sites.join(' '), hint } });
 }
 

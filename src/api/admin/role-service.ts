@@ -86,11 +86,7 @@ export function roleService(parts: Parts): RoleService {
         await requireConfirmed(parts, accessKeyId, options);
       return statusOf(record);
     },
-    removeRole: async ({ name }, options = {}) => {
-      const [removed] = await removeEverywhere(parts, roleId(name), options);
-      // The result describes the role, so a repetition that all sites have confirmed ends with `not_found`.
-      return statusOf(removed ?? (await findAccessKey(kv, roleId(name), options)).record);
-    },
+    removeRole: async ({ name }, options = {}) => (await removeEverywhere(parts, roleId(name), options)).map(statusOf),
   };
 }
 

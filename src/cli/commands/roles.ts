@@ -95,7 +95,7 @@ const remove = defineCommand({
   options: ['dir', 'json'],
   question: ({ args: [name] }) => `Delete the role ${name} and end its sessions?`,
   run: async ({ args: [name = ''], options: { dir } }, { connect, output }) => {
-    output.rows([await connect(dir).removeRole({ name })], columns);
+    output.rows(await connect(dir).removeRole({ name }), columns);
     return exitCodes.ok;
   },
 });

@@ -62,5 +62,6 @@ export type RoleService = {
   createRole(input: NewRole, options?: CallOptions): Promise<RoleStatus>;
   listRoles(input: object, options?: CallOptions): Promise<readonly RoleStatus[]>;
   setRole(input: RoleChange, options?: CallOptions): Promise<RoleStatus>;
-  removeRole(input: { readonly name: string }, options?: CallOptions): Promise<RoleStatus>;
+  /** Resolves with the role, or with nothing if the call is repeated at the home of a group. */
+  removeRole(input: { readonly name: string }, options?: CallOptions): Promise<readonly RoleStatus[]>;
 };

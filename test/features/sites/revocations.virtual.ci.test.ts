@@ -54,6 +54,12 @@ test('the home names a site that is cut off, until that has the revocation', asy
 
   await network.heal();
   await expect.poll(() => run(a, remove), soon).toEqual([0, '']);
+  expect(await run(a, 'role rm ops --yes')).toEqual([0, '']);
+  for (const [site, line] of [
+    [a, 'role rm mistyped --yes'],
+    [b, remove],
+  ] as const)
+    expect(await run(site, line)).toEqual([2, expect.stringContaining('does not exist')]);
   expect([await honoring(ann), await honoring(bob)]).toEqual(['', '']);
 });
 
