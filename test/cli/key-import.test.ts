@@ -73,11 +73,14 @@ test('a service account gets no rights from an unknown user, or from another key
     'of-openid': accountOf('boss', { roleArn: 'arn:minio:iam:::role/guests' }),
     'of-clash': accountOf(root),
   };
-  const args = await importing({ users: { bob: user, [root]: user }, svcaccts });
+  const { 'of-bob': ofBob, ...others } = svcaccts;
+  const later = await importing({ users: { bob: user }, svcaccts: { 'of-bob': ofBob } });
+  expect((await runWithText([...later, '--yes'])).out).toContain(
+    'of-bob: it would get the rights that the key bob has',
+  );
+  const args = await importing({ users: { [root]: user }, svcaccts: others });
   expect(await resultsOf([...args, '--minio-root', 'boss'])).toEqual({
-    bob: 'exists',
     [root]: 'refused',
-    'of-bob': 'disabled',
     'of-root': 'active',
     'of-nobody': 'refused',
     'of-openid': 'disabled',
@@ -137,6 +140,18 @@ test('a service account that has the id of another key gets nothing from that', 
 test('a key whose name is taken stays disabled', async () => {
   await runCommand(command('create', 'dan', '--admin', 'read-only'));
   expect(await resultsOf(await importing({ users: { dan: user } }))).toEqual({ dan: 'disabled' });
+});
+
+test('a repeated import does not bring back a key that was deleted', async () => {
+  const files = { users: { hal: user, ida: user }, user_mappings: { hal: all, ida: all } };
+  const args = await importing({ ...files, svcaccts: { 'of-hal': accountOf('hal'), 'of-ida': accountOf('ida') } });
+  await resultsOf(args);
+  for (const id of ['hal', 'of-ida']) await runCommand(command('rm', id, '--yes'));
+  expect(await runWithText([...args, '--yes'])).toMatchObject({
+    code: 3,
+    out: expect.stringContaining('hal: an earlier import may have created it'),
+  });
+  expect(await Promise.all(['hal', 'of-hal', 'ida', 'of-ida'].map(works))).toEqual([false, false, true, false]);
 });
 
 test('an incomplete file is refused', async () => {

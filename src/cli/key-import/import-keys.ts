@@ -71,7 +71,7 @@ function describe(keys: readonly PlannedKey[]): string {
   const lines = keys.flatMap(({ accessKeyId, problems }) => problems.map((problem) => `${accessKeyId}: ${problem}`));
   if (keys.some(({ result, problems }) => result === 'disabled' && problems.length > 0))
     lines.push(
-      'What is named above cannot be carried over. Such a key is disabled, which also stops the keys under it.',
+      'A new key with a problem that is named above is disabled, which also stops the keys under it.',
       'Review it with `copyset key ls --json`, and then run `copyset key set ID --enable`, if needed with --policy.',
     );
   for (const { accessKeyId } of keys.filter(hasWellKnownSecret))

@@ -39,6 +39,7 @@ export function planKeys(iam: IamExport, { existing, minioRoot }: Situation): Pl
   const store = {
     keys: new Map(existing.map((key) => [key.accessKeyId, key])),
     otherNames: new Set(existing.filter((key) => !imported.has(identityOf(key))).map(({ name }) => name)),
+    isRepeated: existing.some((key) => imported.has(identityOf(key))),
     planned: new Map<string, PlannedKey>(),
   };
   for (const key of wanted) store.planned.set(key.accessKeyId, planKey(key, store));
@@ -49,10 +50,12 @@ type Store = {
   readonly keys: ReadonlyMap<string, AccessKeyStatus>;
   /** The names of the keys that are not in the export. */
   readonly otherNames: ReadonlySet<string>;
+  /** Whether the store has a key of the export. One that it lacks may then have been deleted, as after a leak. */
+  readonly isRepeated: boolean;
   readonly planned: ReadonlyMap<string, PlannedKey>;
 };
 
-function planKey(key: Wanted, { keys, otherNames, planned }: Store): PlannedKey {
+function planKey(key: Wanted, { keys, otherNames, isRepeated, planned }: Store): PlannedKey {
   const present = keys.get(key.accessKeyId);
   if (present !== undefined) return { ...key, result: 'exists', problems: differences(key, present) };
   const refuse = (problem: string): PlannedKey => ({ ...key, result: 'refused', problems: [problem] });
@@ -63,6 +66,7 @@ function planKey(key: Wanted, { keys, otherNames, planned }: Store): PlannedKey 
   if (parent?.result === 'refused') return refuse(`its user ${key.parent} is refused`);
 
   const problems = [...key.problems];
+  if (isRepeated) problems.push('an earlier import may have created it; do not enable it if it was deleted here');
   if (parent?.result === 'exists' && parent.problems.length > 0)
     problems.push(`it would get the rights that the key ${key.parent} has here, which differ from those in MinIO`);
   if (parent === undefined && otherNames.has(key.name))
