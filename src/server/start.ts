@@ -19,6 +19,7 @@ import type { AdminService } from '../clients/admin/contract.ts';
 import { countDevNodes, countDevSites } from '../clients/admin/dev-site.ts';
 import { isEdgeDirectory } from '../clients/admin/edge-directory.ts';
 import { type BackendSettings, backendOf } from '../clients/balancer/backend.ts';
+import type { OwnEtcd } from '../features/backup/catalog-copy/keep-log.ts';
 import { startCatalogCopies } from '../features/backup/catalog-copy/start.ts';
 import { comparedBackupKey, startBackups } from '../features/backup/start.ts';
 import { checkpointCalls } from '../features/checkpoints/questions.ts';
@@ -63,6 +64,7 @@ import { assembleStorage, type Storage } from '../store/startup/storage.ts';
 import { VolumeClaims } from '../store/startup/volumes/volume-claims.ts';
 import { openAccount, rootKeySaver } from './account.ts';
 import { connectAdmission, reportSiteKey } from './connect-admission.ts';
+import { connectCatalogLog } from './connect-catalog-log.ts';
 import { consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
 import { createBuckets } from './create-buckets.ts';
@@ -122,6 +124,7 @@ type Opened = OpenStore & {
   readonly shares: MemoryShares;
   readonly memory: BlockMemory;
   readonly blockThreads: BlockThreads;
+  readonly etcd: OwnEtcd | undefined;
   /** Undefined for a store on one machine. */
   readonly cluster?: Cluster;
 };
@@ -165,6 +168,7 @@ async function startInto(
     audit,
     metrics,
   };
+  const catalogCopies = await startCatalogCopies(host, opened);
   const isSpaceNeeded = () => background.collection.isSpaceNeeded;
   const isCatalogReadOnly = () => catalog.readOnlyIssue()?.code === 'catalog.read_only';
   const canWrite = () => writeProblem(storage) === undefined;
@@ -213,7 +217,7 @@ async function startInto(
     backups,
     events,
     hub,
-    startCatalogCopies(host, history),
+    catalogCopies,
     startTargets(host, sites.attachments),
     reportSiteKey(host),
     reportWellKnownKey(host),
@@ -451,7 +455,8 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
     : managed === undefined
       ? openNode(stack, await withFormerSettings({ ...node, url }), call)
       : explainWhileWaiting(managed, monitoring, () => openManagedStore(stack, { ...node, url, managed }, call)));
-  return { clock, monitoring, notices, diskErrors, history, claims, jobs, shares, memory, blockThreads, ...opened };
+  const parts = { clock, monitoring, notices, diskErrors, history, claims, jobs, shares, memory, blockThreads };
+  return { ...parts, ...opened, ...connectCatalogLog(opened.catalog, managed) };
 }
 
 async function startStorage(

@@ -18,6 +18,7 @@ export type SafetyFacts = Pick<
   | 'underReplicatedBlocks'
   | 'volumes'
   | 'catalog'
+  | 'catalogCopies'
   | 'state'
   | 'nodes'
   | 'database'
@@ -161,7 +162,9 @@ function describeExposure(facts: SafetyFacts): string | undefined {
     return describeSingleCopy(facts, which);
   }
   if (catalog.journals.length === 1) return describeSingleCopy(facts, 'the metadata has');
-  if (database !== undefined && hasOneServer(database)) return describeSingleCopy(facts, 'the latest metadata has');
+  const isLogged = facts.catalogCopies?.some(({ hasEveryCommit }) => hasEveryCommit) === true;
+  if (database !== undefined && hasOneServer(database) && !isLogged)
+    return describeSingleCopy(facts, 'the latest metadata has');
   if (!sharesOneDisk) return undefined;
   return `Your data is intact: every block has ${describeRedundancy(facts)}, but all volumes share one disk.`;
 }

@@ -78,7 +78,8 @@ export const catalogTakeVolumes = defineCommand({
 
 /** The line of `status` about the copies of the catalog in volumes. */
 export function describeCatalogCopies({ catalogCopies = [], volumes }: StoreStatus): string {
-  const copies = catalogCopies.map(({ volume, exists, ageMs, scannedRecords }) => {
+  const copies = catalogCopies.map(({ volume, exists, ageMs, scannedRecords, hasEveryCommit }) => {
+    if (hasEveryCommit) return `${volume} (has every commit)`;
     const progress =
       scannedRecords === undefined ? '' : `; writing a new one, ${counted(scannedRecords, 'record')} read`;
     return `${volume} (${exists ? `${printDuration(ageMs)} old` : 'none yet'}${progress})`;

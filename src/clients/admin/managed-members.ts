@@ -62,8 +62,8 @@ function memberDown(name: string): Issue {
 function withoutRedundancy({ voters, wantedVoters, change }: ManagedMembers): Issue {
   const risk =
     voters === 1
-      ? 'The catalog is on a single node. Its failure stops the site, and the loss of its data directory can lose ' +
-        'the latest writes.'
+      ? 'The catalog is on a single node. Its failure stops the site. After the loss of its data directory, you ' +
+        'must restore a copy of the catalog, which lacks the latest writes unless it is shown to have every commit.'
       : 'The catalog is on two nodes. The failure of either stops the site until it returns, or until you follow ' +
         'the steps of a recovery on the other one. No acknowledged write is lost, but new ones need a second node.';
   return issue('catalog.no_redundancy', {}, (offer) =>

@@ -45,4 +45,6 @@ export type CatalogCopyStatus = {
   readonly failure?: string | undefined;
   /** While the whole copy is being written anew, the number of records that have been read for it. */
   readonly scannedRecords?: number | undefined;
+  /** Set in a site of one node while the copy has a log with every acknowledged commit. */
+  readonly hasEveryCommit?: boolean | undefined;
 };

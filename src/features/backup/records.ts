@@ -156,15 +156,22 @@ export class Records {
   }
 }
 
-/** Yields the snapshot's records in key order, or only those of some kinds. */
+/** Yields the snapshot's records in key order, or only those of some kinds. `later` has changes to apply to them. */
 export async function* readRecords(
   repository: Repository,
   snapshot: Snapshot,
   kinds?: readonly RecordKind[],
-  options: LoadOptions = {},
+  {
+    later,
+    ...options
+  }: LoadOptions & { readonly later?: (() => AsyncIterable<readonly ChangedRecord[]>) | undefined } = {},
 ): AsyncGenerator<Put> {
   using records = new Records(repository);
   await records.load(snapshot, options);
+  for await (const changed of later?.() ?? []) {
+    await records.apply(changed, options);
+    options.onSegment?.();
+  }
   for (const range of kinds?.map((kind) => rangeOf(kind)) ?? [everything]) yield* records.existing(range, options);
   await records.requireAll(options);
 }

@@ -30,6 +30,7 @@ import {
 } from '../../../store/catalog/records/catalog-copy.ts';
 import type { VolumeEntry } from '../../../store/catalog/records/volume-entry.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
+import { openOsDisk } from '../../../store/disk/os/os-disk.ts';
 import type { HistoryGuard } from '../../../store/object/collect/collector.ts';
 import { type VolumeRegistry, withVolumeTimeout } from '../../../store/replica/volume-registry.ts';
 import { alongside } from '../alongside.ts';
@@ -40,7 +41,9 @@ import { noteDamage } from '../verify.ts';
 import type { Source } from '../write-access.ts';
 import { cursorPrefixOf, removeFormerCursors } from './cursors.ts';
 import { findDamagedFiles } from './find-damage.ts';
+import type { LogKeeper } from './keep-log.ts';
 import { chooseDiskHolders, chooseEngineHolders, copyUrl, maxCopies, prepareCopy } from './location.ts';
+import { deleteLogs } from './log-file.ts';
 import { pruneCopy } from './prune-copy.ts';
 
 export type CatalogCopiesOptions = {
@@ -50,6 +53,7 @@ export type CatalogCopiesOptions = {
   readonly isCoordinator: () => boolean;
   readonly rootSecret: () => string;
   readonly usesDisks: boolean;
+  readonly logs?: LogKeeper | undefined;
   /** With 0, no copies are made. */
   readonly periodMs: number;
   readonly workDir: string;
@@ -116,7 +120,7 @@ export class CatalogCopies {
   }
 
   async status(call: CallOptions = {}): Promise<CatalogCopyStatus[]> {
-    const { clock, periodMs, history } = this.#options;
+    const { clock, periodMs, history, logs } = this.#options;
     const describe = async ({ id, addedAtMs }: VolumeEntry) => {
       const { currentAtMs, failure, scannedRecords, progressAtMs = 0 } = (await this.#read(id, call)) ?? {};
       const isWriting =
@@ -133,6 +137,7 @@ export class CatalogCopies {
         isOverdue,
         failure,
         ...(isWriting && { scannedRecords }),
+        ...(logs?.hasEveryCommit(id) && { hasEveryCommit: true }),
       };
     };
     return Promise.all(this.#holders().map(describe));
@@ -159,10 +164,10 @@ export class CatalogCopies {
   }
 
   #holders(): VolumeEntry[] {
-    const { registry, periodMs, usesDisks } = this.#options;
+    const { registry, periodMs, usesDisks, logs } = this.#options;
     if (periodMs === 0) return [];
     const volumes = registry.all().map(({ entry }) => entry);
-    return [...chooseEngineHolders(volumes), ...(usesDisks ? chooseDiskHolders(volumes) : [])];
+    return [...chooseEngineHolders(volumes), ...(usesDisks ? (logs?.diskHolders() ?? chooseDiskHolders(volumes)) : [])];
   }
 
   /** A job keeps its volume while others come and go, so that a new holder does not wait for the base of another. */
@@ -194,13 +199,13 @@ export class CatalogCopies {
   }
 
   async #updateIfDue(holder: VolumeEntry, call: Round): Promise<void> {
-    const { source, clock, periodMs } = this.#options;
+    const { source, clock, periodMs, logs } = this.#options;
     const last = await this.#read(holder.id, call);
     const triedAtMs = Math.floor(clock.wallMs());
     // A disk gets its first copy at once, because the catalog of a new site has no other.
     const sinceMs = last?.triedAtMs ?? (isUrl(holder.path) ? holder.addedAtMs : 0);
     // The difference is negative if the clock was set back.
-    if (Math.abs(triedAtMs - sinceMs) < periodMs && call.find === undefined) return;
+    if (Math.abs(triedAtMs - sinceMs) < periodMs && call.find === undefined && !logs?.needsSnapshot(holder.id)) return;
     const progress: Progress = {};
     const save = (change: Partial<CatalogCopyRecord>) => {
       const ended = { scannedRecords: undefined, progressAtMs: undefined };
@@ -228,7 +233,7 @@ export class CatalogCopies {
 
   /** Steps 1 and 2. Returns the fields of the record that change. */
   async #update(holder: VolumeEntry, last: CatalogCopyRecord | undefined, progress: Progress, round: Round) {
-    const { source, registry, history, clock, workDir } = this.#options;
+    const { source, registry, history, clock, workDir, logs } = this.#options;
     const { id, path } = holder;
     const { find, ...call } = round;
     const volume = registry.isOffline(id) ? undefined : registry.volume(id);
@@ -241,14 +246,16 @@ export class CatalogCopies {
     const [mark, rootKeyId] = [`${newest?.writer} ${newest?.count}`, rootKeyIdOf(rootSecret)];
     const beganMs = clock.monotonicMs();
     const verifies = find !== undefined || beganMs >= (this.#verifyAtMs.get(id) ?? beganMs);
-    if (last?.mark === mark && last.rootKeyId === rootKeyId && !verifies) return {};
+    if (last?.mark === mark && last.rootKeyId === rootKeyId && !verifies && !logs?.needsSnapshot(id)) return {};
     const repository = await prepareCopy(id, { url: path, rootSecret, workDir }, call);
     try {
       // A full disk needs its remaining space for compaction.
       if (!isUrl(path) && registry.get(id)?.isFull === true) throw new CopysetError('disk.full', 'the volume is full');
       await this.#write(holder, repository, { ...round, progress, verifies, confirmCatalog });
     } catch (error) {
-      if (isCopysetError(error, 'disk.full')) await freeSpace(repository, source, call).catch(throwIfBug);
+      if (!isCopysetError(error, 'disk.full')) throw error;
+      await logs?.moveToNewest(holder, call).catch(throwIfBug);
+      await freeSpace(repository, source, call).catch(throwIfBug);
       throw error;
     } finally {
       await repository.close();
@@ -260,8 +267,9 @@ export class CatalogCopies {
     return { mark, rootKeyId };
   }
 
-  async #write({ id, path }: VolumeEntry, repository: Repository, writing: Writing): Promise<void> {
-    const { source, clock, periodMs, log } = this.#options;
+  async #write(holder: VolumeEntry, repository: Repository, writing: Writing): Promise<void> {
+    const { source, clock, periodMs, log, logs } = this.#options;
+    const { id, path } = holder;
     const { find, progress, verifies, confirmCatalog, ...call } = writing;
     const update = async <T>(add: () => Promise<T>) => {
       const atMs = Math.floor(clock.wallMs());
@@ -300,6 +308,7 @@ export class CatalogCopies {
     const renews = isBaseDue(snapshot, nowMs);
     const beforeMs = damaged.length > 0 ? nowMs : nowMs - keptPeriods * periodMs;
     const keepsSegments = !verifies && !renews && !isListingDue(snapshot);
+    await logs?.moveToNewest(holder, call);
     await pruneCopy(repository, source, { ...call, beforeMs, keepsSegments }).catch((error: unknown) => {
       // A copy that cannot be pruned fills its volume, so it must become overdue.
       delete progress.currentAtMs;
@@ -325,7 +334,9 @@ async function freeSpace(repository: Repository, source: Source, call: CallOptio
 
 /** A root key that was replaced must not open the catalog any more. */
 async function deleteCopy(volumeUrl: string, rootKeyId: string, call: CallOptions): Promise<void> {
-  const files = await openRepositoryFiles(copyUrl(volumeUrl, rootKeyId));
+  const url = copyUrl(volumeUrl, rootKeyId);
+  if (!isUrl(url)) await deleteLogs(openOsDisk(url), call);
+  const files = await openRepositoryFiles(url);
   try {
     for (const folder of ['snapshots', 'catalog'])
       for (const { name } of await Array.fromAsync(files.list(folder, call)))

@@ -14,6 +14,7 @@ import { openOsDisk } from '../../../store/disk/os/os-disk.ts';
 import { openRepositoryFiles } from '../drivers/open-files.ts';
 import { Repository } from '../repository.ts';
 import type { RepositoryFiles } from '../repository-files.ts';
+import type { LogPlace } from './log-file.ts';
 
 /** The limit applies to storage engines and to disks separately. */
 export const maxCopies = 3;
@@ -68,9 +69,19 @@ export async function prepareCopy(volume: VolumeId, place: CopyPlace, call: Call
   const [disk, rootKeyId] = [openOsDisk(place.url), rootKeyIdOf(place.rootSecret)];
   for (const path of [folder, `${folder}/${rootKeyId}`]) await disk.makeDirectory(path, call);
   for (const path of ['', folder]) await disk.syncDirectory(path, call);
-  const files = await openRepositoryFiles(copyUrl(place.url, rootKeyId));
+  return await openOwnCopy(volume, place);
+}
+
+/** Opens the copy on a disk under the name that the catalog has for it. */
+export async function openOwnCopy(volume: VolumeId, place: CopyPlace): Promise<Repository> {
+  const files = await openRepositoryFiles(copyUrl(place.url, rootKeyIdOf(place.rootSecret)));
   // The catalog knows a repository by its URL. Nodes whose disks have the same path would fence each other out.
   return repositoryOn({ ...files, url: `${files.url} on volume ${volume}` }, place);
+}
+
+/** Only the copies on disks have logs. */
+export function logPlaceOf({ url, rootSecret }: Omit<CopyPlace, 'workDir'>): LogPlace {
+  return { disk: openOsDisk(copyUrl(url, rootKeyIdOf(rootSecret))), rootSecret };
 }
 
 function repositoryOn(files: RepositoryFiles, { rootSecret, workDir }: CopyPlace): Repository {

@@ -1,11 +1,15 @@
 /** Reads the copy of the catalog that a volume keeps. It writes nothing there. */
+
+import { isUrl } from '../../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { lowestFormatLevel } from '../../../base/format-level.ts';
 import type { RecordKind } from '../../../store/catalog/codec/keys.ts';
 import type { Put } from '../../../store/kv/kv.ts';
 import { migrateRecord } from '../../../store/migrations/records/steps.ts';
 import { type LoadOptions, readRecords } from '../records.ts';
-import { type CopyPlace, openCopy } from './location.ts';
+import type { ChangedRecord, Snapshot } from '../snapshot.ts';
+import { type CopyPlace, logPlaceOf, openCopy } from './location.ts';
+import { type LogPlace, listLogs, readFrames } from './log-file.ts';
 
 /** `skipped` counts the newer snapshots that are damaged. `records` are in key order, and can be read once. */
 type FoundCopy = {
@@ -21,7 +25,10 @@ type FoundCopy = {
   readonly recordsOf: (kind: RecordKind) => AsyncIterable<Put>;
 };
 
-/** Calls `use` with the newest snapshot that is intact. Rejects with `not_found` if the root key has no copy there. */
+/**
+ * Calls `use` with the newest snapshot that is intact, and the changes in its log. Rejects with `not_found` if the root
+ * key has no copy there.
+ */
 export async function withNewestCopy<T>(
   place: CopyPlace,
   use: (copy: FoundCopy) => Promise<T>,
@@ -33,8 +40,8 @@ export async function withNewestCopy<T>(
     if (!isCopysetError(error, 'disk.not_found')) throw error;
     return { snapshots: [], damaged: [] };
   });
-  for (const [newer, snapshot] of snapshots.toReversed().entries()) {
-    const rest = readRecords(repository, snapshot, undefined, call);
+  for (const [newer, { snapshot, atMs, revision, later }] of (await statesOf(place, snapshots, call)).entries()) {
+    const rest = readRecords(repository, snapshot, undefined, { ...call, later });
     stack.defer(async () => void (await rest.return(undefined)));
     // All segments are read and verified before the first record arrives.
     const first = await rest.next().catch((error: unknown) => {
@@ -45,9 +52,9 @@ export async function withNewestCopy<T>(
       yield first.value;
       yield* rest;
     })();
-    const { storeId, atMs, incarnation, revision, formerLevel = lowestFormatLevel } = snapshot;
+    const { storeId, incarnation, formerLevel = lowestFormatLevel } = snapshot;
     async function* recordsOf(kind: RecordKind): AsyncGenerator<Put> {
-      for await (const record of readRecords(repository, snapshot, [kind], call)) {
+      for await (const record of readRecords(repository, snapshot, [kind], { ...call, later })) {
         const migrated = migrateRecord(formerLevel, record);
         if (migrated !== undefined) yield migrated;
       }
@@ -59,4 +66,57 @@ export async function withNewestCopy<T>(
   throw new CopysetError('not_found', 'This volume has no copy of the catalog for this root key', {
     details: { hint: "check the path or URL, use the store's last root key, or try another volume of the store" },
   });
+}
+
+/** A snapshot, brought forward by a log if it has one. */
+type State = Pick<FoundCopy, 'atMs' | 'revision'> & {
+  readonly snapshot: Snapshot;
+  readonly later?: () => AsyncIterable<readonly ChangedRecord[]>;
+};
+
+/** The best state comes first. The log of an earlier snapshot goes on until that of the newest has caught up. */
+async function statesOf(place: CopyPlace, snapshots: readonly Snapshot[], call: LoadOptions): Promise<State[]> {
+  const logs = isUrl(place.url) || snapshots.length === 0 ? [] : await listLogs(logPlaceOf(place).disk, call);
+  const states: State[] = [];
+  for (const snapshot of snapshots.toReversed()) {
+    let best: State = { snapshot, atMs: snapshot.atMs, revision: snapshot.revision };
+    for (const { name } of logs.filter((log) => log.snapshot === snapshot.id)) {
+      const state = await withLog(snapshot, { ...logPlaceOf(place), name }, call);
+      if (isAhead(state, best)) best = state;
+    }
+    const [first] = states;
+    if (first !== undefined && best.later !== undefined && isAhead(best, first)) states.unshift(best);
+    else states.push(best);
+  }
+  return states;
+}
+
+/** The revisions of different clusters cannot be compared. */
+function isAhead(state: State, other: State): boolean {
+  return state.snapshot.incarnation === other.snapshot.incarnation && (state.revision ?? 0) > (other.revision ?? 0);
+}
+
+async function withLog(snapshot: Snapshot, log: LogPlace & { name: string }, call: LoadOptions): Promise<State> {
+  let { atMs, revision } = snapshot;
+  let count = 0;
+  try {
+    for await (const frame of readFrames(log, log.name, call)) {
+      atMs = Math.max(atMs, frame.atMs);
+      revision = frame.changes.at(-1)?.revision;
+      count += 1;
+      call.onSegment?.();
+    }
+  } catch (error) {
+    // A bad sector ends the log as other damage does, and a running node deletes the log that it has replaced.
+    if (!isCopysetError(error, 'disk.io', 'disk.not_found')) throw error;
+  }
+  async function* later(): AsyncGenerator<readonly ChangedRecord[]> {
+    let left = count;
+    for await (const { changes } of readFrames(log, log.name, call)) {
+      yield changes.flatMap(({ puts, deletes }) => [...puts, ...deletes.map((key) => ({ key, value: undefined }))]);
+      if (--left === 0) return;
+    }
+    throw new CopysetError('disk.io', `The log of the catalog in ${log.disk.root} can no longer be read. Try again`);
+  }
+  return { snapshot, atMs, revision, later };
 }

@@ -4,10 +4,12 @@ import type { Feature, Host } from '../../../api/admin/feature.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { managedCatalog } from '../../../base/config/value.ts';
 import { counted } from '../../../base/counted.ts';
+import { throwIfBug } from '../../../base/errors.ts';
 import { type Issue, issue } from '../../../clients/admin/issues.ts';
 import type { CatalogCopyStatus } from '../../../clients/admin/old-catalog.ts';
 import type { CatalogHistory } from '../../../store/maintenance/catalog-history.ts';
 import { CatalogCopies } from './copies.ts';
+import { LogKeeper, type OwnEtcd } from './keep-log.ts';
 
 export type CatalogCopySettings = {
   /** How often the catalog is copied to volumes. By default every minute, and never with 0. */
@@ -16,21 +18,38 @@ export type CatalogCopySettings = {
 
 const defaultPeriodMs = 60_000;
 
-export function startCatalogCopies(host: Host<CatalogCopySettings>, history: CatalogHistory): Feature {
+/** Start this before anything that serves clients, so that their first commits wait for the log already. */
+export async function startCatalogCopies(
+  host: Host<CatalogCopySettings>,
+  { history, etcd }: { readonly history: CatalogHistory; readonly etcd: OwnEtcd | undefined },
+): Promise<Feature> {
   const { stack, storage, store, duties, account, options, runner, log } = host;
   const { kv, blocks, writes, stamps } = storage.context;
-  const copies = new CatalogCopies({
-    source: { kv, blocks, writes, stamps, storeId: store.id },
+  const periodMs = options.catalogCopyPeriodMs ?? defaultPeriodMs;
+  const common = {
     registry: storage.registry,
-    history,
-    isCoordinator: () => duties.isCoordinator(),
     rootSecret: () => account.current.key.secretAccessKey,
-    usesDisks: options.catalog === managedCatalog,
-    periodMs: options.catalogCopyPeriodMs ?? defaultPeriodMs,
     workDir: join(options.directory, 'catalog-copy'),
     clock: systemClock,
-    runner,
     log,
+  };
+  const own = { kv, directory: options.directory, isCatalogOld: () => history.isOld };
+  const logs = etcd === undefined || periodMs === 0 ? undefined : new LogKeeper({ ...etcd, ...common, ...own });
+  if (logs !== undefined) {
+    stack.defer(() => logs.stop());
+    await logs.round({}).catch(throwIfBug); // The job tries again, and reports the error.
+    const rules = { on: 'every-node', withOldCatalog: 'run', pauseMs: 1_000 } as const;
+    stack.use(runner.every('log of the catalog', rules, (call) => logs.round(call)));
+  }
+  const copies = new CatalogCopies({
+    ...common,
+    source: { kv, blocks, writes, stamps, storeId: store.id },
+    history,
+    isCoordinator: () => duties.isCoordinator(),
+    usesDisks: options.catalog === managedCatalog,
+    logs,
+    periodMs,
+    runner,
   });
   stack.defer(() => copies.stop());
   return {

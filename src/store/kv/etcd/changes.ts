@@ -12,18 +12,36 @@ import type { KeySpace } from './transaction.ts';
 
 export type WantedChanges = { readonly after: Revision; readonly upTo: Revision; readonly limit: number };
 
-/**
- * Collects changes until the revision `upTo` is reached or a page is complete. `upTo` must be a revision that
- * has events. Every revision ends with a put of the head key, whose sum shows a missing or damaged event.
- */
+type Watcher = { readonly space: KeySpace; readonly clock: Clock };
+
+/** Collects changes until the revision `upTo` is reached or a page is complete. `upTo` must have events. */
 export async function collectChanges(
   responses: AsyncIterable<WatchAnswer>,
-  { space, clock }: { readonly space: KeySpace; readonly clock: Clock },
+  watcher: Watcher,
   { upTo, limit }: WantedChanges,
 ): Promise<Change[]> {
-  const steps = new Steps(clock);
   const changes: Change[] = [];
   let bytes = 0;
+  for await (const change of revisionsIn(responses, watcher)) {
+    if (change.revision > upTo) throw outOfOrder();
+    if (change.puts.length + change.deletes.length > 0) {
+      changes.push(change);
+      bytes += bytesOfChange(change);
+    }
+    if (changes.length >= limit || bytes >= maxPageBytes || change.revision === upTo) return changes;
+  }
+  return [];
+}
+
+/**
+ * Yields every revision, even one that has changed no entry. Each ends with a put of the head key, whose sum shows a
+ * missing or damaged event.
+ */
+export async function* revisionsIn(
+  responses: AsyncIterable<WatchAnswer>,
+  { space, clock }: Watcher,
+): AsyncGenerator<Change> {
+  const steps = new Steps(clock);
   let open: { revision: Revision; puts: Put[]; deletes: Uint8Array[] } | undefined;
   let completed = 0;
   let skippedSum = 0;
@@ -44,12 +62,8 @@ export async function collectChanges(
         skippedSum += decodeSum(value);
       } else {
         const sum = skippedSum + (open === undefined ? 0 : sumOfKeys({ put: open.puts, delete: open.deletes }));
-        if (revision > upTo || sum >>> 0 !== decodeSum(value)) throw outOfOrder();
-        if (open !== undefined) {
-          changes.push(open);
-          bytes += bytesOfChange(open);
-        }
-        if (changes.length >= limit || bytes >= maxPageBytes || revision === upTo) return changes;
+        if (sum >>> 0 !== decodeSum(value)) throw outOfOrder();
+        yield open ?? { revision, puts: [], deletes: [] };
         open = undefined;
         skippedSum = 0;
         completed = revision;
@@ -57,7 +71,6 @@ export async function collectChanges(
       }
     }
   }
-  return [];
 }
 
 /** Returns the revision to which etcd was compacted, from a watch that starts before it. */

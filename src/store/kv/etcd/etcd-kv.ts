@@ -36,7 +36,7 @@ import type { DatabaseMembers } from '../members.ts';
 import type { Verification, VerifyOptions } from '../verification.ts';
 import type { EtcdRecord, Read, WatchAnswer } from './answers.ts';
 import { BoundarySecret } from './boundary-secret.ts';
-import { collectChanges, compactionIn, type WantedChanges } from './changes.ts';
+import { collectChanges, compactionIn, revisionsIn, type WantedChanges } from './changes.ts';
 import { commitError, EtcdClient, type VerifiedPage } from './client.ts';
 import { type DamagedRecord, dropRecords, findDamagedRecords } from './damaged-records.ts';
 import type { EtcdTls, EtcdUser } from './endpoint.ts';
@@ -87,6 +87,7 @@ type LogBounds = {
 
 const defaultCallTimeoutMs = 5_000;
 const maxReadsPerCall = 100;
+const following = { pageLimit: 1_000, retryMs: 100 };
 /**
  * An etcd request is limited to 1.5 MiB, and keys can occur in it three times. A commit that is larger than
  * `maxBatchBytes` is sent alone.
@@ -202,6 +203,32 @@ export class EtcdKv implements Kv {
       checkNotTrimmed(after, { trimmedTo: this.#client.doubtedTo });
       return changes;
     });
+  }
+
+  /**
+   * Passes each revision after `after` to `onChange` as soon as it is committed, even one that has changed no entry.
+   * `changes` is too slow for that, because etcd serves a new watch only every 100 ms. It outlasts a restart of etcd,
+   * and ends only by rejecting, as with `kv.compacted`.
+   */
+  async follow(after: Revision, onChange: (change: Change) => Promise<void>, options: CallOptions): Promise<never> {
+    let last = after;
+    const pass = async (changes: Iterable<Change> | AsyncIterable<Change>) => {
+      for await (const change of changes) {
+        await onChange(change);
+        last = change.revision;
+      }
+    };
+    const consume = (responses: AsyncIterable<WatchAnswer>) =>
+      pass(revisionsIn(responses, this.#client.options)).catch((error: unknown) => this.#blame(error, last, options));
+    for (; ; await this.#client.options.clock.sleep(following.retryMs, options)) {
+      try {
+        // This checks the bounds of the log, and gets through a backlog that is too large for a watch.
+        await pass(await this.changes(last, following.pageLimit, options));
+        await this.#client.history(this.#watchAfter(last), consume, options);
+      } catch (error) {
+        if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'request.too_large')) throw error;
+      }
+    }
   }
 
   /**
@@ -374,16 +401,13 @@ export class EtcdKv implements Kv {
   async #collect(wanted: WantedChanges, options: CallOptions): Promise<Change[]> {
     const { after } = wanted;
     const space = this.#space;
-    const request = { key: space.head, rangeEnd: space.end, startRevision: BigInt(after + 1) };
     const collect = (responses: AsyncIterable<WatchAnswer>) =>
-      collectChanges(responses, this.#client.options, wanted).catch(async (error: unknown) => {
-        // A compaction removes events too, and must not make the member a suspect.
-        if (isCopysetError(error, 'catalog.damaged')) await this.#refuseCompacted(after, options);
-        throw error;
-      });
+      collectChanges(responses, this.#client.options, wanted).catch((error: unknown) =>
+        this.#blame(error, after, options),
+      );
     try {
       if (await isFarBehind(this.#client, wanted)) return await readOldChanges(this.#client, wanted, options);
-      return await this.#client.history(request, collect, options).catch((error: unknown) => {
+      return await this.#client.history(this.#watchAfter(after), collect, options).catch((error: unknown) => {
         if (!isCopysetError(error, 'request.too_large')) throw error;
         return readOldChanges(this.#client, wanted, options);
       });
@@ -393,6 +417,16 @@ export class EtcdKv implements Kv {
       await this.#client.write({ success: cutLog(space) }, options);
       throw error;
     }
+  }
+
+  #watchAfter(after: Revision) {
+    return { key: this.#space.head, rangeEnd: this.#space.end, startRevision: BigInt(after + 1) };
+  }
+
+  /** Rethrows the error of a watch. A compaction removes events too, and must not make the member a suspect. */
+  async #blame(error: unknown, after: Revision, options: CallOptions): Promise<never> {
+    if (isCopysetError(error, 'catalog.damaged')) await this.#refuseCompacted(after, options);
+    throw error;
   }
 
   /**
