@@ -27,7 +27,7 @@ export type FilterUse = { readonly ends: readonly Location[]; readonly deletes: 
 export function nameFilter(filters: Filters, use: FilterUse = { ends: [], deletes: false }): NameFilter {
   const relative = (each: OrderedPattern) => ({ ...each, pattern: relativePattern(each.pattern, use) });
   const withFolder = (each: OrderedPattern) =>
-    /[*?][^/]*$/.test(each.pattern) ? each : [each, { ...each, pattern: `${each.pattern}/*` }];
+    /[*?]/.test(posix.basename(each.pattern)) ? each : [each, { ...each, pattern: `${each.pattern}/*` }];
   const rules = [
     ...filters.exclude
       .map(relative)
