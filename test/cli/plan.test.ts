@@ -62,7 +62,7 @@ test.each([
   [['plan', '--data', 'much'], /3PB or 500GB/],
   [['plan', '--data', '1PB', '--set', 'colour=red'], /plan --details/],
   [['plan', '--data', '1TB', '--servers', '3', '--racks', '5'], /3 servers cannot fill 5 racks/],
-  [['plan', 'missing.yaml'], /missing.yaml cannot be read/],
+  [['plan', 'missing.yaml'], /cannot read missing.yaml/],
 ])('%j is refused with a way out', async (args, message) => {
   const { code, err } = await runHere(...args);
   expect(code).toBe(2);
