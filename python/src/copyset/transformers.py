@@ -70,6 +70,7 @@ class CommitCallback(TrainerCallback):
                 if state.is_world_process_zero:
                     log_too_small(step, error)
             self._saved_step = step
+        # Before the first evaluation, this names no committed checkpoint, and nothing is marked.
         if args.load_best_model_at_end:
             best = f"{self._run}checkpoint-{state.best_global_step}/"
-            Group(gather_object, self._run).one(lambda: state.best_global_step and keep_best(best, self._timeout))
+            Group(gather_object, self._run).one(lambda: keep_best(best, self._timeout))
