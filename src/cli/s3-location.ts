@@ -32,10 +32,10 @@ export function parseLocation(text: string): Location {
   return { kind: 'local', path: text };
 }
 
-/** Recognizes `remote:bucket` of rclone and `user@host:/data` of rsync, but not a time of day in a name. */
+/** Recognizes `remote:bucket` of rclone and `host:/data` of rsync. Times of day count too: `node01:22` may be both. */
 function namesHost(text: string): boolean {
   const [first = ''] = text.split('/');
-  return first.includes(':') && !/^[^:]*\d\d:\d\d/.test(first) && !existsSync(first);
+  return first.includes(':') && !existsSync(first);
 }
 
 /** Like `parseLocation`, but also throws if the copy would create a directory such as `$HOME`. */

@@ -1,5 +1,6 @@
 /** Ways in which a command could destroy data or leave some out without saying so. */
 import { chmod, mkdir, rename, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises';
+import { setTimeout } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { CommandSandbox, keyKinds } from '../../../test/support/command-sandbox.ts';
 import { runWithText } from '../../../test/support/run-command.ts';
@@ -69,7 +70,26 @@ describe.each(keyKinds)('with %s', (key) => {
     expect(await box.files()).toEqual({ 'from/a': 'a', 'to/a': 'a', 'to/keep/b': 'b' });
   });
 
-  test('sync --delete refuses an empty mount point in the source, but not an emptied directory', async () => {
+  test('sync --delete can be repeated if it excludes a folder with the name of its target', async () => {
+    await box.putObjects({ 'tree/a': 'a', 'tree/data/big': 'big' });
+    const sync = () => box.run('sync', box.url('tree'), box.path('data'), '--delete', '--exclude', 'data/*');
+    expect([(await sync()).code, (await sync()).code, await box.files()]).toEqual([0, 0, { 'data/a': 'a' }]);
+  });
+
+  test('sync --delete spares all objects of an old empty directory, and deletes the others', async () => {
+    await box.writeFiles({ 'from/a': 'a' });
+    await box.putObjects({ 'tree/old': 'old', 'tree/out/1': '1', 'tree/outer': 'old' });
+    await mkdir(box.path('from/out'));
+    await utimes(box.path('from/out'), new Date(), new Date());
+    // Only the second object is newer than the directory, even if the listing has whole seconds.
+    await setTimeout(1100);
+    await box.putObjects({ 'tree/out/2': '2' });
+    const result = await box.run('sync', box.path('from'), box.url('tree'), '--delete');
+    expect(result).toMatchObject({ code: 3, last: { failed: 1, deleted: 2 } });
+    expect(await box.objects()).toEqual({ 'tree/a': 'a', 'tree/out/1': '1', 'tree/out/2': '2' });
+  });
+
+  test('sync --delete spares an empty mount point in the source, but not an emptied directory', async () => {
     await box.writeFiles({ 'mnt/disk1/a': 'a', 'mnt/more/disk2/deep/b': 'b', 'mnt/logs/c': 'c' });
     const sync = () => box.run('sync', box.path('mnt'), box.url('tree'), '--delete');
     await sync();
@@ -81,7 +101,8 @@ describe.each(keyKinds)('with %s', (key) => {
     expect(await sync()).toMatchObject({ code: 0, last: { deleted: 1 } });
     // Without its disk, a mount point shows the time at which it was created.
     await empty('mnt/more/disk2', 'deep', 1000);
-    expect(await sync()).toMatchObject({ code: 2, err: expect.stringContaining('Check that its disk is mounted') });
+    const { code, lines } = await sync();
+    expect([code, JSON.stringify(lines)]).toEqual([3, expect.stringContaining('Check that its disk is mounted')]);
     expect(await box.objects()).toHaveProperty(['tree/more/disk2/deep/b']);
     await rm(box.path('mnt/more/disk2'), { recursive: true });
     expect(await sync()).toMatchObject({ code: 0, last: { deleted: 1 } });

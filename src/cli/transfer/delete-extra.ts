@@ -118,20 +118,25 @@ function refuseEmptySource({ from, mustWrite }: TransferPlan, { names }: Deletio
 const maxRememberedDirectories = 1000;
 
 /**
- * Returns a check that throws for an object below a mount point without its disk. Deleting the files of a directory
- * changes its time, so one that has been empty since before the object was written did not lose them that way.
+ * Finds the folders that may be mount points without their disks, and reports each once. Deleting the files of a
+ * directory changes its time, so one that has been empty since before an object was written did not lose them that way.
  */
-function mountPointCheck({ from, mustWrite }: TransferPlan): (name: string, writtenAtMs: number) => Promise<void> {
+function mountPointCheck({ from, mustWrite }: TransferPlan, { progress }: Deletion) {
   const known = new BoundedMap<string, Promise<number>>(maxRememberedDirectories);
-  return async (name, writtenAtMs) => {
-    if (from.kind !== 'local' || mustWrite) return;
-    for (const path of foldersAround(name).map((folder) => join(from.path, folder))) {
+  const spared = new Set<string>();
+  const spares = (name: string): boolean => foldersAround(name).some((folder) => spared.has(folder));
+  async function examine(name: string, writtenAtMs: number): Promise<void> {
+    if (from.kind !== 'local' || mustWrite || spares(name)) return;
+    for (const folder of foldersAround(name)) {
+      const path = join(from.path, folder);
       if ((await getOrCreate(known, path, () => emptySinceMs(path).catch(() => Infinity))) >= writtenAtMs) continue;
-      const problem = `${path} is empty, and older than the objects that --delete would delete for it`;
-      const advice = 'Check that its disk is mounted, or remove the directory if you mean that';
-      throw new CopysetError('request.invalid', `${problem}. ${advice}`);
+      spared.add(folder);
+      const problem = 'it is empty, and older than its objects, so --delete spares them';
+      const advice = 'Check that its disk is mounted. If it needs none, exclude or remove the directory';
+      progress.fail({ from: path, to: path, bytes: 0 }, new CopysetError('conflict', `${problem}. ${advice}`));
     }
-  };
+  }
+  return { examine, spares };
 }
 
 async function emptySinceMs(path: string): Promise<number> {
@@ -211,7 +216,7 @@ async function deleteObjects({ bucket, key }: S3Location, plan: TransferPlan, de
   // The listing meets the marks of a run before its steps, because their folder begins with a dot.
   const marks = new Set<string>();
   const isKept = keptCheck((mark) => marks.has(prefix + mark), deletion);
-  const refuseMountPoint = mountPointCheck(plan);
+  const mountPoints = mountPointCheck(plan, deletion);
   async function* extraPages() {
     for await (const { objects } of client.list(bucket, { prefix })) {
       for (const object of objects) if (isMark(object.key)) marks.add(object.key);
@@ -222,7 +227,7 @@ async function deleteObjects({ bucket, key }: S3Location, plan: TransferPlan, de
           continue;
         if (isKept(name)) continue;
         refuseEmptySource(plan, deletion);
-        await refuseMountPoint(name, object.modifiedAtMs);
+        await mountPoints.examine(name, object.modifiedAtMs);
         if (deletion.isConfirmed?.(objectAtStake(name, object)) ?? true) extra.push(object);
         else fail(object, notConfirmed());
       }
@@ -230,7 +235,9 @@ async function deleteObjects({ bucket, key }: S3Location, plan: TransferPlan, de
     }
   }
   for await (const batch of order.batches(extraPages())) {
-    const { needed = [], extra = [] } = Object.groupBy(batch, (each) =>
+    // A newer object also protects the older ones that were listed before it.
+    const unspared = batch.filter((each) => !mountPoints.spares(each.key.slice(prefix.length)));
+    const { needed = [], extra = [] } = Object.groupBy(unspared, (each) =>
       order.isNeeded(each.key) ? 'needed' : 'extra',
     );
     for (const object of needed) fail(object, new CopysetError('conflict', lastFileStays));

@@ -41,6 +41,7 @@ test.each([
   [['-dir/*', '+*.txt'], false],
   [['-dir'], true],
   [['-*.tmp'], false],
+  [['-*ir'], true],
 ])('%j excludes everything in dir: %s', (flags, expected) => {
   expect(filterOf(flags).excludesDirectory('dir')).toBe(expected);
 });
@@ -74,10 +75,16 @@ test.each([
   ['*/keep', ['keep/x', 'keeper/x', 'x,y']],
   ['**/keep/**', ['keeper/x', 'x,y']],
   ['a/**/keep', ['keep/x', 'keeper/x', 'x,y']],
+  ['*eep', ['keeper/x', 'x,y']],
+  ['kee?', ['a/keep/x', 'keeper/x', 'x,y']],
   ['x[,]y', ['keep/x', 'a/keep/x', 'keeper/x']],
 ])('--exclude %s leaves %j', (pattern, expected) => {
   const filter = filterOf([`-${pattern}`], { ends, deletes: true });
   expect(['keep/x', 'a/keep/x', 'keeper/x', 'x,y'].filter((name) => filter.includes(name))).toEqual(expected);
+});
+
+test('--exclude */ leaves out only the markers of folders', () => {
+  expect(['a/', 'a/b', 'a//b'].filter((name) => filterOf(['-*/']).includes(name))).toEqual(['a/b', 'a//b']);
 });
 
 test.each(['{keep,tmp}/*', 'keep/*,tmp/*', 'keep, tmp', 'keep//*', 'a/./keep/*'])('%s deletes nothing', (pattern) => {

@@ -27,7 +27,7 @@ export type FilterUse = { readonly ends: readonly Location[]; readonly deletes: 
 export function nameFilter(filters: Filters, use: FilterUse = { ends: [], deletes: false }): NameFilter {
   const relative = (each: OrderedPattern) => ({ ...each, pattern: relativePattern(each.pattern, use) });
   const withFolder = (each: OrderedPattern) =>
-    /[*?]/.test(posix.basename(each.pattern)) ? each : [each, { ...each, pattern: `${each.pattern}/*` }];
+    each.pattern.endsWith('/') ? each : [each, { ...each, pattern: `${each.pattern}/*` }];
   const rules = [
     ...filters.exclude
       .map(relative)
@@ -65,7 +65,7 @@ function relativePattern(typed: string, { ends, deletes }: FilterUse): string {
   if ((deletes ? /,/ : /\{[^{}]*,|\*,/).test(pattern.replaceAll(/\[[^[\]]+\]/g, '')))
     throw refuse('looks like a list; repeat the flag for each pattern, or write [,] for a comma in a name');
   for (const end of deletes && root === undefined ? ends : []) {
-    const repeated = shortRoots(end).find((each) => each !== '' && pattern.startsWith(each));
+    const repeated = shortRoots(end, end === ends[0]).find((each) => each !== '' && pattern.startsWith(each));
     if (repeated === undefined) continue;
     const choices = `${pattern.slice(repeated.length)}, or ${fullRoot(end)}${pattern} if you mean that`;
     throw refuse(`repeats ${repeated}, although it applies to the names below it; write ${choices}`);
@@ -77,9 +77,10 @@ function fullRoot(end: Location): string {
   return prefixBelow(end.kind === 'local' ? resolve(end.path) : printS3Location(end));
 }
 
-function shortRoots(end: Location): readonly string[] {
+function shortRoots(end: Location, isSource: boolean): readonly string[] {
   if (end.kind === 'remote') return [end.key, `${end.bucket}/${end.key}`].map(prefixBelow);
-  const parts = existsSync(end.path) ? resolve(end.path).split('/') : [];
+  // A target never gets the excluded folder, so its absence there says nothing about the pattern.
+  const parts = isSource && existsSync(end.path) ? resolve(end.path).split('/') : [];
   // A project often has a subdirectory with its own name, and a pattern then means that one.
   const endings = parts.map((_, at) => parts.slice(at).join('/')).filter((each) => !existsSync(join(end.path, each)));
   return [posix.normalize(end.path), ...endings].map(prefixBelow);

@@ -148,6 +148,13 @@ test.each(['mv -r ./from s3:to', 'mv -r s3:from s3:to', 'mv -r s3:from ./to'])(
   },
 );
 
+test('a new name is added beside a last file that the source lacks', async () => {
+  await box.putObjects(filesOf('to'));
+  await box.writeFiles({ 'from/scores.json': 'new' });
+  expect((await run('sync ./from s3:to')).code).toBe(0);
+  expect(await box.objects()).toEqual({ ...filesOf('to'), 'to/scores.json': 'new' });
+});
+
 test('a download keeps a last file that is excluded', async () => {
   await box.putObjects({ 'from/a': 'new', 'from/meta.pt.old': '', 'from/_SUCCESS': '' });
   const kept = { 'to/meta.pt': 'data', 'to/_SUCCESS': 'data' };

@@ -18,7 +18,7 @@ export type Command = {
   readonly verb: 'cp' | 'mv' | 'cp -r' | 'mv -r' | 'sync' | 'sync --delete';
   readonly from: string;
   readonly to: string;
-  /** Names that end with this are excluded. */
+  /** Files and folders whose names end with this are excluded. */
   readonly excluded: string | undefined;
   readonly dryRun: boolean;
 };
@@ -97,7 +97,8 @@ function identityOf({ stored, links }: State, place: string): string | undefined
 
 function isSelected(command: Command, place: string, root = command.from): boolean {
   if (!isRecursive(command)) return place === root;
-  return place.startsWith(`${root}/`) && (command.excluded === undefined || !place.endsWith(command.excluded));
+  const isExcluded = command.excluded !== undefined && `${place}/`.includes(`${command.excluded}/`);
+  return place.startsWith(`${root}/`) && !isExcluded;
 }
 
 function pairsOf(command: Command, before: State): Pair[] {
