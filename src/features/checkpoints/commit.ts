@@ -89,12 +89,14 @@ async function add(run: RunReader, request: NewCommit, options: CommitOptions): 
   await checkFiles(run, { ...request, path }, survey);
   const { fileCount, bytes } = survey;
   const header = { checkpoint: path.slice(run.folder.length), step: request.step, fileCount, bytes };
-  if (request.isRollback === true && request.isAnyOrder !== true) await requireAllCommitted(run, path, header.step);
 
   const { newest, chosen } = await choose(run, run.commits());
+  const previous = chosen ?? (await run.newestHeader());
+  // A commit that advances the run gives nothing up, and some jobs always ask for a rollback.
+  const givesUp = request.isRollback === true && previous !== undefined && header.step <= previous.step;
+  if (givesUp && request.isAnyOrder !== true) await requireAllCommitted(run, header, previous);
   if (chosen === newest && chosen?.path === path && chosen.step === header.step && chosen.fileCount === fileCount)
     return { checkpoint: chosen, isWritten: false, warnings: [] };
-  const previous = chosen ?? (await run.newestHeader());
   const expect = request.isRollback === true ? await expectNoDeletion(run, path) : [];
   if (request.isRollback !== true && previous !== undefined && header.step < previous.step)
     throw refusal(
@@ -117,15 +119,16 @@ async function add(run: RunReader, request: NewCommit, options: CommitOptions): 
 
 /**
  * `--each` passes over the abandoned saves that have commits, but could not tell the others from new ones. It takes
- * only names with a number, and either folders or objects. So logs, and DeepSpeed's `zero_to_fp32.py`, are no saves.
+ * only names that differ from those of the checkpoints in their numbers, so logs are no saves. It takes no lower step.
  */
-async function requireAllCommitted(run: RunReader, path: string, step: number): Promise<void> {
-  const [url, runUrl] = [run.urlOf(path), run.urlOf(run.folder)];
+async function requireAllCommitted(run: RunReader, { checkpoint, step }: Header, previous: Header): Promise<void> {
+  const [url, runUrl] = [run.urlOf(run.folder + checkpoint), run.urlOf(run.folder)];
+  const formOf = (name: string) => name.replaceAll(/\d+/g, '0');
+  const isLaterSave = (name: string) =>
+    [checkpoint, previous.checkpoint].map(formOf).includes(formOf(name)) &&
+    name.match(/\d+/g)?.some((digits) => Number(digits) >= step);
   const { entries } = await findOutside(run, await Array.fromAsync(run.commits()));
-  const other = entries.find(
-    (each) =>
-      each.url !== url && each.url.endsWith('/') === url.endsWith('/') && /\d/.test(each.url.slice(runUrl.length)),
-  );
+  const other = entries.find((each) => each.url !== url && isLaterSave(each.url.slice(runUrl.length)));
   if (other === undefined) return;
   throw refusal(
     `${printable(other.url)} is not committed. If it is a save that you give up, --each would commit it later, and ` +

@@ -159,6 +159,22 @@ test('a rollback is refused while the run has a save without a commit', async ()
   expect(await answer(store)).toMatch('step 1');
 });
 
+test('a job that always asks for a rollback goes on after a crash has left a save without a commit', async () => {
+  const { store } = await start();
+  await saveSteps(store, [10]);
+  await putFiles(store, [...filesOf(17), ...filesOf(20), ...filesOf(30)]);
+  await commitStep(store, 20, { isRollback: true });
+  expect(await answer(store)).toMatch('step 20');
+});
+
+test('a rollback is not refused for logs, or for a save that --each would pass over', async () => {
+  const { store } = await start();
+  await saveSteps(store, [10, 20]);
+  await putFiles(store, [...filesOf(9), 'run/version_11/events']);
+  await commitStep(store, 10, { isRollback: true });
+  expect(await answer(store)).toMatch('step 10');
+});
+
 test('a rollback may be smaller only if it turns the run back', async () => {
   const { store } = await start();
   await saveSteps(store, [2]);
