@@ -150,7 +150,9 @@ export function storeCredentials({ root, accountId, dataKey, store }: Credential
     const identity: Identity = isRoleId(accessKeyId)
       ? { kind: 'role', accessKeyId, roles: [roleOf(record, accountId)] }
       : { kind: 'user', accessKeyId, users };
-    const enabledAtMs = Math.max(...chain.map((each) => each.enabledAtMs ?? 0));
+    // Nothing was derived from the key before it existed, so an earlier enabling of an ancestor has nothing to end.
+    const sinceCreation = parents.map((each) => each.enabledAtMs ?? 0).filter((atMs) => atMs > record.createdAtMs);
+    const enabledAtMs = Math.max(record.enabledAtMs ?? 0, ...sinceCreation);
     const credential = { accessKeyId, secretAccessKey, identity, enabledAtMs };
     cache.set(accessKeyId, { version, credential });
     return credential;

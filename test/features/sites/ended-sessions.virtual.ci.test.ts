@@ -84,6 +84,20 @@ test('forms end with their key, and so does Signature Version 2, except at the f
   expect((await post(await signForm())).status).toBe(204);
 });
 
+test('enabling a parent ends Signature Version 2 only for the keys that it had by then', async () => {
+  await using network = new VirtualNetwork();
+  const [{ admin, client, target }] = (await startSite(network, { name: 'a' })).nodes;
+  await client.createBucket('hub');
+  const { accessKeyId: parent } = await admin.createKey({ name: 'ann', policy: everything });
+  const older = await admin.createKey({ name: 'older', policy: everything, parent });
+  for (const enabled of [false, true]) await admin.setKey({ accessKeyId: parent, enabled });
+  await sleep(1_000);
+  const newer = await admin.createKey({ name: 'newer', policy: everything, parent });
+  const request = { method: 'PUT', path: '/hub/url', expires: Math.ceil(Date.now() / 1000) + 3_600 };
+  const statusOf = async (key: AccessKey) => (await fetch(target.endpoint + presignV2(key, request), request)).status;
+  expect([await statusOf(older), await statusOf(newer)]).toEqual([403, 200]);
+});
+
 /** Resolves with a function that tells which of the derived credentials work. */
 async function derive({ target: { endpoint } }: SiteNode, { accessKeyId, secretAccessKey }: AccessKey) {
   using client = new S3Client({ endpoint, accessKeyId, secretAccessKey });
