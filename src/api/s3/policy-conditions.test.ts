@@ -72,6 +72,7 @@ describe('a Deny holds for every spelling', () => {
 
   test('of an ACL that is sent as a document', async () => {
     await using s3Api = await startWithObjects();
+    await s3Api.delete('/bucket?publicAccessBlock');
     await s3Api.put('/bucket/other?acl', '', [['x-amz-acl', 'public-read']]);
     const requests = async (source: string) => {
       const { text: body } = await s3Api.get(`/bucket/${source}?acl`);

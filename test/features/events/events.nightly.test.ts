@@ -82,6 +82,7 @@ describe('a server with a webhook', () => {
     await s3.completeMultipartUpload(completion);
     await s3.putObjectTagging({ ...object, Tagging: { TagSet: [] } });
     await s3.deleteObjectTagging(object);
+    await s3.deletePublicAccessBlock({ Bucket });
     for (const ACL of ['private', 'public-read'] as const) await s3.putObjectAcl({ ...object, ACL });
     const Objects = [{ Key: 'k', VersionId: VersionId ?? 'null' }];
     for (const _ of [1, 2]) await s3.deleteObjects({ Bucket, Delete: { Objects } });

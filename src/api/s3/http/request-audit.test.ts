@@ -103,6 +103,7 @@ test('administrative changes are always recorded, writes by option, and reads ne
 
 test('every write that decides who may read an object is recorded, with the ACL and the tags', async () => {
   await using s3Api = await startAudited();
+  await s3Api.delete('/bucket?publicAccessBlock');
   const put = (key: string, headers: Record<string, string> = {}, method = 'PUT'): Ask => ({
     method,
     target: `/bucket/${key}`,

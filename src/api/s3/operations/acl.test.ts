@@ -137,12 +137,12 @@ describe('the ACL of a bucket', () => {
     expect(elementTexts((await s3Api.get('/bucket/open?acl')).text, 'Permission')).toEqual(['FULL_CONTROL']);
   });
 
-  test('can be set when the bucket is created', async () => {
+  test('is accepted when the bucket is created, but not stored if it is public', async () => {
     await using s3Api = await startWithAcls();
     const enforced: Header = ['x-amz-object-ownership', 'BucketOwnerEnforced'];
     expect((await s3Api.put('/open', '', [acl('public-read')])).status).toBe(200);
     await s3Api.delete('/open?publicAccessBlock');
-    expect(await anonymous(s3Api, 'GET', '/open')).toBe(200);
+    expect(await anonymous(s3Api, 'GET', '/open')).toBe(403);
     const both = await s3Api.put('/other', '', [acl('public-read'), enforced]);
     expect(errorCode(both)).toBe('InvalidBucketAclWithObjectOwnership');
     await s3Api.put('/other', '', [enforced]);

@@ -9,7 +9,7 @@ import type { Action, ConditionValues } from '../../../store/access/action.ts';
 import { isPublicAcl } from '../../../store/access/decide.ts';
 import type { BucketInfo } from '../../../store/object/store.ts';
 import { readDocument } from '../body.ts';
-import { ignoresPublicAcls, parsePublicAccessBlock } from '../bucket-rules.ts';
+import { parsePublicAccessBlock } from '../bucket-rules.ts';
 import { accessDenied, s3Error } from '../errors.ts';
 import { owner, versionHeaders, versionIdField } from '../fields/values.ts';
 import {
@@ -49,8 +49,8 @@ const putBucketAcl = {
   body: 'document',
   async handle(call) {
     const { target, store, signal } = call;
-    const acl = await requestedAcl(call, 's3:PutBucketAcl');
-    checkAcl(acl, await store.headBucket(target.bucket, { signal }));
+    const wanted = await requestedAcl(call, 's3:PutBucketAcl');
+    const acl = aclToStore(wanted, await store.headBucket(target.bucket, { signal })) ?? 'private';
     await store.changeBucket(target.bucket, { acl }, { signal });
     return emptyReply(200);
   },
@@ -87,8 +87,8 @@ const putObjectAcl = {
   body: 'document',
   async handle(call): Promise<Reply> {
     const { target, query, store, signal } = call;
-    const acl = await requestedAcl(call, actionOf(putObjectAcl, query));
-    checkAcl(acl, await store.headBucket(target.bucket, { signal }));
+    const wanted = await requestedAcl(call, actionOf(putObjectAcl, query));
+    const acl = aclToStore(wanted, await store.headBucket(target.bucket, { signal })) ?? 'private';
     const options = { signal, origin: call.origin, versionId: versionIdField(query) };
     const info = await store.changeObject(target.bucket, target.key, { acl }, options);
     return emptyReply(200, versionHeaders(info));
@@ -133,24 +133,24 @@ export function headerAcl(headers: HeaderFields): CannedAcl | undefined {
 export async function newObjectAcl({ target, headers, store, may, signal }: Call): Promise<CannedAcl | undefined> {
   const acl = headerAcl(headers);
   if (acl === undefined || target.level === 'service') return undefined;
-  const bucket = await store.headBucket(target.bucket, { signal });
-  checkAcl(acl, bucket);
-  // A later change of the public access block must not publish what was private when it was uploaded.
-  if (isPublicAcl(acl) && ignoresPublicAcls(bucket.documents)) return undefined;
+  const stored = aclToStore(acl, await store.headBucket(target.bucket, { signal }));
   // The bucket may still have ignored the ACL when the request was authorized.
-  return aclPermissions(headers).every(may) ? acl : undefined;
+  return aclPermissions(headers).every(may) ? stored : undefined;
 }
 
-/** Throws if the bucket does not allow this ACL, for itself or for its objects. */
-function checkAcl(acl: CannedAcl, { ownership, documents }: Pick<BucketInfo, 'ownership' | 'documents'>): void {
+/**
+ * Throws if the bucket does not allow this ACL, for itself or for its objects. Returns undefined if the bucket ignores
+ * it, because a later change of the public access block must not publish what has been private.
+ */
+function aclToStore(acl: CannedAcl, { ownership, documents }: BucketInfo): CannedAcl | undefined {
   if (ownership === 'BucketOwnerEnforced' && acl !== 'bucket-owner-full-control') {
     throw s3Error('AccessControlListNotSupported');
   }
   const { publicAccessBlock } = documents;
-  if (!isPublicAcl(acl) || publicAccessBlock === undefined) return;
-  if (parsePublicAccessBlock(publicAccessBlock).BlockPublicAcls) {
-    throw s3Error('AccessDenied', 'The public access block of the bucket refuses public ACLs');
-  }
+  if (!isPublicAcl(acl) || publicAccessBlock === undefined) return acl;
+  const block = parsePublicAccessBlock(publicAccessBlock);
+  if (block.BlockPublicAcls) throw s3Error('AccessDenied', 'The public access block of the bucket refuses public ACLs');
+  return block.IgnorePublicAcls ? undefined : acl;
 }
 
 /** Returns the additional permission that a request needs if it gives an object a public ACL. */

@@ -51,6 +51,7 @@ describe('buckets', () => {
       (await own.put('/bucket', body, headers)).status;
     const [closed, open] = [[['x-amz-acl', 'private']], [['x-amz-acl', 'public-read']]] as const;
     const tags = configuration('<Tags><Tag><Key>a</Key><Value>b</Value></Tag></Tags>');
+    await own.delete('/bucket?publicAccessBlock');
     expect([await create(closed), await create(open)]).toEqual([200, 409]);
     expect([await create([], tags), await create([['x-amz-object-ownership', 'BucketOwnerEnforced']])]).toEqual([
       409, 409,

@@ -8,7 +8,7 @@ import { isPublicAcl } from '../../../store/access/decide.ts';
 import { parsePolicy } from '../../../store/access/policy.ts';
 import type { BucketInfo, NewBucket, Tags } from '../../../store/object/store.ts';
 import { readDocument } from '../body.ts';
-import { isPublic } from '../bucket-rules.ts';
+import { ignoresPublicAcls, isPublic } from '../bucket-rules.ts';
 import { accessDenied, type S3Code, s3Error } from '../errors.ts';
 import { countField, isoTime, owner } from '../fields/values.ts';
 import {
@@ -52,8 +52,10 @@ const createBucket = {
     if (ownership === 'BucketOwnerEnforced' && isPublicAcl(acl ?? 'private'))
       throw s3Error('InvalidBucketAclWithObjectOwnership');
     const settings = { tags, acl, ownership, hasObjectLock: wantsObjectLock(headers) };
+    // A new bucket ignores a public ACL, and a later change of its public access block must not bring that to life.
+    const storedAcl = isPublicAcl(acl ?? 'private') ? undefined : acl;
     try {
-      await store.createBucket(target.bucket, { signal, ...settings });
+      await store.createBucket(target.bucket, { signal, ...settings, acl: storedAcl });
     } catch (error) {
       if (!isCopysetError(error, 'already_exists')) throw error;
       requireSameSettings(await store.headBucket(target.bucket, { signal }), settings);
@@ -81,7 +83,7 @@ function wantsObjectLock(headers: HeaderFields): boolean {
  */
 function requireSameSettings(bucket: BucketInfo, { acl, ownership, tags = {}, hasObjectLock }: NewBucket): void {
   const { policy } = bucket.documents;
-  const grants = (each: CannedAcl) => (isPublicAcl(each) ? each : 'private');
+  const grants = (each: CannedAcl) => (isPublicAcl(each) && !ignoresPublicAcls(bucket.documents) ? each : 'private');
   const hasPublicPolicy = () => policy !== undefined && isPublic(parsePolicy(policy, bucket.name, { isStored: true }));
   const difference =
     (grants(acl ?? 'private') !== grants(bucket.acl) && 'another ACL') ||

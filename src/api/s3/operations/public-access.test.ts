@@ -58,6 +58,7 @@ test('ownership controls can be set and deleted', async () => {
   expect((await put('ObjectWriter')).status).toBe(200);
   expect(await ownership()).toEqual(['ObjectWriter']);
   expect(errorCode(await put('Nobody'))).toBe('InvalidArgument');
+  await s3Api.delete('/bucket?publicAccessBlock');
   await s3Api.put('/bucket?acl', '', [['x-amz-acl', 'public-read']]);
   expect(errorCode(await put('BucketOwnerEnforced'))).toBe('InvalidBucketAclWithObjectOwnership');
 });
@@ -75,7 +76,8 @@ test('a new bucket ignores public ACLs until its owner allows them, and the uplo
   expect([(await s3Api.put('/new/by-owner', 'x', headers)).status, await upload()]).toEqual([200, 200]);
   expect(await statuses()).toEqual([403, 403, 403]);
   await s3Api.delete('/new?publicAccessBlock');
-  expect(await statuses()).toEqual([200, 403, 403]);
+  expect(await statuses()).toEqual([403, 403, 403]);
+  await s3Api.put('/new?acl', '', headers);
   expect([(await s3Api.put('/new/by-owner', 'x', headers)).status, await upload()]).toEqual([200, 403]);
   expect(await statuses()).toEqual([200, 200, 403]);
 });
@@ -91,4 +93,19 @@ test('tightening a new bucket publishes nothing, and only IgnorePublicAcls=false
   expect(await anonymousStatus(s3Api)).toBe(403);
   await upload();
   expect(await anonymousStatus(s3Api)).toBe(200);
+});
+
+test('no public ACL that a bucket has ignored takes effect later', async () => {
+  await using s3Api = await startTestS3Api();
+  const headers = [['x-amz-acl', 'public-read']] as const;
+  await s3Api.put('/bucket/key', 'x');
+  // rclone creates the bucket before each upload.
+  for (const target of ['/new', '/new', '/bucket?acl', '/bucket/key?acl'])
+    expect((await s3Api.put(target, '', headers)).status).toBe(200);
+  const ofTerraform = block('IgnorePublicAcls', 'BlockPublicAcls', 'BlockPublicPolicy').replace('true', 'false');
+  for (const name of ['new', 'bucket'])
+    expect((await s3Api.put(`/${name}?publicAccessBlock`, ofTerraform)).status).toBe(200);
+  const statusOf = async (path: string) =>
+    (await fetch(`http://127.0.0.1:${s3Api.server.address.port}${path}`, { method: 'HEAD' })).status;
+  expect(await Promise.all(['/new', '/bucket', '/bucket/key'].map(statusOf))).toEqual([403, 403, 403]);
 });
