@@ -1,7 +1,7 @@
 /**
  * The setup job. It creates the keys that the pods need to start, and then the buckets, access keys, roles and the
  * fleet of the values. Each step compares before it changes anything, so the job can be killed and repeated at any
- * time. No step deletes data or uses --force.
+ * time, although it then forgets which changes another site has yet to confirm. No step deletes data or uses --force.
  */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -147,7 +147,7 @@ async function main(): Promise<number> {
     if (attempts >= maxAttempts) return refusedCode;
     await sleep(Math.min(round * pauseMs, maxRetryPauseMs));
   }
-  console.log('The store has everything that the values ask for.');
+  console.log('This site has everything that the values ask for.');
   return 0;
 }
 
