@@ -69,7 +69,10 @@ test('import works with such keys on both sides, and says what it could not read
   await box.allowOnly('ListBucket', 'GetObject');
   const source = ['--from-endpoint', box.proxy.endpoint, '--from-credentials', await box.credentialsFile()];
   const runImport = () => target.run('import', box.url('tree'), target.url('tree'), ...source);
-  const settings = [{ setting: 'old versions, tags of objects', result: 'not copied' }];
+  const settings = ['Deny statements', 'old versions, tags of objects'].map((setting) => ({
+    setting,
+    result: 'not copied',
+  }));
   expect(await runImport()).toMatchObject({ code: 0, last: { copied: 2, settings } });
   expect(await runImport()).toMatchObject({ code: 0, last: { unchanged: 2 } });
   expect(await target.objects()).toEqual(tree);

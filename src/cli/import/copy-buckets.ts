@@ -96,7 +96,9 @@ export async function copyBuckets(call: CopyCall, context: CommandContext, ends:
       const error = toCommandError(thrown);
       if (!call.options.allBuckets || (endsAll(error) && error.details.what !== 'bucket')) throw error;
       const bucket = { from: printS3Location(copy.from), to: printS3Location(copy.to), bytes: 0 };
-      new TransferProgress(context, systemClock).fail(bucket, error);
+      const { hint } = error.details;
+      const message = typeof hint === 'string' ? `${error.message}; ${hint}` : error.message;
+      new TransferProgress(context, systemClock).fail(bucket, { code: error.code, message });
       return exitCodes.notMet;
     });
     if (code !== exitCodes.ok) exitCode = code;
@@ -170,7 +172,7 @@ async function copyBucket(call: CopyCall, context: CommandContext, copy: BucketC
   const isLocked = await hasObjectLock(ends.from);
   const settings = isWhole ? [...(await copySettings(ends, isLocked))] : [];
   const hasPolicy = isWhole && isPolicyCopied(settings);
-  if (!keepsSettings) await requireDenials(ends, { from, to, hasPolicy, isForced: isForced(call) });
+  if (!keepsSettings) settings.push(...(await requireDenials(ends, { from, to, hasPolicy, isForced: isForced(call) })));
   const needsVersions = targetExists && (versioning === 'Enabled' || versioning === 'Suspended');
   const enabled = needsVersions ? await enableVersioning(ends, { wanted: versioning, isWhole }) : undefined;
   settings.push(...(enabled?.results ?? []));
@@ -180,7 +182,8 @@ async function copyBucket(call: CopyCall, context: CommandContext, copy: BucketC
   if (result?.result === 'not copied' && !currentOnly) {
     await enabled?.finish();
     const problem = `${printS3Location(from)} has object lock, so no object was copied; ${result.reason}`;
-    throw new CopysetError('conflict', `${problem}. --current-only copies the current objects without their locks`);
+    const hint = '--current-only copies the current objects without their locks';
+    throw new CopysetError('conflict', problem, { details: { hint } });
   }
   const { results, retention } = await prepareDefaultRetention(ends, { mayRemove: isLocked === true && isWhole });
   settings.push(...results);

@@ -50,6 +50,41 @@ test('a prefix is refused if a Deny covers it, and a trial does not cost the buc
   expect(await runImport(source.url('hr/'), target.url('elsewhere/'))).toMatchObject(refused);
 });
 
+test('an equal Deny protects another folder if it covers all of that folder', async () => {
+  const runMove = (folder: string) => runImport(source.url('hr/'), target.url(folder));
+  const refusedWith = (hint: string) => ({ code: 3, err: expect.stringContaining(`\n  ${hint}`) });
+  const wide = policyOf('arn:aws:s3:::bucket/home/*');
+  await setPolicy(source, wide);
+  expect(await runMove('in/')).toMatchObject(refusedWith("add it to the target's policy"));
+  await setPolicy(target, wide);
+  expect(await runMove('in/')).toMatchObject({ code: 0, last: { copied: 1 } });
+  expect(await runImport(source.url('hr/'), 's3://bucket/outside/')).toMatchObject(refused);
+
+  const Condition = { StringLike: { 's3:prefix': 'home/hr/*' } };
+  const listing = { Effect: 'Deny', Principal: '*', Action: 's3:ListBucketVersions', Resource: 'arn:aws:s3:::bucket' };
+  for (const narrow of [policy, JSON.stringify({ Statement: [{ ...listing, Condition }] })]) {
+    for (const box of [source, target]) await setPolicy(box, narrow);
+    expect(await runMove('other/')).toMatchObject(refusedWith('write one for that folder'));
+  }
+});
+
+test('the refusal of one of all buckets has its remedy', async () => {
+  await target.putObjects({ trial: '' });
+  const ends = ['--from-endpoint', source.proxy.endpoint, '--from-credentials', await source.credentialsFile()];
+  const error = { message: expect.stringMatching(/has a Deny.*add it to the target's policy/) };
+  expect(await target.run('import', '--all-buckets', ...ends)).toMatchObject({ code: 3, last: { error } });
+});
+
+test.each(['s3://bucket/home/hr/', 's3://bucket'])(
+  'the report of %s names a policy that it cannot read',
+  async (url) => {
+    source.proxy.decide = (asked) => (asked.target.includes('?policy') ? 'deny' : undefined);
+    const { code, last } = await runImport(url);
+    expect(code).toBe(0);
+    expect(last.settings).toContainEqual(expect.objectContaining({ setting: 'Deny statements', result: 'not copied' }));
+  },
+);
+
 test('a Deny that was removed in the target stays removed, but a new one stops the import', async () => {
   await runImport('s3://bucket');
   await setPolicy(target);

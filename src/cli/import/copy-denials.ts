@@ -2,7 +2,14 @@
 import { CopysetError } from '../../base/errors.ts';
 import { unlessDenied } from '../../clients/transfer/denied.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
-import { readPolicy, readSetting, renameBucketIn, type SettingsCopy, sortedJson } from './copy-settings.ts';
+import {
+  readPolicy,
+  readSetting,
+  renameBucketIn,
+  type SettingResult,
+  type SettingsCopy,
+  sortedJson,
+} from './copy-settings.ts';
 
 type Statement = { readonly Effect?: string; readonly Resource?: string | string[] };
 type Objects = {
@@ -13,31 +20,43 @@ type Objects = {
   readonly isForced: boolean;
 };
 
+const unread: SettingResult = {
+  setting: 'Deny statements',
+  result: 'not copied',
+  reason: 'the key may not read the bucket policy; if that has any, the copies lack their protection',
+};
+
 /**
  * Rejects with `conflict` if the target lacks a `Deny` of the source. The record has those that the target once had or
- * that the user has given up, so they stop no later import.
+ * that the user has given up, so they stop no later import. An unreadable policy is only reported, because no reader of
+ * somebody else's data set may read it.
  */
-export async function requireDenials(copy: SettingsCopy, { from, to, hasPolicy, isForced }: Objects): Promise<void> {
+export async function requireDenials(copy: SettingsCopy, objects: Objects): Promise<readonly SettingResult[]> {
+  const { from, to, hasPolicy, isForced } = objects;
   const [fromFolder, toFolder] = [prefixBelow(from.key), prefixBelow(to.key)];
-  const entryOf = (denial: string) => `denial ${denial} ${toFolder}`;
-  const wanted = denialsIn(renameBucketIn(await readPolicy(copy).catch(unlessDenied), copy))
-    .filter((statement) => mayCover(statement, `arn:aws:s3:::${to.bucket}/${fromFolder}`))
-    .map(sortedJson)
-    .filter((denial) => !copy.record.has(entryOf(denial)));
+  const entryOf = (denial: Statement) => `denial ${sortedJson(denial)} ${toFolder}`;
+  const denials = await readPolicy(copy).then((policy) => denialsIn(renameBucketIn(policy, copy)), unlessDenied);
+  if (denials === undefined) return [unread];
+  const wanted = denials.filter(
+    (denial) => mayCover(denial, `arn:aws:s3:::${to.bucket}/${fromFolder}`) && !copy.record.has(entryOf(denial)),
+  );
   if (wanted.length > 0 && !hasPolicy && !isForced) {
     const policy = await readSetting(copy.to, 'policy').catch((error: unknown) => unlessDenied(error) ?? '{}');
     // MinIO denies only to strangers, and without a policy they get nothing.
-    if (policy === undefined && (await copy.from.client.isMinio(from.bucket))) return;
-    // In another folder, the same statement would protect other objects.
-    const present = fromFolder === toFolder ? denialsIn(policy).map(sortedJson) : [];
-    if (wanted.some((denial) => !present.includes(denial))) {
+    if (policy === undefined && (await copy.from.client.isMinio(from.bucket))) return [];
+    const present = denialsIn(policy).map(sortedJson);
+    // In another folder, the same statement may protect other objects.
+    const isPortable = fromFolder === toFolder || wanted.every((denial) => coversAll(denial, to));
+    if (!isPortable || wanted.some((denial) => !present.includes(sortedJson(denial)))) {
       const problem = `the policy of ${from.bucket} has a Deny that would not protect ${printS3Location(to)}`;
-      const advice =
-        "Add it to the target's policy, or repeat this for that bucket alone with --force to go without it";
-      throw new CopysetError('conflict', `${problem}, so no object was copied. ${advice}`);
+      const hint = isPortable
+        ? "add it to the target's policy, or repeat this for that bucket alone with --force to go without it"
+        : "write one for that folder into the target's policy, and then repeat this once with --force";
+      throw new CopysetError('conflict', `${problem}, so no object was copied`, { details: { hint } });
     }
   }
   for (const denial of wanted) copy.record.set(entryOf(denial), '');
+  return [];
 }
 
 function denialsIn(policy: string | undefined): Statement[] {
@@ -51,4 +70,12 @@ function mayCover({ Resource = '*' }: Statement, folderArn: string): boolean {
     const [start = ''] = arn.split(/[*?$]/);
     return start.startsWith(folderArn) || folderArn.startsWith(start);
   });
+}
+
+/** Whether the statement is certain to cover the whole folder, or concerns only the bucket itself. */
+function coversAll(statement: Statement, { bucket, key }: S3Location): boolean {
+  if (statement.Resource === undefined || /s3:prefix/i.test(JSON.stringify(statement))) return false;
+  const [arns, bucketArn] = [[statement.Resource].flat(), `arn:aws:s3:::${bucket}`];
+  const covers = (arn: string) => arn.endsWith('*') && `${bucketArn}/${prefixBelow(key)}`.startsWith(arn.slice(0, -1));
+  return arns.some(covers) || arns.every((arn) => arn === bucketArn);
 }

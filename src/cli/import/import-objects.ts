@@ -3,6 +3,7 @@
  * import is therefore resumed simply by running it again.
  */
 
+import { isMark } from '../../base/checkpoints/commit-keys.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { type CopyResult, copyInOrder } from '../../base/last-files/copy-order.ts';
 import { isLastFile } from '../../base/last-files/names.ts';
@@ -12,6 +13,7 @@ import { unlessDenied } from '../../clients/transfer/denied.ts';
 import { isSourceChanged, originOf, type SourceVersion } from '../../clients/transfer/source.ts';
 import { withHint } from '../report-error.ts';
 import { printS3Location } from '../s3-location.ts';
+import { keptCheck } from '../transfer/commits.ts';
 import { lockToCopy, noteNewLock, updateLocks } from './copy-locks.ts';
 import { type Deletion, deleteGone, findGone } from './delete-gone.ts';
 import {
@@ -39,6 +41,8 @@ type RunningImport = ImportJob & {
   readonly deletions: Deletion[];
   /** The objects that were no longer as the source had listed them. */
   readonly skipped: Set<string>;
+  /** Whether a file belongs to a checkpoint that is marked to be kept in the target. */
+  readonly isKept: (name: string) => boolean;
 };
 
 const unknownTags = 'unknown';
@@ -46,25 +50,38 @@ const unknownTags = 'unknown';
 export async function importObjects(given: ImportJob, listing: ListingFile): Promise<void> {
   const { source, transfer, progress, cache } = given;
   const lastFiles = new LastFiles(given);
-  const job: RunningImport = { ...given, lastFiles, deletions: [], skipped: new Set() };
+  const marks = new Set<string>();
+  const isKept = keptCheck((mark) => marks.has(mark), progress);
+  const job: RunningImport = { ...given, lastFiles, deletions: [], skipped: new Set(), isKept };
   let hasFiles = false;
+  let hadCopies = false;
   await listing.write(source.objects(), (object) => {
-    hasFiles ||= !`/${object.name}`.endsWith('/');
+    hasFiles ||= isFile(object.name);
     progress.expect({ bytes: bytesOf(object.versions) });
     lastFiles.noteListed(object);
   });
   if (cache) await makeRoom({ ...job, cache }, listing, lastFiles);
-  if (job.options.delete)
-    for await (const object of listBoth(job, listing)) if (object.versions.length === 0) lastFiles.noteListed(object);
+  for await (const object of job.options.delete ? listBoth(job, listing) : []) {
+    if (object.versions.length === 0) lastFiles.noteListed(object);
+    if (isMark(object.name) && currentOf(object.existing) !== undefined) marks.add(object.name);
+  }
   await copyInOrder(listBoth(job, listing), {
     atOnce: transfer.pieces.capacity,
     // A directory that cannot be listed stands for its files.
     keyOf: ({ name, problem }) => name + (problem === undefined ? '' : '*'),
-    copy: (object, heldBack) => importObject(job, object, heldBack),
+    copy: (object, heldBack) => {
+      hadCopies ||= isFile(object.name) && object.versions.length > 0 && currentOf(object.existing) !== undefined;
+      return importObject(job, object, heldBack);
+    },
   });
+  // Whoever has emptied the target may want to start again, and would take a success for a whole copy.
+  if (!hadCopies && job.findings.count('hidden') > 0) {
+    const message = 'all earlier copies were deleted in the target, and stay deleted; --overwrite copies them again';
+    progress.fail({ from: source.urlOf(''), to: printS3Location(job.target), bytes: 0 }, { code: 'conflict', message });
+  }
   if (!hasFiles && job.deletions.length > 0 && !job.options.isForced) {
     const problem = `${source.urlOf('')} has no files, so --delete would delete all copies; nothing was deleted`;
-    throw new CopysetError('conflict', `${problem}. Check the source, or repeat this for it alone with --force`);
+    throw withHint(new CopysetError('conflict', problem), 'check the source, or repeat this for it alone with --force');
   }
   await deleteGone(job, job.deletions, lastFiles);
   if (job.options.dryRun) return;
@@ -82,6 +99,10 @@ async function findChanges(job: RunningImport, listing: ListingFile): Promise<vo
   }
   const message = 'the source still lists it, but did not send it or a file of its folder as listed; check the source';
   for (const name of skipped) reportFailure(job, { name, versions: [] }, new CopysetError('conflict', message));
+}
+
+function isFile(name: string): boolean {
+  return !`/${name}`.endsWith('/');
 }
 
 function currentOf<Version extends SourceVersion>(versions: readonly Version[]): Version | undefined {
@@ -113,7 +134,9 @@ async function importObject(job: RunningImport, listed: Listed, heldBack?: Copys
       });
     const result = versions.length === 0 ? 'done' : await updateContent(job, object, heldBack);
     const deletion = await findGone(job, object);
-    if (deletion !== undefined) job.deletions.push(deletion);
+    if (deletion === undefined) return result;
+    if (job.isKept(name)) job.findings.add('gone', printS3Location(object.path));
+    else job.deletions.push(deletion);
     return result;
   } catch (error) {
     // An object that changed at the source is not a failure here, because `findChanges` reports it.

@@ -125,7 +125,8 @@ test('--delete refuses a source without files, unless --force is given', async (
   await importWith();
   for (const name of Object.keys(saved(''))) await source.client.delete(source.object(name));
   await source.putObjects({ 't/': '' });
-  expect(await importWith('--delete')).toMatchObject({ code: 3, err: expect.stringContaining('has no files') });
+  const err = expect.stringMatching(/has no files.*\n {2}check the source/);
+  expect(await importWith('--delete')).toMatchObject({ code: 3, err });
   expect(await target.objects()).toMatchObject(saved('old'));
   expect(await importWith('--delete', '--force')).toMatchObject({ code: 0, last: { deleted: 3 } });
   expect((await importWith('--delete')).code).toBe(0);

@@ -31,7 +31,7 @@ test.each([false, true])('a deleted object returns only if the source changes it
   await runImport();
   expect((await target.run('rm', '-r', '--versions', '--yes', target.url())).code).toBe(0);
   await source.putObjects({ changed: 'new', 't/added': 'new' });
-  expect(await runImport()).toMatchObject({ code: 0, last: { copied: 2, hidden: 3 } });
+  expect(await runImport()).toMatchObject({ code: 3, last: { copied: 2, hidden: 3, failed: 1 } });
   expect(await importOf(source.url())).toMatchObject({ code: 0, last: { copied: 0, hidden: 3 } });
   const [page] = await Array.fromAsync(target.client.listVersions('bucket'));
   expect(page?.objects.map(({ key }) => key)).toEqual([recordName, 'home/changed', 'home/t/added']);
@@ -39,12 +39,51 @@ test.each([false, true])('a deleted object returns only if the source changes it
   expect(await target.objects()).toEqual(await source.objects());
 });
 
+test.each([
+  ['import', false],
+  ['import', true],
+  ['export', false],
+])('%s fails while all copies in its target are deleted (versions: %s)', async (command, versions) => {
+  const to = ['--to-endpoint', target.proxy.endpoint, '--to-credentials', await target.credentialsFile()];
+  const run = (...flags: readonly string[]) =>
+    command === 'import' ? runImport(...flags) : source.run('export', source.url(), target.url(), ...to, ...flags);
+  if (versions) await setVersioning(source.client, 'bucket', 'Enabled');
+  await source.putObjects({ a: 'a', b: 'b' });
+  await run();
+  await target.putObjects({ own: 'own' });
+  await target.client.delete(target.object('a'));
+  expect(await run()).toMatchObject({ code: 0, last: { hidden: 1 } });
+  await target.client.delete(target.object('b'));
+  const error = { code: 'conflict', message: expect.stringContaining('--overwrite') };
+  const lines = expect.arrayContaining([expect.objectContaining({ error })]);
+  const failed = { code: 3, lines, last: { state: 'failed', hidden: 2 } };
+  for (const flags of [['--dry-run'], [], []]) expect(await run(...flags)).toMatchObject(failed);
+  expect((await run('--overwrite')).code).toBe(0);
+  expect(await target.objects()).toEqual({ a: 'a', b: 'b', own: 'own' });
+});
+
+test.each([false, true])('--delete spares a checkpoint that is marked to be kept (versions: %s)', async (versions) => {
+  if (versions) await setVersioning(source.client, 'bucket', 'Enabled');
+  const kept = { 'step-1/w': 'w', 'step-1/.metadata': '', '-1.pt': 'w' };
+  await source.putObjects({ ...kept, 'step-10/w': 'w', 'step-11/w': 'w' });
+  await runImport();
+  const marks = { '.copyset/always-keep/step-1': '', '.copyset/always-keep/-1.pt': '' };
+  await target.putObjects(marks);
+  for (const name of [...Object.keys(kept), 'step-10/w'])
+    expect((await source.run('rm', source.url(name), ...(versions ? ['--versions', '--yes'] : []))).code).toBe(0);
+  const err = expect.stringContaining('step-1/ is marked to be kept');
+  expect(await runImport('--delete')).toMatchObject({ code: 0, err, last: { deleted: 1, gone: 3 } });
+  expect(await target.objects()).toEqual({ ...kept, ...marks, 'step-11/w': 'w' });
+  await target.client.delete(target.object('.copyset/always-keep/step-1'));
+  expect(await runImport('--delete')).toMatchObject({ code: 0, last: { deleted: 2, gone: 1 } });
+});
+
 test('the import of a folder adds nothing to it, and a later import of more knows what it has copied', async () => {
   await source.putObjects({ 'step-1/a': 'a', 'step-1/.metadata': '', 'step-2/a': 'a' });
   await importOf(source.url('step-1/'));
   expect(await target.api.keys()).toEqual([recordName, 'home/step-1/.metadata', 'home/step-1/a']);
   expect((await target.run('rm', '-r', '--yes', target.url('step-1/'))).code).toBe(0);
-  expect(await runImport()).toMatchObject({ code: 0, last: { copied: 1, hidden: 2 } });
+  expect(await runImport()).toMatchObject({ code: 3, last: { copied: 1, hidden: 2, failed: 1 } });
 });
 
 test.each([false, true])('a narrow key keeps the record as far out as it may (lists all: %s)', async (listsAll) => {
@@ -56,7 +95,7 @@ test.each([false, true])('a narrow key keeps the record as far out as it may (li
     ]);
   expect((await importOf(source.url('step-1/'))).code).toBe(0);
   await target.client.delete(target.object('step-1/a'));
-  expect(await importOf(source.url())).toMatchObject({ code: 0, last: { copied: 0 } });
+  expect(await importOf(source.url())).toMatchObject({ code: 3, last: { copied: 0, hidden: 1, failed: 1 } });
   expect(await target.api.keys()).toEqual([`home/${recordName}`]);
 });
 

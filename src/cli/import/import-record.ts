@@ -150,8 +150,10 @@ export class ImportRecord implements Disposable {
     const { info, chunks } = await this.#client.get(path);
     const content = Buffer.concat(await Array.fromAsync(chunks));
     if (!content.subarray(0, rowBytes).equals(header) || content.byteLength % rowBytes !== 0) {
-      const advice = 'if you delete it, the next import brings back the objects that were deleted in the target';
-      throw new CopysetError('conflict', `${printS3Location(path)} is not the record of an import; ${advice}`);
+      const hint = 'if you delete it, the next import brings back the objects that were deleted in the target';
+      throw new CopysetError('conflict', `${printS3Location(path)} is not the record of an import`, {
+        details: { hint },
+      });
     }
     this.#database.exec('DELETE FROM entries WHERE NOT isChanged');
     const insert = this.#database.prepare('INSERT OR IGNORE INTO entries VALUES (?, ?, 0)', { readBigInts: true });

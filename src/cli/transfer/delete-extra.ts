@@ -16,7 +16,7 @@ import type { S3Client } from '../../clients/s3/client.ts';
 import type { CommandContext } from '../../clients/terminal/command.ts';
 import { toCommandError } from '../report-error.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
-import { isInCommitFolder, keptCheckpointOf } from './commits.ts';
+import { isInCommitFolder, keptCheck } from './commits.ts';
 import { localFiles } from './local-files.ts';
 import { removeEmptyTree } from './obstacles.ts';
 import type { TransferPlan } from './plan-transfers.ts';
@@ -144,17 +144,6 @@ async function emptySinceMs(path: string): Promise<number> {
   return (await directory.read()) === null ? (await lstat(path)).mtimeMs : Infinity;
 }
 
-/** Returns a test for the files of checkpoints that are marked to be kept. It notes each such checkpoint once. */
-function keptCheck(hasMark: (mark: string) => boolean, { progress }: Deletion): (name: string) => boolean {
-  const noted = new Set<string | undefined>([undefined]);
-  return (name) => {
-    const kept = keptCheckpointOf(name, hasMark);
-    if (!noted.has(kept)) progress.note(`${kept} is marked to be kept in the target, so --delete spares it.`);
-    noted.add(kept);
-    return kept !== undefined;
-  };
-}
-
 /**
  * Deletes the extra files. The whole directory is read first, so that nothing is deleted if part of it is unreadable or
  * belongs to a store.
@@ -166,7 +155,7 @@ async function deleteFiles(root: string, plan: TransferPlan, deletion: Deletion)
   const fail = (path: string, error: unknown) =>
     progress.fail({ from: path, to: path, bytes: 0 }, toCommandError(error));
   const extra = new Set<string>();
-  const isKept = keptCheck((mark) => existsSync(join(root, mark)), deletion);
+  const isKept = keptCheck((mark) => existsSync(join(root, mark)), deletion.progress);
   for await (const entry of localFiles(root, { filter: plan.filter, deletes: true })) {
     const { path, name } = entry;
     if (entry.kind === 'skipped' || isInCommitFolder(name)) continue;
@@ -215,7 +204,7 @@ async function deleteObjects({ bucket, key }: S3Location, plan: TransferPlan, de
   };
   // The listing meets the marks of a run before its steps, because their folder begins with a dot.
   const marks = new Set<string>();
-  const isKept = keptCheck((mark) => marks.has(prefix + mark), deletion);
+  const isKept = keptCheck((mark) => marks.has(prefix + mark), deletion.progress);
   const mountPoints = mountPointCheck(plan, deletion);
   async function* extraPages() {
     for await (const { objects } of client.list(bucket, { prefix })) {
