@@ -13,6 +13,7 @@ import { makeStore } from '../make-store.ts';
 import { Deployment, type Setup, setups, setupsOf, whyNoSetup } from '../releases/deployment.ts';
 import { programOf } from '../releases/releases.ts';
 import { endSetup, writeSetup } from '../releases/write.ts';
+import { makeCatalogLog } from './catalog-log.ts';
 import { makeEngines } from './engines.ts';
 import { checksumOf, decompress, exampleOf, linesOf, listFile, pack, releasesWith, scratchFolder } from './examples.ts';
 import { fixedBytes } from './fixed-bytes.ts';
@@ -21,7 +22,7 @@ import { makeSites } from './sites.ts';
 
 /** The servers run on this date, so whatever expires has expired before the first test. */
 const pastMs = Date.UTC(2020, 0, 1);
-const inThePresent = ['records', 'engines'];
+const inThePresent = ['records', 'engines', 'catalog-log'];
 
 const git = (...args: string[]) => execFileSync('git', args, { cwd: root, encoding: 'utf8' });
 const program = ['--', 'bin', 'src'];
@@ -80,6 +81,10 @@ const ownParts: Readonly<Record<string, (scratch: string) => Promise<void>>> = {
   engines: async (scratch) => {
     await makeEngines(scratch);
     addArchive('engines', scratch);
+  },
+  'catalog-log': async (scratch) => {
+    await makeCatalogLog(scratch);
+    addArchive('catalog-log', scratch);
   },
 };
 
