@@ -39,11 +39,14 @@ test('a shorthand never becomes a new directory, but an existing directory keeps
   expect((await runHere('serve', '--dir', `${folder}/~/x`)).err).toContain('not expand ~');
 });
 
-test('the name of a variable never becomes the secret of a new store', async () => {
+test('the name of a variable never becomes the secret of a store', async () => {
   await using site = await emptySite();
   await expect(site.start({ rootAccessKeyId: 'root', rootSecretKey: variable })).rejects.toThrow('name of a variable');
   await site.start({ rootSecretKey: 'a-real-secret' });
   await expect(site.admin.replaceRootKey({ secretAccessKey: variable })).rejects.toThrow('name of a variable');
+  await site.stop();
+  await expect(site.start({ rootSecretKey: variable })).rejects.toThrow('name of a variable');
+  await site.start({ rootSecretKey: 'a-real-secret' });
 });
 
 test('the name of a variable never becomes the key of a new site', async () => {

@@ -10,8 +10,10 @@
  * docs/design/access.md has the reasons.
  */
 
+import { isPlaceholder } from '../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
+import { refuseUnexpandedSecret } from '../../base/config/unexpanded.ts';
 import { decrypt, deriveKey, encrypt } from '../../base/encryption/cipher.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
@@ -41,7 +43,8 @@ type OpenOptions = CallOptions & {
 /**
  * Returns the data key, and creates it at the first start. Returns undefined if the data key was encrypted with a
  * different root key. In that case the other access keys cannot be used. Rejects with `request.invalid` if the root key
- * has been replaced. No other process may open the data key at the same time.
+ * has been replaced, or if a different one is only the name of a variable. No other process may open the data key at
+ * the same time.
  */
 export async function openDataKey(
   { kv, random }: DataKeyParts,
@@ -55,7 +58,10 @@ export async function openDataKey(
   };
   const record = await transact(kv, attempt, options);
   const dataKey = record && findKey(record, rootSecret)?.dataKey;
-  if (dataKey === undefined) return refuseReplacedKey(record, rootSecret);
+  if (dataKey === undefined) {
+    await refuseNewPlaceholder(kv, rootSecret, options);
+    return refuseReplacedKey(record, rootSecret);
+  }
   const sealed = record?.replacement?.oldDataKey;
   const from = sealed && decrypt(dataKey, sealed, oldKeyLabel);
   if (from !== undefined) await reencryptSecrets({ kv, random, from, to: dataKey }, options);
@@ -82,6 +88,14 @@ function recordForStart(
     replacement: { ...replacement, oldDataKey: encrypt(dataKey, { text: found.dataKey, label: oldKeyLabel, random }) },
     replacedRootKeyIds: [...replacedRootKeyIds, replacement.rootKeyId].slice(-maxReplacedKeys),
   };
+}
+
+/** A store that has already run with this secret may have access keys that no other secret decrypts, so it starts. */
+async function refuseNewPlaceholder(kv: Kv, rootSecret: string, options: CallOptions): Promise<void> {
+  if (!isPlaceholder(rootSecret)) return;
+  const box = new SecretBox({ dataKey: undefined, rootSecret });
+  const keys = await listAccessKeys(kv, options);
+  if (!keys.some((key) => box.canDecrypt(key.accessKeyId, key.encryptedSecret))) refuseUnexpandedSecret(rootSecret);
 }
 
 /** A server with an outdated configuration would otherwise give the old root key full access again. */
