@@ -7,6 +7,7 @@ import { throwIfAborted } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { newId, type UploadId } from '../../../base/ids.ts';
+import { privateRoots } from '../../../clients/hub/format/layout.ts';
 import type { S3Condition, S3Path } from '../../../clients/s3/client.ts';
 import { openS3Url } from '../../../clients/s3/location.ts';
 import { isMd5 } from '../../../clients/transfer/checksums.ts';
@@ -23,6 +24,7 @@ import { isReplicated } from '../../../store/catalog/replicated.ts';
 import type { Destination, Found, Write } from '../destination.ts';
 import type { TargetParts } from '../parts.ts';
 import { partBytes, sourceNames } from '../store-source.ts';
+import { refuseIfOpen } from './open-policy.ts';
 
 const parallelPieces = 8;
 
@@ -129,6 +131,9 @@ class S3Destination implements Destination {
   }
 
   async write({ content, replaces, announce, uploads }: Write): Promise<Found> {
+    // The policy is read for each copy, because a target runs for years, and somebody may open its bucket meanwhile.
+    if (privateRoots.some((root) => content.name.startsWith(root)))
+      await refuseIfOpen(this.#client, this.#pathOf(content.name), 'this object is not copied');
     const origin = await this.originOf(content);
     await announce(origin);
     const context = {

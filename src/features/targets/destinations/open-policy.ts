@@ -1,0 +1,35 @@
+/** Keeps targets and `export` from putting a private repository where another service would serve it to strangers. */
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import type { S3Path } from '../../../clients/s3/client.ts';
+import { isDenied } from '../../../clients/transfer/denied.ts';
+import type { Connection } from '../../../clients/transfer/transfer.ts';
+import { emptyContext } from '../../../store/access/action.ts';
+import { decide } from '../../../store/access/decide.ts';
+import { parsePolicy } from '../../../store/access/policy.ts';
+
+/** Rejects with `conflict` if the bucket's policy may let strangers read the path. The error names the `outcome`. */
+export async function refuseIfOpen(client: Connection, path: S3Path, outcome: string): Promise<void> {
+  const policy = await client.getBucketSetting(path.bucket, 'policy').catch((error: unknown) => {
+    if (!isDenied(error) && !isCopysetError(error, 'unsupported', 'not_found')) throw error;
+    return undefined;
+  });
+  if (policy === undefined || !mayOpen(policy, path)) return;
+  const problem = `the policy of ${path.bucket} at ${client.endpoint} could publish private repositories in the target`;
+  const advice = 'let it allow "*" only the public prefixes, such as models/*';
+  throw new CopysetError('conflict', `${problem}, so ${outcome}; ${advice}`);
+}
+
+/** A condition may hold for some strangers, and a policy that Copyset cannot read may allow anything. */
+function mayOpen(text: string, resource: S3Path): boolean {
+  try {
+    const parsed = parsePolicy(text, resource.bucket, { isStored: true });
+    const statements = parsed.statements
+      .filter(({ effect, conditions }) => effect === 'Allow' || conditions.length === 0)
+      .map((statement) => ({ ...statement, conditions: [] }));
+    const rules = { resource, policy: { ...parsed, statements }, context: emptyContext };
+    return decide({ kind: 'anonymous' }, 's3:GetObject', rules) === 'allow';
+  } catch (error) {
+    throwIfBug(error);
+    return true;
+  }
+}
