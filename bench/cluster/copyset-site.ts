@@ -44,6 +44,8 @@ export async function startCopyset(network: Network, shape: Shape): Promise<Clus
     node.launch([
       ...[process.execPath, program, 'serve', '--listen', `0.0.0.0:${s3Port}`, ...flagsOf(node)],
       ...(database ? ['--catalog', database.url] : ['--replicas', '1']),
+      // Blocks are encrypted only with TLS. A baseline may not know `off`.
+      '--encrypt-blocks=auto',
       `--metrics-listen=0.0.0.0:${metricsPort}`,
       ...['--dir', join(node.local, 'data'), '--volumes', paths.join()],
       ...['--root-access-key-id', serviceKey.accessKeyId, '--root-secret-key-file', secret],

@@ -83,7 +83,8 @@ async function startEdges(
     const { token } = fleet ?? (await addEdge(name));
     const directory = join(folder, `${name}-data`);
     const options = ['--dir', directory, '--token', token, '--budget', '100GiB', ...flags];
-    if (fleet !== undefined) options.push('--machine', name, '--member-listen', `${address}:9300`);
+    if (fleet !== undefined)
+      options.push('--machine', name, '--member-listen', `${address}:9300`, '--encrypt-blocks=auto');
     await whenReady(
       new CopysetProgram(['edge', 'serve', '--listen', '127.0.0.1:9000', ...options], { ...launch, under }),
     );

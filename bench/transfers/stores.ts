@@ -55,6 +55,8 @@ type Version = {
 };
 
 const patience = { withinMs: 60_000 };
+/** Without TLS this is the same as `off`, which a baseline may not know. */
+const plainBlocks = '--encrypt-blocks=auto';
 
 export async function startCopyset(setup: Setup, place: Place, version: Version): Promise<Store> {
   const { layout, withoutMd5, isEncrypted, erasure = layout === 'coded' ? '4+2' : undefined } = setup;
@@ -69,7 +71,7 @@ export async function startCopyset(setup: Setup, place: Place, version: Version)
       ...['serve', '--threads', version.threads, '--volumes', volumes.join()],
       ...['--root-access-key-id', serviceKey.accessKeyId, '--root-secret-key-file', secret],
       ...(volumes.length === 1 ? ['--replicas', '1'] : []),
-      ...(etcd ? ['--catalog', etcd.url, '--node-name', `node${at}`] : []),
+      ...(etcd ? ['--catalog', etcd.url, '--node-name', `node${at}`, plainBlocks] : []),
       ...(isEncrypted ? ['--master-key-file', masterKey] : []),
     ]);
   const nodes = await Promise.all(disks.map(startNode));
@@ -116,6 +118,7 @@ async function launcherFor({ folder, stack }: Place, { root, environment }: Vers
 
 async function startFleet(token: string, launch: Launcher, version: Version): Promise<readonly Server[]> {
   const command = ['edge', 'serve', '--token', token, '--budget', '100GiB', '--member-listen', `${loopback}:0`];
+  command.push(plainBlocks);
   // The edges of a baseline may have no threads.
   const help = new CopysetProgram(['edge', 'serve', '--help'], version);
   await help.ended;

@@ -15,7 +15,6 @@ x-copyset: &copyset
   environment: &environment
     COPYSET_ADMIN_LISTEN: 0.0.0.0:9003
     COPYSET_CONSOLE_URL: http://localhost:9003
-    COPYSET_ENCRYPT_BLOCKS: "on"
     COPYSET_NODE_PEERS: copyset1:9001,copyset2:9001,copyset3:9001
     COPYSET_SITE_KEY: ${COPYSET_SITE_KEY:?}
     COPYSET_ROOT_ACCESS_KEY_ID: ADMIN

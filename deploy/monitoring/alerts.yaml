@@ -534,7 +534,7 @@ groups:
         for: 15m
         labels: { severity: info }
         annotations:
-          summary: "A site with its own etcd sends objects over the network readable, and nobody has chosen that."
+          summary: "A site sends objects over the network readable, and nobody has chosen that."
           description: "Set the options that the message names on every node, and restart the nodes one at a time."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#nodeunencrypted
 

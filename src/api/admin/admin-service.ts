@@ -341,7 +341,7 @@ function siteIssues(
   const addresses = nodes.map(({ address }) => address);
   return [
     ...(database === undefined ? [] : databaseIssues(database)),
-    ...(database?.managed === undefined ? [] : plainTrafficIssues(parts, endpoint, addresses)),
+    ...plainTrafficIssues({ ...parts, hasOwnEtcd: database?.managed !== undefined }, endpoint, addresses),
     ...clonedNodes(all, volumes),
     ...jobIssues(failing),
   ];

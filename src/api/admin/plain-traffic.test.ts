@@ -12,11 +12,14 @@ test.each<[InheritedValues, string, readonly string[], readonly string[]]>([
   [{ encryptBlocks: 'auto', tls: 'site' }, 'https://0.0.0.0:9000', two, []],
   [{ encryptBlocks: 'off', tls: 'off' }, 'http://0.0.0.0:9000', two, []],
 ])('a site with %j at %s and the nodes %j is told to set %j', (values, endpoint, addresses, advice) => {
-  const [found] = plainTrafficIssues({ settings: comparedSettings(values) }, endpoint, addresses);
+  const [found] = plainTrafficIssues({ settings: comparedSettings(values), hasOwnEtcd: true }, endpoint, addresses);
   expect(found?.message.match(/tls: site|encrypt-blocks: on/g) ?? []).toEqual(advice);
 });
 
-test('a site of containers is only told about its blocks', () => {
-  const parts = { settings: comparedSettings({ encryptBlocks: 'auto' }), hasPeers: true };
+test.each([
+  { site: 'of containers', hasPeers: true, hasOwnEtcd: true },
+  { site: 'on an external database', hasOwnEtcd: false },
+])('a site $site is only told about its blocks', (kind) => {
+  const parts = { ...kind, settings: comparedSettings({ encryptBlocks: 'auto' }) };
   expect(plainTrafficIssues(parts, 'http://0.0.0.0:9000', two)[0]?.message).toMatch(/^Large blocks/);
 });

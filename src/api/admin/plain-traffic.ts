@@ -7,10 +7,15 @@ import type { ServiceParts } from './service-parts.ts';
 
 /**
  * `endpoint` is the URL of this node's S3 API, and `addresses` are the node ports of all nodes. The value `off` is the
- * operator's choice, and gets no warning. Nor does HTTP in containers, whose clients come through a proxy or Service.
+ * operator's choice, and gets no warning. Nor does HTTP in containers, whose clients come through a proxy or Service,
+ * or in a site without its own etcd, which has no authority for `tls: site`.
  */
 export function plainTrafficIssues(
-  { settings = {}, hasPeers = false }: Pick<ServiceParts, 'settings' | 'hasPeers'>,
+  {
+    settings = {},
+    hasPeers = false,
+    hasOwnEtcd,
+  }: Pick<ServiceParts, 'settings' | 'hasPeers'> & { hasOwnEtcd: boolean },
   endpoint: string,
   addresses: readonly string[],
 ): Issue[] {
@@ -19,6 +24,7 @@ export function plainTrafficIssues(
   const crossesNetwork = addresses.length > 1 && !addresses.map(hostOf).every(isLoopback);
   const findings = [
     settings.tls === notSet &&
+      hasOwnEtcd &&
       !hasPeers &&
       !isLoopback(hostname) &&
       'The S3 API uses plain HTTP. Set `tls: site`, after which clients need https:// and the file tls/authority.pem ' +

@@ -60,8 +60,8 @@ export const nodeOptions = {
   firstRootSecretKey: optional(secretKey, 'secret key for `first-root-access-key-id`'),
   encryptBlocks: option(
     oneOf('auto', 'on', 'off'),
-    'auto',
-    'encrypt large blocks between nodes or members; `auto` does so if the S3 API uses TLS. `node init` sets `on`',
+    'on',
+    'encrypt large blocks between nodes or members; `auto` does so only if the S3 API uses TLS',
   ),
   noStart: option(switchValue, false, 'do not start the service; `copyset serve --dir` runs the node'),
   lost: optional(list(nodeName), 'the nodes that do not answer; confirms that they are switched off'),
@@ -75,6 +75,6 @@ export function encryptsBlocks(options: {
   readonly encryptBlocks?: BlockEncryption | undefined;
   readonly tls?: object | undefined;
 }): boolean {
-  const { encryptBlocks = 'auto', tls } = options;
+  const { encryptBlocks = nodeOptions.encryptBlocks.default, tls } = options;
   return encryptBlocks === 'auto' ? tls !== undefined : encryptBlocks === 'on';
 }

@@ -55,10 +55,7 @@ export async function refuseMissingFiles(own: OwnSettings, files: InheritedValue
 
 /** Returns what the first node of a site adds to its own settings, so that nothing crosses the network readable. */
 export function firstSettings({ values }: OwnSettings): InheritedValues {
-  return {
-    ...((values.tls ?? values.tlsCert) === undefined && { tls: 'site' }),
-    ...(values.encryptBlocks === undefined && { encryptBlocks: 'on' }),
-  };
+  return (values.tls ?? values.tlsCert) === undefined ? { tls: 'site' } : {};
 }
 
 export function inherit(own: OwnSettings, site: Pick<Admission, 'settings' | 'defaultMasterKey'>): Inheritance {

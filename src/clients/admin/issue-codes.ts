@@ -196,7 +196,7 @@ export const issueCodes = {
     { after: '1h', see: 'change-nodes.md#settings-of-the-site' },
   ),
   'node.unencrypted': warning(
-    'A site with its own etcd sends objects over the network readable, and nobody has chosen that.',
+    'A site sends objects over the network readable, and nobody has chosen that.',
     'Set the options that the message names on every node, and restart the nodes one at a time.',
     { alert: 'info', per: [], see: 'configure.md#certificates-from-the-site' },
   ),

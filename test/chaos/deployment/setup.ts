@@ -188,7 +188,7 @@ async function startEdge(deployment: Deployment, upstream: Node): Promise<Accoun
     options.push('--budget', `${fleet?.budgetMiB ?? 256}MiB`);
     if (fleet !== undefined) options.push('--machine', host.name, '--member-listen', '0.0.0.0:9300');
     if (threads !== undefined) options.push('--threads', String(threads));
-    if (fleet?.encryptsBlocks) options.push('--encrypt-blocks', 'on');
+    if (fleet?.encryptsBlocks === false) options.push('--encrypt-blocks', 'auto');
     host.servers.set('copyset', { program: 'copyset', args: ['edge', 'serve', ...options] });
     host.boot();
     nodes.push(new Node(host, 'edge'));

@@ -34,7 +34,6 @@ test('a new site has TLS, and the printed lines and the commands on a node work'
   const joined = await runWithText([...wordsOf(joining), ...b.flags, '--dir', b.directory]);
   expect(joined.out).toContain(join(b.directory, 'tls/authority.pem'));
   await b.start();
-  expect(await readFile(configOf(b), 'utf8')).toMatch(/^encrypt-blocks: on$/m);
   await b.json('cp', 's3://models/weights', `${file}.copy`);
   expect((await readFile(`${file}.copy`)).equals(await readFile(file))).toBe(true);
   const dispatcher = new Agent({ connect: { ca: await readFile(authority) } });
@@ -47,25 +46,20 @@ test('a new site has TLS, and the printed lines and the commands on a node work'
   await expect(fetch(b.endpoint)).rejects.toThrow();
 });
 
-test.skipIf(whyNoNetwork() !== undefined)(
-  'blocks stay encrypted without TLS, and an older site keeps HTTP until somebody chooses',
-  { timeout },
-  async () => {
-    await using network = await Network.create();
-    await using site = await ManagedSite.create();
-    const { machine, under, start } = await startOnNetwork(network, site, 'a');
-    const written = await readFile(configOf(machine), 'utf8');
-    expect(written).toMatch(/^encrypt-blocks: on$/m);
-    expect((await machine.status()).issues.map(({ code }) => code)).not.toContain('node.unencrypted');
+test.skipIf(whyNoNetwork() !== undefined)('an older site keeps HTTP until somebody chooses', { timeout }, async () => {
+  await using network = await Network.create();
+  await using site = await ManagedSite.create();
+  const { machine, under, start } = await startOnNetwork(network, site, 'a');
+  const written = await readFile(configOf(machine), 'utf8');
+  expect((await machine.status()).issues.map(({ code }) => code)).not.toContain('node.unencrypted');
 
-    // An older `node init` has written neither option.
+  // An older `node init` has not written the option.
+  await machine.stop();
+  await writeFile(configOf(machine), withChecksumLine(written.replace(/^(tls|#).*\n/gm, '')));
+  await start();
+  expect((await machine.status()).endpoint).toMatch(/^http:/);
+  await remedyByHand('node.unencrypted', machine.directory, async () => {
     await machine.stop();
-    await writeFile(configOf(machine), withChecksumLine(written.replace(/^(tls|encrypt-blocks|#).*\n/gm, '')));
-    await start();
-    expect((await machine.status()).endpoint).toMatch(/^http:/);
-    await remedyByHand('node.unencrypted', machine.directory, async () => {
-      await machine.stop();
-      await machine.start(['--tls', 'site'], { under });
-    });
-  },
-);
+    await machine.start(['--tls', 'site'], { under });
+  });
+});
