@@ -134,6 +134,17 @@ describe('a former holder', () => {
     expect(copies()).toEqual(wantedCopies());
   });
 
+  test('removes them without a scrub, if the move has ended before it starts to look', async () => {
+    await site.drain(1);
+    await site.finishMoves();
+    const formerHolders = new FormerHolders(site.storage);
+    await formerHolders.round(signal);
+    expect(copies()[1]).toBeGreaterThan(0);
+    passedMs += graceMs;
+    await formerHolders.round(signal);
+    expect(copies()).toEqual(wantedCopies());
+  });
+
   test('removes them without a scrub, if its clock is a little behind those of the new holders', async () => {
     const formerHolders = new FormerHolders(site.storage);
     await formerHolders.round(signal);

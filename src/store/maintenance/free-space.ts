@@ -51,7 +51,7 @@ export async function freeSpaceRound(
   await clock.sleep(Math.min(rest.maxMs, rest.factor * (clock.monotonicMs() - startedMs)), { signal });
 }
 
-/** Watches the layouts, and lists a volume when the grace period after its last move has passed. */
+/** Watches the layouts, and lists a volume when the grace period after its last move or the start has passed. */
 export class FormerHolders {
   readonly #storage: Storage;
   readonly #seen = new Map<number, ClassLayout>();
@@ -65,9 +65,12 @@ export class FormerHolders {
   async round(signal: AbortSignal): Promise<void> {
     const { registry, layouts, repair, history } = this.#storage;
     for (const layout of layouts.allCached()) {
-      const before = this.#seen.get(layout.classId) ?? layout;
+      const before = this.#seen.get(layout.classId);
       this.#seen.set(layout.classId, layout);
-      for (const id of before === layout ? [] : holdersOfEndedMoves(before, layout))
+      if (before === layout || (before === undefined && layout.epoch === 1)) continue;
+      // Nothing records the moves that ended before the first look, so after a start any volume may have extra copies.
+      const holders = before ? holdersOfEndedMoves(before, layout) : registry.all().map(({ entry }) => entry.id);
+      for (const id of holders)
         if (registry.get(id)?.isOnOtherNode === false)
           this.#dueAtMs.set(id, repair.clock.monotonicMs() + repair.graceMs);
     }
