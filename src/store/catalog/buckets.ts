@@ -9,8 +9,9 @@ import { systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketId, BucketIds } from '../../base/ids.ts';
 import { cmd } from '../../base/shell.ts';
-import type { Kv } from '../kv/kv.ts';
+import type { Expectation, Kv } from '../kv/kv.ts';
 import { planNewBucket, planRemovedBucket } from './bucket-count.ts';
+import { appLocksIn } from './records/app-lock.ts';
 import {
   type BucketRecord,
   bucketCodec,
@@ -147,9 +148,11 @@ export async function removeBucket(
           { details: { what: 'replicated' } },
         );
       await requireRemovable(kv, bucket.record, options);
+      // The home has checked the locks before it agreed, and a standby's copies of locks never expire.
+      const locks = isAgreed ? [] : [await requireNoLocks(kv, bucket.record, options)];
       const versions = versionsIn(bucket.record.id);
       const count = await planRemovedBucket(kv, bucket.record.id, options);
-      const expect = [unchanged(bucket), emptyRange(versions), ...count.expect];
+      const expect = [unchanged(bucket), emptyRange(versions), ...locks, ...count.expect];
       return { commit: { expect, put: count.put, delete: [bucket.key, ...count.delete] }, value: bucket.record };
     },
     options,
@@ -172,6 +175,20 @@ export async function requireRemovable(kv: Kv, bucket: BucketRecord, options: Ca
       'not_empty',
       `bucket ${name} has objects or old versions; ${cmd`copyset rm -r --versions s3://${name}`} deletes them`,
     );
+}
+
+/**
+ * Rejects with `request.invalid` until all locks of applications have ended, because a new bucket of this name would
+ * grant them again while their holders still work. Returns what the deletion must expect.
+ */
+export async function requireNoLocks(kv: Kv, { id, name }: BucketRecord, options: CallOptions): Promise<Expectation> {
+  const locks = appLocksIn(id, '');
+  if ((await kv.range({ ...locks, limit: 1 }, options)).entries.length === 0) return emptyRange(locks);
+  throw new CopysetError(
+    'request.invalid',
+    `an application holds a lock in bucket ${name}; stop it, and try again when the lock's TTL has passed`,
+    { details: { what: 'bucket_state' } },
+  );
 }
 
 export async function isEmpty(kv: Kv, { id }: BucketRecord, options: CallOptions = {}): Promise<boolean> {

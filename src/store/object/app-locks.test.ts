@@ -86,16 +86,24 @@ test.each(['put', 'delete', 'delete of a version'])('the commit of a %s checks t
   expect((await store.head('bucket', 'key')).versionId).toBe(versionId);
 });
 
-test('a key that reaches its limit does not affect others, and the locks of a deleted bucket expire', async () => {
+test('a key that reaches its limit does not affect others, and many locks expire at once', async () => {
   const { kv, store, pass } = await start({ maxLocksPerKey: 300 });
   const { id } = (await findBucket(kv, 'bucket')).record;
   const burst = Array.from({ length: 310 }, (_, at) => store.acquireLock({ ...job, name: `job-${at}` }, ann));
   const refusals = (await Promise.allSettled(burst)).filter((each) => each.status === 'rejected');
   expect(refusals.map(({ reason }) => reason.code)).toEqual(Array(10).fill('request.too_large'));
   await store.acquireLock(job, { accessKey: 'bob' });
-  await store.deleteBucket('bucket');
   await pass(5_000);
   expect([await countLocks(kv, {}), await kv.get(appLockKey(id, 'job'))]).toEqual([0, undefined]);
+});
+
+test('a bucket is not deleted while one of its locks is held, even if the grant races with the deletion', async () => {
+  const { store, beforeCommit, pass } = await start();
+  await store.releaseLock({ ...job, ...(await store.acquireLock(job, ann)) });
+  beforeCommit.push(() => store.acquireLock(job, ann));
+  await expect(store.deleteBucket('bucket')).rejects.toThrow('holds a lock');
+  await pass(5_000);
+  await store.deleteBucket('bucket');
 });
 
 test('further keys do not give a team ever more locks', async () => {

@@ -102,6 +102,17 @@ test('a client deletes a protected bucket in either site, and creates it again a
   });
 });
 
+test('a protected bucket is not deleted before its locks have ended', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, protect } = await startPair(network);
+  await protect();
+  await east.client.createBucket('locked');
+  expect(await statusOf(east, 'POST', 'locked/job?copyset-lock&ttl=10')).toBe(200);
+  for (const node of [east, west]) expect(await statusOf(node, 'DELETE', 'locked')).toBe(409);
+  await sleep(12_000);
+  expect(await statusOf(west, 'DELETE', 'locked')).toBe(204);
+});
+
 test('of a write and a deletion that race, exactly one succeeds', async () => {
   await using network = new VirtualNetwork();
   const { east, west, protect } = await startPair(network);

@@ -14,7 +14,7 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { removeBucket, requireRemovable } from '../../../store/catalog/buckets.ts';
+import { removeBucket, requireNoLocks, requireRemovable } from '../../../store/catalog/buckets.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import { type ReplicatedBucket, requireHome } from '../../../store/catalog/replicated.ts';
@@ -40,8 +40,9 @@ export async function deleteInPair(parts: SiteParts, bucket: ReplicatedBucket, o
   const mark = async (own: BucketSites) => {
     requireHome({ ...bucket, sites: own });
     await requireRemovable(kv, bucket, options);
+    const noLocks = await requireNoLocks(kv, bucket, options);
     const sites = { ...own, isDeleting: true, changeCount: own.changeCount + 1 };
-    return { sites, also: { expect: [emptyRange(versionsIn(bucket.id))] } };
+    return { sites, also: { expect: [emptyRange(versionsIn(bucket.id)), noLocks] } };
   };
   await finishDeletion(parts, await changeSites(parts, bucket, mark, options), options);
 }
