@@ -7,12 +7,12 @@ import { parentFolder } from '../last-files/names.ts';
 /** This folder of a run belongs to the store. */
 export const ownFolder = '.copyset/';
 export const commitsFolder = `${ownFolder}commits/`;
-const marksFolder = `${ownFolder}always-keep/`;
+export const marksFolder = `${ownFolder}always-keep/`;
 
 const digits = 12;
 export const maxCommitNumber = 10 ** digits - 1;
 
-/** A commit repeats the name of its checkpoint in this metadata field. Copies may lose it, so no deletion uses it. */
+/** A commit repeats the name of its checkpoint in this metadata field. Copies may lose it, so readers do without. */
 export const checkpointField = 'copyset-checkpoint';
 
 /** The first commit of a run has the number 0. */

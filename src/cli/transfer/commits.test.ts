@@ -1,4 +1,5 @@
 /** What copies do to the commits of a training run. */
+import { hash } from 'node:crypto';
 import { rm, utimes } from 'node:fs/promises';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { CommandSandbox } from '../../../test/support/command-sandbox.ts';
@@ -75,6 +76,64 @@ test('sync --delete spares a checkpoint that is marked to be kept, in a bucket a
     spared,
   );
   expect(await box.files()).toHaveProperty(['mirror/step-1/shard']);
+});
+
+test('no copy changes a checkpoint that is marked to be kept', async () => {
+  await box.writeFiles({ 'run/step-1/.metadata': 'last' });
+  await save(1);
+  await save(10, 'more weights');
+  await box.run('checkpoint', 'keep', box.url('run/step-1/'));
+  await box.run('sync', box.url('run'), box.path('mirror'));
+  const other = { 'step-1/.metadata': 'last', 'step-1/shard': 'other', 'step-10/shard': 'other' };
+  await box.writeFiles(Object.fromEntries(Object.entries(other).map(([name, text]) => [`new/${name}`, text])));
+  await box.run('sync', box.path('new'), box.url('new'));
+  for (const words of [
+    ['sync', box.path('new'), box.url('run'), '--dry-run'],
+    ['sync', box.path('new'), box.url('run'), '--force'],
+    ['sync', box.url('new'), box.path('mirror')],
+    ['cp', box.path('new/step-1/shard'), box.url('run/step-1/')],
+    ['mv', '-r', box.url('new/step-1'), box.url('run/step-1')],
+  ]) {
+    const { code, err, lines } = await box.run(...words);
+    expect(err + JSON.stringify(lines), words.join(' ')).toContain('step-1/ is marked to be kept');
+    expect(code).toBe(3);
+  }
+  const steps = (run: string) => ({
+    [`${run}/step-1/.metadata`]: 'last',
+    [`${run}/step-1/shard`]: 'weights',
+    [`${run}/step-10/shard`]: 'other',
+  });
+  expect(await box.objects()).toMatchObject({ ...steps('run'), 'new/step-1/shard': 'other' });
+  expect(await box.files()).toMatchObject(steps('mirror'));
+
+  expect((await box.run('mv', box.path('run/step-1/shard'), box.url('run/step-1/'))).code).toBe(0);
+  await box.run('checkpoint', 'keep', box.url('run/step-1/'), '--off');
+  expect((await box.run('sync', box.path('new'), box.url('run'))).code).toBe(0);
+});
+
+test('a copy may replace the checkpoint whose mark it brings, and lists the marks of a folder once', async () => {
+  const write = (text: string) => box.writeFiles({ 'run/step-1/a': text, 'run/step-1/b': text });
+  const listings = () => box.proxy.asked.splice(0).filter(({ target }) => /prefix=[^&]*always-keep/.test(target));
+  await write('old');
+  for (const _ of ['new', 'unchanged']) await sync();
+  expect(listings()).toEqual([]);
+  await write('newer');
+  await box.writeFiles({ 'run/.copyset/always-keep/step-1': '' });
+  expect(await sync('--parallel', '1')).toMatchObject({ code: 0, last: { objects: 3 } });
+  expect(listings()).toHaveLength(['', 'home/', 'home/run/', 'home/run/step-1/'].length);
+});
+
+test('cp replaces an object that only its owner can read', async () => {
+  const key = Buffer.alloc(32, 1);
+  const field = 'x-amz-server-side-encryption-customer';
+  const headers = [
+    [`${field}-algorithm`, 'AES256'],
+    [`${field}-key`, key.toString('base64')],
+    [`${field}-key-md5`, hash('md5', key, 'base64')],
+  ] as const;
+  expect((await box.api.put('/bucket/home/a', 'old', headers)).status).toBe(200);
+  await box.writeFiles({ a: 'new' });
+  expect((await box.run('cp', box.path('a'), box.url('a'))).code).toBe(0);
 });
 
 test('sync warns once if it brings back steps that a rule has deleted', async () => {

@@ -19,6 +19,11 @@ export function runOfCommit(key: string): string | undefined {
   return at < 0 ? undefined : key.slice(0, at);
 }
 
+/** Returns the checkpoint that has this file, if it is marked to be kept. All names are relative to one folder. */
+export function keptCheckpointOf(name: string, hasMark: (mark: string) => boolean): string | undefined {
+  return [...foldersAround(name), name].find((path) => path !== '' && hasMark(markKey(path)));
+}
+
 /**
  * Returns a test for the files of checkpoints that are marked to be kept. It notes each such checkpoint once. All names
  * are relative to one folder.
@@ -29,7 +34,7 @@ export function keptCheck(
 ): (name: string) => boolean {
   const noted = new Set<string | undefined>([undefined]);
   return (name) => {
-    const kept = [...foldersAround(name), name].find((path) => path !== '' && hasMark(markKey(path)));
+    const kept = keptCheckpointOf(name, hasMark);
     if (!noted.has(kept)) progress.note(`${kept} is marked to be kept in the target, so --delete spares it.`);
     noted.add(kept);
     return kept !== undefined;

@@ -220,7 +220,7 @@ describe.each(keyKinds)('with %s', (key) => {
   test('a file that is changed during its upload does not replace the object', async () => {
     await box.putObjects({ b: 'intact' });
     await box.writeFiles({ a: 'x'.repeat(2 ** 21) }); // so large that the body waits for `100 Continue`
-    box.proxy.before = () => writeFile(box.path('a'), 'y', { flag: 'r+' });
+    box.proxy.before = ({ method }) => (method === 'PUT' ? writeFile(box.path('a'), 'y', { flag: 'r+' }) : undefined);
     const { code, err } = await box.run('cp', box.path('a'), box.url('b'));
     expect([code, err]).toEqual([3, expect.stringContaining('changed during the upload')]);
     expect((await box.objects()).b).toHaveLength('intact'.length);

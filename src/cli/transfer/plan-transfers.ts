@@ -21,6 +21,7 @@ import { type Move, refuseMountedObject, refuseUnsafeMove } from './bucket-mount
 import type { AddedFiles } from './commits.ts';
 import { copyWithinEndpoint } from './copy-remote.ts';
 import { downloadObject } from './download.ts';
+import { KeptCheckpoints } from './kept-checkpoints.ts';
 import { localFiles } from './local-files.ts';
 import type { MovedSources } from './moved-sources.ts';
 import type { NameFilter } from './name-filter.ts';
@@ -65,6 +66,7 @@ async function* uploads(
   context: TransferContext,
 ): AsyncGenerator<Transfer> {
   const { recursive, mustWrite, filter } = plan;
+  const kept = new KeptCheckpoints(context.client);
   const upload = (path: string, key: string, bytes: number): Transfer => {
     const target = { bucket: to.bucket, key };
     const existing = once(() => infoOf(target, context));
@@ -78,7 +80,7 @@ async function* uploads(
     const isSame = async () => isUploaded(path, { path: target, info: await existing() }, context, plan.added);
     const isUnchanged = recursive && !mustWrite ? isSame : undefined;
     const replaces = async () => (await existing()) !== undefined;
-    return { from: path, to: printS3Location(target), bytes, isUnchanged, isSame, replaces, run };
+    return kept.guard({ from: path, to: printS3Location(target), bytes, isUnchanged, isSame, replaces, run }, target);
   };
   if (!recursive) {
     await using source = await openSource(from.path);
@@ -103,6 +105,7 @@ async function* downloads(
 ): AsyncGenerator<Transfer> {
   const { recursive, mustWrite, filter, directory, version } = plan;
   const client = readingVersion(context.client, version);
+  const kept = new KeptCheckpoints(context.client);
   const download = (object: S3ListedObject, path: string): Transfer => {
     const source = { bucket: from.bucket, key: object.key };
     const beforeRename = async (partial: string, { etag }: S3ObjectInfo) => {
@@ -115,9 +118,9 @@ async function* downloads(
       await plan.moved?.deleteObject(source, outcome.etag);
       return outcome;
     };
-    const isSame = () => isDownloaded(path, { ...object, ...source }, context);
+    const isSame = () => isDownloaded(path, { ...object, ...source }, { ...context, client });
     const isUnchanged = recursive && !mustWrite ? isSame : undefined;
-    return { from: printS3Location(source), to: path, bytes: object.bytes, isUnchanged, isSame, run };
+    return kept.guard({ from: printS3Location(source), to: path, bytes: object.bytes, isUnchanged, isSame, run }, path);
   };
   if (!recursive) {
     const info = await headObject(context.client, withKey(from), { advice: 'use -r', ...version });
@@ -157,6 +160,7 @@ type CopyEnds = { readonly from: S3Location; readonly to: S3Location };
 async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: TransferContext): AsyncGenerator<Transfer> {
   const { recursive, mustWrite, filter, version } = plan;
   const client = readingVersion(context.client, version);
+  const kept = new KeptCheckpoints(context.client);
   const copy = (fromKey: string, toKey: string, bytes: number): Transfer => {
     const source = { bucket: from.bucket, key: fromKey };
     const target = { bucket: to.bucket, key: toKey };
@@ -169,10 +173,11 @@ async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: Tran
       return outcome;
     };
     const existing = once(() => infoOf(target, context));
-    const isSame = async () => isCopied(source, await existing(), context);
+    const isSame = async () => isCopied(source, await existing(), { ...context, client });
     const isUnchanged = recursive && !mustWrite ? isSame : undefined;
     const replaces = async () => (await existing()) !== undefined;
-    return { from: printS3Location(source), to: printS3Location(target), bytes, isUnchanged, isSame, replaces, run };
+    const urls = { from: printS3Location(source), to: printS3Location(target) };
+    return kept.guard({ ...urls, bytes, isUnchanged, isSame, replaces, run }, target);
   };
   if (!recursive) {
     const { bytes } = await headObject(context.client, withKey(from), { advice: 'use -r', ...version });
