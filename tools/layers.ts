@@ -132,7 +132,7 @@ export const modules: Readonly<Record<string, Module>> = {
     purpose: ['Maps partitions to copysets, and plans how that map changes.', 'It does no I/O.'],
   },
   'store/catalog': {
-    imports: ['store/kv', 'store/layout'],
+    imports: ['clients/hub/format', 'store/kv', 'store/layout'],
     purpose: [
       'The records of buckets, versions, uploads, volumes and keys.',
       'The module also has the transactions that change them.',

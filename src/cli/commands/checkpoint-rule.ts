@@ -1,7 +1,6 @@
 /** Lists, stores and removes checkpoint rules. A rule is stored only after its effect has been shown. */
-import { utf8 } from '../../base/bytes.ts';
 import { type CheckpointRule, defaultGraceMs } from '../../base/checkpoints/contract.ts';
-import { mayMatchBelow, mayOverlap, parsePattern } from '../../base/checkpoints/pattern.ts';
+import { mayOverlap, parsePattern } from '../../base/checkpoints/pattern.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { parentFolder } from '../../base/last-files/names.ts';
@@ -77,7 +76,7 @@ async function putRule(session: Session, rule: CheckpointRule, { yes }: { readon
     ? parentFolder(rule.pattern.slice(0, rule.pattern.indexOf('*') + 1))
     : rule.pattern;
   const { found, due, dueBytes } = await printCheckpoints(client, { bucket, prefix, rule }, output);
-  const warnings = [...(await lifecycleWarnings(session, rule)), ...(await siteWarnings(session, rule))];
+  const warnings = await siteWarnings(session, rule);
   if (found === 0) warnings.push('these runs have no commits yet, and a rule deletes only committed checkpoints');
   for (const warning of warnings) output.note(`warning: ${warning}`);
   const lost = lostOptions(await client.listCheckpointRules(bucket, { atHome: true }), rule);
@@ -104,16 +103,6 @@ function lostOptions(rules: readonly CheckpointRule[], rule: CheckpointRule): st
   if (sites > 1 && rule.sites === undefined) lost.push(`--sites ${sites}`);
   if (graceMs > defaultGraceMs && rule.graceMs === defaultGraceMs) lost.push(`--grace ${Math.ceil(graceMs / 1000)}s`);
   return lost;
-}
-
-async function lifecycleWarnings({ client, bucket }: Session, { pattern }: CheckpointRule): Promise<string[]> {
-  const document = await client.getBucketSetting(bucket, 'lifecycle');
-  if (document === undefined) return [];
-  const { parseLifecycleRules } = await import('../../api/s3/lifecycle.ts');
-  return parseLifecycleRules([utf8(document)])
-    .filter(({ isEnabled, expireAfterDays, expireAtMs }) => isEnabled && (expireAfterDays ?? expireAtMs) !== undefined)
-    .filter(({ prefix = '' }) => mayMatchBelow(parsePattern(pattern), prefix))
-    .map(({ id }) => `the lifecycle rule ${id} can expire the same objects, even the last checkpoint of a run`);
 }
 
 async function siteWarnings({ client, bucket }: Session, { sites, keep }: CheckpointRule): Promise<string[]> {

@@ -71,7 +71,7 @@ function describe({ action, key, versionId, kind, bytes, dueAtMs }: LifecycleEff
 }
 
 const subjects = { current: 'objects', noncurrent: 'old versions', marker: 'delete markers', upload: 'uploads' };
-const verbs = { delete: 'deletes', hide: 'adds delete markers to', abort: 'aborts', keep: 'skips locked' };
+const verbs = { delete: 'deletes', hide: 'adds delete markers to', abort: 'aborts', keep: 'skips locked or committed' };
 
 const totalColumns: readonly Column<Total>[] = [
   { head: 'RULE', cell: ({ ruleId }) => ruleId },
@@ -121,7 +121,7 @@ function describePass(status: LifecycleStatus, nowMs: number) {
   const counts = [
     `${counted(status.scannedVersions, 'version')} checked`,
     `${printCount(expiredVersions)} expired (${printBytes(status.deletedBytes)} deleted)`,
-    ...(protectedVersions === 0 ? [] : [`${printCount(protectedVersions)} kept by object lock`]),
+    ...(protectedVersions === 0 ? [] : [`${printCount(protectedVersions)} kept by object lock or a commit`]),
     ...(abortedUploads === 0 ? [] : [`${counted(abortedUploads, 'upload')} aborted`]),
   ];
   const when = state === 'running' ? 'a pass is running' : `last pass ${printDuration(nowMs - upToDateAtMs)} ago`;

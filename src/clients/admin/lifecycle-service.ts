@@ -12,7 +12,7 @@ export type LifecycleStatus = {
   readonly expiredVersions: number;
   readonly deletedBytes: number;
   readonly abortedUploads: number;
-  /** The versions that are due, but that object lock protects. */
+  /** The versions that are due, but that object lock or a commit protects. */
   readonly protectedVersions: number;
   /** Why the rules are not being applied. */
   readonly problem?: string | undefined;
@@ -22,7 +22,7 @@ export type LifecycleStatus = {
 export type LifecycleEffect = {
   /** A current or noncurrent version, a delete marker that hides nothing, or an unfinished upload. */
   readonly kind: 'current' | 'noncurrent' | 'marker' | 'upload';
-  /** `hide` adds a delete marker. `keep` means that object lock protects the version. */
+  /** `hide` adds a delete marker. `keep` means that object lock or a commit protects the version. */
   readonly action: 'delete' | 'hide' | 'abort' | 'keep';
   readonly key: string;
   readonly versionId?: string | undefined;

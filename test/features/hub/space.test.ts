@@ -6,6 +6,7 @@ import { bodyOf } from '../../../src/features/hub/hub-bucket.ts';
 import { versionsBelow } from '../../../src/features/hub/listings.ts';
 import { setQuota } from '../../../src/store/catalog/quotas.ts';
 import type { ObjectStore } from '../../../src/store/object/store.ts';
+import { lifecycleOf, passesOf } from '../../support/lifecycle.ts';
 import { model } from './read-requests.ts';
 import { bucketOf, cleanUp, leftoversIn, visibleCommits } from './stored-state.ts';
 import { lines, startWithModel, type Uploader } from './uploader.ts';
@@ -30,6 +31,18 @@ test('a prune keeps tags and the newest commits, and the history ends where it h
   expect([await hub.read(second), (await hub.read('v1'))?.files]).toEqual([undefined, { a: '1' }]);
   expect((await hub.send('GET', 'commits/main')).body).toMatchObject([{ id: fourth }, { id: third }]);
   expect(await leftoversIn(hub.store)).toEqual([]);
+});
+
+test('a lifecycle rule spares revisions, but neither leftovers nor objects with similar keys', async () => {
+  await using hub = await startWithModel();
+  const [first] = await commitEach(hub, '', '2');
+  const keys = await hub.api.keys();
+  await hub.upload('never committed');
+  await hub.store.put('bucket', `models/team/other/${first}/a`, { body: bodyOf(Buffer.from('x')), headers });
+  await hub.store.changeBucket('bucket', { lifecycle: lifecycleOf({ expireAtMs: 0 }) });
+  await passesOf(hub.api.storage.context).round();
+  expect(await hub.api.keys()).toEqual(keys);
+  expect((await hub.read(first))?.files).toEqual({ a: '' });
 });
 
 test('a squash drops the old commits that no other ref has in its history', async () => {

@@ -99,9 +99,14 @@ export function isInRepository(key: string): boolean {
   return repositoryKeyStart.test(key);
 }
 
+/** Whether the key is that of a file of some revision. */
+export function isRevisionFileKey(key: string): boolean {
+  return isInRepository(key) && /^[0-9a-f]{40}\//.test(key.replace(repositoryKeyStart, ''));
+}
+
 /** Whether the key is that of a file of some revision, or of one of the hub's own objects. */
 export function isRevisionKey(key: string): boolean {
-  return isInRepository(key) && /^(?:[0-9a-f]{40}|\.hub)\//.test(key.replace(repositoryKeyStart, ''));
+  return isRevisionFileKey(key) || (isInRepository(key) && key.replace(repositoryKeyStart, '').startsWith('.hub/'));
 }
 
 /**

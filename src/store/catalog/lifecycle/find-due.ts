@@ -15,6 +15,7 @@ import type { Lifecycle, LifecycleRule } from '../records/lifecycle.ts';
 import { type UploadRecord, uploadCodec, uploadsIn } from '../records/upload.ts';
 import { type VersionRecord, versionCodec, versionsIn, versionsOf } from '../records/version.ts';
 import { emptyRange, type Scanned, scanRecords, unchanged } from '../stored.ts';
+import { CommittedObjects } from './committed.ts';
 import {
   type Expiration,
   isActive,
@@ -32,7 +33,7 @@ export type DueVersion = Expiration & {
    */
   readonly kind: 'current' | 'noncurrent' | 'marker';
   readonly version: VersionRecord;
-  /** Object lock keeps the version for now. It never keeps an object from getting a delete marker. */
+  /** Object lock keeps a noncurrent version for now, or a current one belongs to a checkpoint or to a hub. */
   readonly isProtected: boolean;
   readonly basis: readonly Expectation[];
 };
@@ -57,6 +58,11 @@ const maxWitnesses = 32;
 export async function* scanVersions(kv: Kv, bucket: BucketRecord, query: DueQuery): AsyncGenerator<ScanStep> {
   const start = query.after === undefined ? new Uint8Array(0) : versionsOf(bucket.id, query.after).to;
   const steps = new Steps(query.clock);
+  const committed = new CommittedObjects(kv, bucket);
+  const sparing = async (step: ScanStep): Promise<ScanStep> =>
+    step.due?.kind === 'current' && (await committed.has(step.due.version, query))
+      ? { ...step, due: { ...step.due, isProtected: true } }
+      : step;
   for (const prefix of prefixesOf(query.lifecycle.rules.filter(expiresVersions))) {
     if (steps.isPauseDue()) await steps.pause(query);
     const { from, to } = versionsIn(bucket.id, prefix);
@@ -67,11 +73,11 @@ export async function* scanVersions(kv: Kv, bucket: BucketRecord, query: DueQuer
       if (steps.isPauseDue()) await steps.pause(query);
       if (history?.key === version.record.key) yield* history.add(version);
       else {
-        yield* history?.end() ?? [];
+        if (history !== undefined) yield await sparing(history.end());
         history = new KeyHistory(bucket, query, version);
       }
     }
-    yield* history?.end() ?? [];
+    if (history !== undefined) yield await sparing(history.end());
   }
 }
 
@@ -143,16 +149,16 @@ class KeyHistory {
     return [step];
   }
 
-  end(): ScanStep[] {
+  end(): ScanStep {
     const current = this.#current;
     const { lifecycle } = this.#query;
     const versions = () => versionsOf(this.#bucket.id, this.key);
     const isCurrent = () => stillCurrent(this.#bucket, { versions: versions(), current });
     if (!current.record.isDeleteMarker)
-      return [this.#step('current', current, objectExpiration(lifecycle, current.record), isCurrent)];
+      return this.#step('current', current, objectExpiration(lifecycle, current.record), isCurrent);
     const expiration = this.#successor === current ? markerExpiration(lifecycle, current.record) : undefined;
     const isAlone = () => [...isCurrent(), emptyRange({ from: successor(current.key), to: versions().to })];
-    return [this.#step('marker', current, expiration, isAlone)];
+    return this.#step('marker', current, expiration, isAlone);
   }
 
   #step(

@@ -61,7 +61,7 @@ const passFields = {
   expiredVersions: required(8, uintField),
   deletedBytes: required(9, uintField),
   abortedUploads: required(10, uintField),
-  /** The versions that were due, but that object lock protects. */
+  /** The versions that were due, but that object lock or a commit protects. */
   protectedVersions: required(11, uintField),
   /** Why the last attempt to continue has failed. */
   problem: optional(12, textField),
