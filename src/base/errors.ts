@@ -186,3 +186,8 @@ export function needsForce(losses: readonly string[]): CopysetError {
   const message = `${losses.join(' ')} Nothing has changed. To accept this, add --force`;
   return new CopysetError('precondition_failed', message, { details: { losses } });
 }
+
+/** For `catch`: throws every error again, except `not_found`. */
+export function unlessNotFound(error: unknown): undefined {
+  if (!isCopysetError(error, 'not_found')) throw error;
+}

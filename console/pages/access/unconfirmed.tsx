@@ -1,4 +1,4 @@
-/** Tells the user that other sites may still honor a revoked key or role. */
+/** Tells the user that other sites may still honor a revoked key, role, site or edge. */
 import { ApiError } from '../../api/request.ts';
 import { Notice } from '../../ui/notice.tsx';
 import { sentence } from '../../ui/prose.tsx';

@@ -11,6 +11,7 @@ import { Ago, type Column, DataTable } from '../../ui/data.tsx';
 import { Named } from '../../ui/named.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';
+import { useUnconfirmed } from '../access/unconfirmed.tsx';
 import { Fleet, printPart } from './fleet.tsx';
 
 const tones = { new: 'neutral', connected: 'good', disconnected: 'warn' } as const;
@@ -60,13 +61,14 @@ export function Edges({ edges }: { readonly edges: readonly EdgeStatus[] }) {
 }
 
 function RemoveDialog({ name, onClose }: { readonly name: string; readonly onClose: () => void }) {
+  const showUnconfirmed = useUnconfirmed();
   return (
     <ActionDialog
       title={`Remove edge ${name}`}
       label="Remove"
       command={sh`copyset edge rm ${name}`}
       confirmName={name}
-      run={() => callAdmin('removeEdge', { name })}
+      run={() => callAdmin('removeEdge', { name }).catch(showUnconfirmed)}
       onClose={onClose}
     >
       <Text>The edge gets nothing more from this site. It deletes what it has cached when it calls again.</Text>

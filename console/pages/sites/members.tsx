@@ -14,6 +14,7 @@ import { Notice } from '../../ui/notice.tsx';
 import { Section } from '../../ui/page.tsx';
 import { useShowResult } from '../../ui/result.tsx';
 import { Badge } from '../../ui/state.tsx';
+import { useUnconfirmed } from '../access/unconfirmed.tsx';
 import { InviteButton } from './connect.tsx';
 import { SiteFailoverDialog } from './failover.tsx';
 import { describeBandwidth, siteTones } from './links.ts';
@@ -129,13 +130,14 @@ function LimitDialog({ site: { name, limitBytesPerSecond }, onClose }: { readonl
 }
 
 function RemoveDialog({ name, isMember, onClose }: { readonly name: string; readonly isMember: boolean } & Closable) {
+  const showUnconfirmed = useUnconfirmed();
   return (
     <ActionDialog
       title={isMember ? `Remove site ${name}` : `Withdraw the invitation for site ${name}`}
       label={isMember ? 'Remove' : 'Withdraw'}
       command={sh`copyset site rm ${name}`}
       confirmName={isMember ? name : undefined}
-      run={({ force }) => callAdmin('removeSite', { name, force })}
+      run={({ force }) => callAdmin('removeSite', { name, force }).catch(showUnconfirmed)}
       onClose={onClose}
     >
       {isMember && (

@@ -16,10 +16,14 @@ export async function findOtherHome({ group }: Parts, options: CallOptions): Pro
 
 /** Rejects with `site.unreachable` unless all sites have this site's last change of the key within ten seconds. */
 export async function requireConfirmed({ group }: Parts, accessKeyId: string, options: CallOptions): Promise<void> {
-  const sites = await group.findUnconfirmed(accessKeyId, options);
+  throwIfUnconfirmed(await group.findUnconfirmed(accessKeyId, options), accessKeyId, "at the group's home");
+}
+
+/** Throws `site.unreachable` if there are `sites` that may not know that `what` has lost its access. */
+export function throwIfUnconfirmed(sites: readonly string[], what: string, whereToRepeat = 'here'): void {
   if (sites.length === 0) return;
-  const message = `The change is in force here, but ${nameSites(sites)} may still honor ${accessKeyId} as before`;
-  const hint = "the change arrives there at the first contact; to check, repeat the command at the group's home";
+  const message = `The change is in force here, but ${nameSites(sites)} may still honor ${what} as before`;
+  const hint = `the change arrives there at the first contact; to check, repeat the command ${whereToRepeat}`;
   throw new CopysetError('site.unreachable', message, { details: { unconfirmedSites: sites.join(' '), hint } });
 }
 

@@ -152,7 +152,10 @@ export type EdgeService = {
   addEdge(input: EdgeGrant, options?: CallOptions): Promise<NewEdge>;
   /** Replaces the list of an edge's buckets. It needs `force` to grant a name in `deletedBuckets` again. */
   setEdge(input: EdgeGrant & { readonly force?: boolean | undefined }, options?: CallOptions): Promise<EdgeGrant>;
-  /** The edge gets nothing more from this site, and deletes its data at its next contact. */
+  /**
+   * The edge gets nothing more from this site, and deletes its data at its next contact. If another site has not
+   * confirmed that within ten seconds, the call rejects like `removeKey`, and so does a repetition.
+   */
   removeEdge(input: { readonly name: string }, options?: CallOptions): Promise<EdgeGrant>;
   /**
    * `pin` stores the pin, and reports until no machine of the edge is loading it. The last progress is `failed` if one

@@ -90,6 +90,8 @@ export type GroupService = {
   /**
    * Removes a site, which need not be reachable, or withdraws its invitation. Without `force`, it rejects with
    * `precondition_failed` if the site is the home or the standby of a bucket, or has writes that it cannot pass on.
+   * If a remaining site has not confirmed the removal within ten seconds, it rejects like `removeKey`, and so does a
+   * repetition.
    */
   removeSite(input: { readonly name: string; readonly force?: boolean }, options?: CallOptions): Promise<GroupStatus>;
   /**

@@ -216,6 +216,8 @@ export type SharedListener = {
   readonly readAddresses: (options: CallOptions) => Promise<readonly string[]>;
   /** Resolves when this process has had the time to learn which edges other sites have taken over or removed. */
   readonly whenCurrent: (options: CallOptions) => Promise<void>;
+  /** Resolves with the sites that have not confirmed within ten seconds that the edge with this id was removed. */
+  readonly findUnconfirmed: (id: string, options: CallOptions) => Promise<readonly string[]>;
 };
 
 type SitesOptions = Omit<GroupParts, 'kv' | 'random'> & Omit<ReplicationParts, 'peers' | 'readGroup' | 'wallMs'>;
@@ -233,6 +235,7 @@ export async function startSites<Others extends OtherCallers>(
     listen: (each) => group.listen(each),
     readAddresses: (each) => group.readAddresses(each),
     whenCurrent: (each) => attachments.whenCurrent(each),
+    findUnconfirmed: (id, each) => attachments.findUnconfirmed(id, each),
   });
   const group: Group = new Group({ ...options, kv: context.kv, random: context.random }, others, {
     lossesWithout: (site, each) => replication.lossesWithout(site, each),

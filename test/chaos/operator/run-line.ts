@@ -41,7 +41,8 @@ export async function runLine(world: World, node: Node, text: string, timeoutMs 
   if (multiPrimary !== undefined) history.multiPrimary.add(multiPrimary);
   if (isDeployed(node.site)) history.excuses.push(...excuseReturns(world, line, command));
   const removed = line === 'copyset site leave' ? node.site : /^copyset site rm (\S+)/.exec(line)?.[1];
-  if (removed !== undefined && isDeployed(removed) && (code === 0 || code === 'interrupted'))
+  const isInForce = code === 0 || (out + err).includes('The change is in force here');
+  if (removed !== undefined && isDeployed(removed) && (isInForce || code === 'interrupted'))
     history.excuses.push(...excuseRemoval(world, removed, command));
   await checkGuarantees(result);
   return result;

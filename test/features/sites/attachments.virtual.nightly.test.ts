@@ -258,7 +258,7 @@ test.concurrent('an edge that was removed during the outage gets nothing from it
   await east.stop();
   await at(west).take(item, force);
   await known(north, 'stolen', 'west');
-  await west.admin.removeEdge({ name: 'stolen' });
+  await expect(west.admin.removeEdge({ name: 'stolen' })).rejects.toThrow('site east may still honor');
   await expect.poll(() => at(north).list()).toEqual([]);
 
   // The thief has never called west, and keeps trying east. East can only learn of the removal from north.

@@ -3,10 +3,11 @@
  * kind of key and their own methods (serve-edges.ts). docs/design/edges.md explains the design.
  */
 
+import { throwIfUnconfirmed } from '../../../api/admin/revoke.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { hex, totalBytes, utf8 } from '../../../base/bytes.ts';
 import { nodeName, readValue } from '../../../base/config/value.ts';
-import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import { CopysetError, throwIfBug, unlessNotFound } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { EdgeGrant, EdgeService, EdgeStatus, NewEdge } from '../../../clients/admin/edge-service.ts';
@@ -176,8 +177,7 @@ export class Edges implements OtherCallers, Upstream {
       };
       return this.#change(name, change, options);
     },
-    removeEdge: ({ name }, options = {}) =>
-      this.#change(name, () => ({ removedAtMs: Math.floor(this.parts.clock.wallMs()), pins: undefined }), options),
+    removeEdge: ({ name }, options = {}) => this.#remove(name, options),
     warmEdgeFromSite: (input, options = {}) => warmUp(this.#warmed(input.name, options), input, options),
     statusAtEdge: async () => refuseAsStore(),
     warmEdge: refuseAsStore,
@@ -220,6 +220,18 @@ export class Edges implements OtherCallers, Upstream {
     });
     const token = { id, name, secret, addresses };
     return { name, buckets: namesOf(buckets), addresses, token: printToken(token), ...readerKeyOf(token) };
+  }
+
+  async #remove(name: string, options: CallOptions): Promise<EdgeGrant> {
+    const { clock, findUnconfirmed } = this.parts;
+    const removal = this.#change(name, () => ({ removedAtMs: Math.floor(clock.wallMs()), pins: undefined }), options);
+    // A repetition finds no such edge, but must still report who has not heard of its removal.
+    await removal.catch(unlessNotFound);
+    const [latest] = (await this.#readAll(options))
+      .filter((edge) => edge.name === name && edge.removedAtMs !== undefined)
+      .sort((left, right) => (right.removedAtMs ?? 0) - (left.removedAtMs ?? 0));
+    if (latest !== undefined) throwIfUnconfirmed(await findUnconfirmed(latest.id, options), `edge ${name}`);
+    return await removal;
   }
 
   async #change(

@@ -3,10 +3,11 @@
  * group's record: while the site is in a group, the node listens for other sites and greets them.
  */
 
+import { throwIfUnconfirmed } from '../../../api/admin/revoke.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { deadline, settlesWithin } from '../../../base/clock.ts';
-import { type CopysetError, toCopysetError } from '../../../base/errors.ts';
+import { type CopysetError, toCopysetError, unlessNotFound } from '../../../base/errors.ts';
 import type { BackgroundJob } from '../../../base/jobs/runner.ts';
 import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../../clients/admin/group-service.ts';
 import { type GroupRecord, type Revocation, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
@@ -232,7 +233,7 @@ export class Group {
     return group !== undefined && (await readKeyChanges(this.#records.parts.kv, group.id, options)).has(accessKeyId);
   }
 
-  async findUnconfirmed(accessKeyId: string, options: CallOptions): Promise<string[]> {
+  async findUnconfirmed(accessKeyId: string | undefined, options: CallOptions): Promise<string[]> {
     if ((await this.#records.read(options)) === undefined) return [];
     const askPosition = (site: SiteEntry, call: CallOptions) => this.#greetings.askPosition(site, call);
     return findUnconfirmed(this.#records, { accessKeyId, askPosition }, options);
@@ -257,7 +258,13 @@ export class Group {
     listSites: (_, options = {}) => this.#requireStatus(options),
     removeSite: async ({ name, force }, options = {}) => {
       if (force !== true) await refuseRemoval(this.#departures, name, options);
-      return this.#change((group) => withoutName(group, name, force), options);
+      const removal = this.#change((group) => withoutName(group, name, force), options);
+      // A repetition finds no such site, but must still report who has not heard of its removal.
+      await removal.catch(unlessNotFound);
+      const { group } = await this.#records.require(options);
+      if (group.sites.some((site) => site.name === name && site.isRemoved === true))
+        throwIfUnconfirmed(await this.findUnconfirmed(undefined, options), `site ${name}`);
+      return await removal;
     },
     limitSite: ({ name, bytesPerSecond }, options = {}) =>
       this.#change((group) => withLimit(group, name, bytesPerSecond), options),

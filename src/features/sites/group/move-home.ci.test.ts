@@ -197,7 +197,7 @@ test('an old home cannot remove the new one', async () => {
   const { a, b, c } = sites;
   await expectConnected([a, b, c]);
   await only([a], [b, c]);
-  await a.admin.removeSite({ name: 'b' });
+  await expect(a.admin.removeSite({ name: 'b' })).rejects.toThrow('site c may still honor site b');
   await only([b, c], [a]);
   await force(b);
   await a.start();

@@ -9,12 +9,13 @@
  */
 
 import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
-import { deadline } from '../../../base/clock.ts';
+import { type Clock, deadline } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
 import { changeAccessKey, findAccessKey, removeAccessKey } from '../../../store/catalog/access-keys.ts';
 import { type AccessKeyRecord, accessKeyCodec, accessKeyKey } from '../../../store/catalog/records/access-key.ts';
 import {
   type GroupPosition,
+  type GroupRecord,
   groupPositionCodec,
   type Revocation,
   type SiteEntry,
@@ -113,15 +114,14 @@ function covers(known: Revocation, other: Revocation): boolean {
 export type AskPosition = (site: SiteEntry, options: CallOptions) => Promise<GroupPosition | undefined>;
 
 /**
- * Waits up to ten seconds until every other site has what this site knows of the key. Resolves with the names of the
- * sites that have not shown that.
+ * Waits up to ten seconds until every other site has this site's list of sites, and what it knows of the key, if one
+ * is given. Resolves with the names of the sites that have not shown that.
  */
 export async function findUnconfirmed(
   records: GroupRecords,
-  { accessKeyId, askPosition }: { readonly accessKeyId: string; readonly askPosition: AskPosition },
+  { accessKeyId, askPosition }: { readonly accessKeyId: string | undefined; readonly askPosition: AskPosition },
   options: CallOptions,
 ): Promise<string[]> {
-  const { clock } = records.parts;
   // A restored home uses its counters a second time, so only nonces show that a site is current.
   const currentNonces = new Set<string>();
   const readOwn = async (call: CallOptions) => {
@@ -139,7 +139,17 @@ export async function findUnconfirmed(
     const complete = site.id === group.home ? theirs?.latest : theirs?.copied;
     return complete !== undefined && currentNonces.has(complete.nonce);
   };
-  const unconfirmed = new Set(peersOf((await readOwn(options)).group));
+  const { group } = await readOwn(options);
+  return await pollPeers({ clock: records.parts.clock, group }, hasConfirmed, options);
+}
+
+/** Asks each other site until it has confirmed a change, for up to ten seconds. Resolves with the names of the rest. */
+export async function pollPeers(
+  { clock, group }: { readonly clock: Clock; readonly group: GroupRecord },
+  hasConfirmed: (site: SiteEntry, options: CallOptions) => Promise<boolean>,
+  options: CallOptions,
+): Promise<string[]> {
+  const unconfirmed = new Set(peersOf(group));
   using limit = deadline(clock, confirmWithinMs, 'the confirmation of the other sites', options);
   const confirm = async (site: SiteEntry) => {
     while (!(await hasConfirmed(site, limit))) await clock.sleep(pollMs, limit);

@@ -26,10 +26,11 @@ import { readRecord } from '../../../../store/catalog/stored.ts';
 import { isSiteFailure, type PeerMethod, type Peers } from '../../peers.ts';
 import type { ForcedOptions } from '../../replication.ts';
 import type { GroupParts } from '../parts.ts';
+import { pollPeers } from '../revocations.ts';
 import { peersOf, removedError } from '../site-list.ts';
-import { askToHandOver, type ExchangeParts, learnFrom, serveAttachments } from './exchange.ts';
+import { askForRecord, askToHandOver, type ExchangeParts, learnFrom, serveAttachments } from './exchange.ts';
 import { AttachmentRecords } from './records.ts';
-import { isNewer, movedTo, withoutFormerSite } from './versions.ts';
+import { isNewer, isRemoved, movedTo, withoutFormerSite } from './versions.ts';
 
 export type Attachment = {
   readonly kind: 'target' | 'edge';
@@ -124,6 +125,19 @@ export class Attachments {
   async learnFrom(sites: Iterable<string>, options: CallOptions): Promise<void> {
     using limit = deadline(this.#parts.clock, hostingSiteWaitMs, 'The exchange of targets and edges', options);
     await Promise.all([...sites].map((site) => learnFrom(this.#parts, site, limit).catch(throwIfBug)));
+  }
+
+  /** Waits up to ten seconds until all sites know that an edge was removed. Resolves with the names of the rest. */
+  async findUnconfirmed(id: string, options: CallOptions): Promise<string[]> {
+    const { clock, peers } = this.#parts;
+    const group = await this.#records.readGroup(options);
+    // No other site can know of an edge that was never shared.
+    if (group === undefined || !(await this.#records.readShared(options)).some((each) => each.id === id)) return [];
+    const hasConfirmed = async ({ name: site }: SiteEntry, call: CallOptions) => {
+      const theirs = await askForRecord({ peers, site }, id, call).catch(throwIfBug);
+      return theirs !== undefined && isRemoved(theirs);
+    };
+    return await pollPeers({ clock, group }, hasConfirmed, options);
   }
 
   /** Lists the attachments of all sites, including this one. It calls no other site, and is empty outside a group. */

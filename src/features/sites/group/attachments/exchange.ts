@@ -95,6 +95,23 @@ export async function learnFrom(parts: ExchangeParts, site: string, options: Cal
   } while (after !== undefined);
 }
 
+/** Resolves with the site's version of a record, or with undefined if it has none. */
+export async function askForRecord(
+  to: { readonly peers: Peers; readonly site: string },
+  wanted: string,
+  options: CallOptions,
+): Promise<AttachmentRecord | undefined> {
+  let after: string | undefined;
+  do {
+    // No digest is empty, so the site always answers with its records.
+    const { page, next } = await ask(to, listing, { digest: new Uint8Array(), after }, options);
+    const found = page.find(({ record }) => record.id === wanted);
+    if (found !== undefined) return found.record;
+    after = next;
+  } while (after !== undefined);
+  return undefined;
+}
+
 /** Resolves with false if the hosting site has changed the attachment since this version, or no longer has it. */
 export async function askToHandOver(
   to: { readonly peers: Peers; readonly site: string },
