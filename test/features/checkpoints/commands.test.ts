@@ -126,11 +126,12 @@ test('--copied does not trust the checksum of another version than the one that 
   const spoil = () => copyIn(['a/step-1/shard'], 'next');
   await spoil();
   // The file has its committed content only while the command asks for its checksum.
-  await using relay = createServer(async (incoming, outgoing) => {
+  await using relay = createServer((incoming, outgoing) => {
     const { method, url: path, headers } = incoming;
-    await (method === 'HEAD' ? write(['a/step-1/shard']) : spoil());
     const target = { host: '127.0.0.1', port: api.server.address.port, method, path, headers };
-    incoming.pipe(request(target, (reply) => reply.pipe(outgoing.writeHead(reply.statusCode ?? 500, reply.headers))));
+    void (method === 'HEAD' ? write(['a/step-1/shard']) : spoil()).then(() =>
+      incoming.pipe(request(target, (reply) => reply.pipe(outgoing.writeHead(reply.statusCode ?? 500, reply.headers)))),
+    );
   });
   await once(relay.listen(0, '127.0.0.1'), 'listening');
   const variables = { AWS_ENDPOINT_URL: `http://127.0.0.1:${(relay.address() as AddressInfo).port}` };
