@@ -1,8 +1,11 @@
+from contextlib import closing
+
 import pytest
 from botocore.exceptions import ClientError
 
 import copyset
 from copyset._attempts import attempts
+from copyset._connection import Connection
 
 
 def test_a_lock_excludes_others_until_its_block_fails(bucket):
@@ -36,9 +39,10 @@ def test_a_lock_outlives_its_ttl(bucket):
         pass
 
 
-def test_the_check_and_the_end_of_the_block_report_a_loss(s3, bucket):
+def test_the_check_and_the_end_of_the_block_report_a_loss(bucket):
     with pytest.raises(copyset.LockLost), copyset.lock(f"s3://{bucket}/job", ttl=4) as lock:
-        s3.delete_bucket(Bucket=bucket)
+        with closing(Connection(None, None, 60)) as other:
+            other.send("DELETE", f"{bucket}/job", query={"copyset-lock": "", "token": lock.token})
         with pytest.raises(copyset.LockLost):
             for _ in attempts(30):
                 lock.check()

@@ -108,7 +108,9 @@ test('a token is valid only for its lock in its bucket, and not in a new bucket 
   expect((await api.put('/bucket/key', '', fenceOf({ ...one, fence: `one:${other.token}` }))).status).toBe(412);
   await api.put('/second', '');
   expect((await api.put('/second/key', '', fenceOf(one))).status).toBe(412);
-  await api.delete('/bucket');
+  expect(errorCode(await api.delete('/bucket'))).toBe('InvalidBucketState');
+  for (const held of [one, other]) await api.delete(targetOf(held));
+  expect((await api.delete('/bucket')).status).toBe(204);
   await api.put('/bucket', '');
   expect((await api.put('/bucket/key', '', fenceOf(one))).status).toBe(412);
   expect((await acquire('one')).token).toBeGreaterThan(other.token);
