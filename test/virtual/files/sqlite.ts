@@ -176,8 +176,8 @@ export class DatabaseSync extends RealDatabase {
     this.#shared?.noticeLog();
   }
 
-  override prepare(sql: string): StatementSync {
-    const statement = super.prepare(sql);
+  override prepare(sql: string, options?: Parameters<DatabaseSync['prepare']>[1]): StatementSync {
+    const statement = super.prepare(sql, options ?? {});
     this.#shared?.noticeLog();
     if (sql !== 'COMMIT') return statement;
     const commit = statement.run.bind(statement);
