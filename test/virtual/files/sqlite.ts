@@ -176,7 +176,7 @@ export class DatabaseSync extends RealDatabase {
     this.#shared?.noticeLog();
   }
 
-  override prepare(sql: string, options?: Parameters<DatabaseSync['prepare']>[1]): StatementSync {
+  override prepare(sql: string, options?: Parameters<RealDatabase['prepare']>[1]): StatementSync {
     const statement = super.prepare(sql, options ?? {});
     this.#shared?.noticeLog();
     if (sql !== 'COMMIT') return statement;
