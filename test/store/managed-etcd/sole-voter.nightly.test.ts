@@ -3,15 +3,18 @@ import { existsSync } from 'node:fs';
 import { glob, mkdir, mkdtempDisposable, rename, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { CreateBucketCommand, DeleteObjectCommand, ListObjectsV2Command, PutObjectCommand } from '@aws-sdk/client-s3';
 import { expect, test } from 'vitest';
+import { runWithText } from '../../support/run-command.ts';
 import { contentOf } from '../../support/save-objects.ts';
 import { type Machine, ManagedSite } from './managed-site.ts';
 import { skipWithoutEtcd } from './needs-etcd.ts';
-import { expectObject, patience, put, untilCopied } from './recovery.ts';
+import { expectObject, patience, put, siteOptions, untilCopied } from './recovery.ts';
 
 skipWithoutEtcd();
 
 const otherDisk = '/dev/shm';
 const withTwoDisks = test.skipIf(!existsSync(otherDisk));
+/** Two disks are too few for the root key. The summary names that only if the data and the catalog are safe. */
+const onlyRootKey = 'reveals the root key';
 
 async function startSite(stack: AsyncDisposableStack, period: string) {
   const { path } = stack.use(await mkdtempDisposable(`${otherDisk}/copyset-sole-voter-`));
@@ -22,13 +25,14 @@ async function startSite(stack: AsyncDisposableStack, period: string) {
   await mkdir(a.root);
   await symlink(path, disk);
   await site.init('a', '--replicas', '2');
-  await untilSafety(a, 'safe');
+  await untilExposed(a, onlyRootKey);
   await a.s3().send(new CreateBucketCommand({ Bucket: 'data' }));
   return { site, a, disk, logs: () => Array.fromAsync(glob(`${path}/catalog-copy/*/log/*`)) };
 }
 
-async function untilSafety(machine: Machine, safety: string): Promise<void> {
-  await expect.poll(async () => (await machine.status()).safety, patience).toBe(safety);
+async function untilExposed(machine: Machine, reason: string): Promise<void> {
+  const expected = { safety: 'exposed', summary: expect.stringContaining(reason) };
+  await expect.poll(() => machine.status(), patience).toMatchObject(expected);
 }
 
 /** Kills the node while four clients write, once `isEnough` says so. Returns the keys that were acknowledged. */
@@ -49,9 +53,13 @@ async function writeAndKill(machine: Machine, prefix: string, isEnough: (count: 
   return keys;
 }
 
-async function restoreFrom(machine: Machine, disk: string): Promise<void> {
+async function restoreFrom(machine: Machine, ...disks: string[]): Promise<void> {
   await rm(machine.directory, { recursive: true, maxRetries: 10 });
-  await machine.json('catalog', 'restore', disk);
+  await machine.json('catalog', 'restore', ...disks);
+  await initAgain(machine);
+}
+
+async function initAgain(machine: Machine): Promise<void> {
   await machine.json('node', 'init', '--listen', new URL(machine.endpoint).host, '--tls', 'off', '--no-start');
   await machine.start();
 }
@@ -78,9 +86,9 @@ withTwoDisks('no acknowledged commit is lost, after a restart or in the cluster 
   expect(await listKeys(a)).not.toContain('deleted');
 
   // An old catalog gets no copies, and so no log.
-  expect((await a.status()).safety).not.toBe('safe');
+  expect((await a.status()).safety).toBe('degraded');
   await a.json('catalog', 'accept-old', '--yes');
-  await untilSafety(a, 'safe');
+  await untilExposed(a, onlyRootKey);
   const third = await writeAndKill(a, 'third', async (count) => count > 20);
   await rm(a.volumes[0] ?? '', { recursive: true });
   await restoreFrom(a, disk);
@@ -108,10 +116,10 @@ withTwoDisks('without a log the site goes on and is exposed, and with two voters
   await rename(folder, `${folder}-away`);
   await writeFile(folder, 'This file keeps the node from creating a log.');
   await put(a, 'causes a snapshot');
-  await untilSafety(a, 'exposed');
+  await untilExposed(a, 'the latest metadata has only one copy');
   await put(a, 'in no log');
   await rm(folder);
-  await untilSafety(a, 'safe');
+  await untilExposed(a, onlyRootKey);
 
   await site.join('b');
   await site.untilVoters(2);
@@ -122,4 +130,46 @@ withTwoDisks('without a log the site goes on and is exposed, and with two voters
   const before = await sizes();
   await put(a, 'in no log either');
   expect(await sizes()).toEqual(before);
+});
+
+withTwoDisks('a restore uses the newest copy, and claims no lost changes', async () => {
+  await using stack = new AsyncDisposableStack();
+  const { path: added } = stack.use(await mkdtempDisposable(`${otherDisk}/copyset-sole-voter-`));
+  const site = stack.use(await ManagedSite.create(siteOptions));
+  const a = await site.init('a', '--replicas', '1');
+  await a.s3().send(new CreateBucketCommand({ Bucket: 'data' }));
+  await untilCopied(a, 1);
+  await a.json('volume', 'add', added);
+  await expect.poll(async () => (await a.status()).catalogCopies, patience).toMatchObject([{ hasEveryCommit: true }]);
+  await put(a, 'only in the second copy');
+  await untilCopied(a, 1);
+  await a.stop('SIGKILL');
+  await restoreFrom(a, ...a.volumes, added);
+  expect(await listKeys(a)).toEqual(['only in the second copy']);
+  await expectObject(a, 'only in the second copy');
+  expect((await a.status()).summary).toContain('The catalog was recovered or restored');
+  expect((await runWithText(['catalog', 'accept-old', '--dir', a.directory], {}, true)).out).toContain(
+    'may lack changes',
+  );
+});
+
+test('without a log, the printed steps of a restore bring back what the copy has', async () => {
+  await using site = await ManagedSite.create(siteOptions);
+  const a = await site.init('a', '--replicas', '1');
+  await a.s3().send(new CreateBucketCommand({ Bucket: 'data' }));
+  await put(a, 'copied');
+  await untilCopied(a, 1);
+  await a.stop();
+  await a.start(['--catalog-copy-period', '1d']);
+  await put(a, 'after the copy');
+  await a.stop();
+  await rm(a.directory, { recursive: true, maxRetries: 10 });
+  const { out } = await runWithText(['catalog', 'restore', ...a.volumes, '--dir', a.directory], {}, true);
+  expect(out).toMatch(/node init.*take-volumes --other-site-is-gone.*accept-old/s);
+  await initAgain(a);
+  expect(await a.json('catalog', 'take-volumes', '--other-site-is-gone')).toMatchObject({ taken: true });
+  expect((await a.status()).summary).toContain('recent changes are missing');
+  await a.json('catalog', 'accept-old', '--yes');
+  expect(await listKeys(a)).toEqual(['copied']);
+  await expectObject(a, 'copied');
 });

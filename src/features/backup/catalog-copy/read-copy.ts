@@ -1,9 +1,10 @@
 /** Reads the copy of the catalog that a volume keeps. It writes nothing there. */
 
 import { isUrl } from '../../../base/config/volume-location.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
 import { lowestFormatLevel } from '../../../base/format-level.ts';
 import type { RecordKind } from '../../../store/catalog/codec/keys.ts';
+import { volumeCodec } from '../../../store/catalog/records/volume-entry.ts';
 import type { Put } from '../../../store/kv/kv.ts';
 import { migrateRecord } from '../../../store/migrations/records/steps.ts';
 import { type LoadOptions, readRecords } from '../records.ts';
@@ -66,6 +67,38 @@ export async function withNewestCopy<T>(
   throw new CopysetError('not_found', 'This volume has no copy of the catalog for this root key', {
     details: { hint: "check the path or URL, use the store's last root key, or try another volume of the store" },
   });
+}
+
+/**
+ * Returns the path of the volume with the newest copy, because one that is no longer chosen keeps its last. It compares
+ * the disk at `place`, `others`, and the disks that their copies list for the same node. Rejects like `withNewestCopy`
+ * if the first cannot be read; the others are passed to `onUnreadable` then.
+ */
+export async function findNewestDisk(
+  place: CopyPlace,
+  others: readonly string[],
+  onUnreadable: (path: string, error: CopysetError) => void,
+): Promise<string> {
+  const paths = new Set([place.url, ...others]);
+  const read = (url: string) =>
+    withNewestCopy({ ...place, url }, async (copy) => {
+      const volumes = await Array.fromAsync(copy.recordsOf('volume'), ({ value }) => volumeCodec.decode(value));
+      const nodes = volumes.filter(({ path }) => path === url).map(({ domain }) => domain.at(-2));
+      for (const { path, domain } of volumes) if (!isUrl(path) && nodes.includes(domain.at(-2))) paths.add(path);
+      return { ...copy, url };
+    });
+  let best = await read(place.url);
+  for (const url of paths.values().drop(1)) {
+    const copy = await read(url).catch((error: unknown) => {
+      throwIfBug(error);
+      if (!isCopysetError(error, 'not_found')) onUnreadable(url, toCopysetError(error));
+    });
+    if (copy?.storeId !== best.storeId) continue;
+    // The revisions of different clusters cannot be compared.
+    const order = copy.incarnation === best.incarnation ? 'revision' : 'atMs';
+    if ((copy[order] ?? 0) > (best[order] ?? 0)) best = copy;
+  }
+  return best.url;
 }
 
 /** A snapshot, brought forward by a log if it has one. */
