@@ -12,11 +12,17 @@ import { printCount } from '../../clients/terminal/print.ts';
 import { rootKeyOf } from '../../server/server-options.ts';
 import { urlOf } from '../../server/url.ts';
 import { parseAddress } from '../../store/managed-etcd/addresses.ts';
-import { inspectDirectory, type NewNode } from '../../store/managed-etcd/admission/check-machine.ts';
+import {
+  inspectDirectory,
+  type NewNode,
+  refuseRunningServer,
+} from '../../store/managed-etcd/admission/check-machine.ts';
 import { initSite, type NewSite } from '../../store/managed-etcd/admission/init-site.ts';
 import { parseInvitation } from '../../store/managed-etcd/admission/invitation.ts';
 import { type JoinOptions, joinSite } from '../../store/managed-etcd/admission/join-site.ts';
-import { fileOwnerBelowRoot, makeDirectoryFor } from '../../store/startup/directory/file-owner.ts';
+import { lastingCopies } from '../../store/startup/bucket-defaults.ts';
+import { readOfflineStore } from '../../store/startup/catalog/offline-catalog.ts';
+import { actAs, fileOwnerBelowRoot, makeDirectoryFor } from '../../store/startup/directory/file-owner.ts';
 import { pathsOf } from '../../store/startup/directory/open-directory.ts';
 import { checkConfiguration, chosen, isInNoFile, writeConfiguration } from './configure.ts';
 import {
@@ -38,7 +44,7 @@ type Machine = Omit<NewNode, 'configure'> &
 export async function runInit(call: Call<InitName>, { output }: CommandContext): Promise<void> {
   const { options } = call;
   const machine = await machineOf(call);
-  await refuseForgottenCopies(machine.directory, call);
+  await refuseForgottenCopies(machine, call);
   const added = firstSettings(machine.own);
   const configure: NewNode['configure'] = (place) => writeConfiguration(machine.directory, call, place, added);
   const store = { copies: options.replicas, rootKey: await rootKeyOf(options), configure };
@@ -59,14 +65,18 @@ export async function runInit(call: Call<InitName>, { output }: CommandContext):
 }
 
 /** Only a new store records its number of copies, so an existing one needs it in a file that each start reads. */
-async function refuseForgottenCopies(directory: string, call: Call<InitName>): Promise<void> {
+async function refuseForgottenCopies({ directory, owner }: Machine, call: Call<InitName>): Promise<void> {
   if (!isInNoFile('replicas', call.origins.replicas)) return;
   const { store } = await inspectDirectory(directory);
   if (store?.initialised !== true || store.catalog !== undefined) return;
+  await refuseRunningServer(directory);
+  using _ = actAs(owner);
+  const entry = await readOfflineStore(directory);
+  if (entry !== undefined && lastingCopies(entry) === call.options.replicas) return;
   throw new CopysetError(
     'request.invalid',
     `${directory} has a store already, which keeps its number of copies. Leave out ${call.origins.replicas}. To ` +
-      `raise the number, set \`replicas\` in ${join(directory, nodeConfigName)} afterwards, before other nodes join`,
+      `raise the number, set \`replicas\` in ${nodeConfigName} on every node, once the site has a disk for each copy`,
   );
 }
 

@@ -16,8 +16,8 @@ test('a raised number is neither forgotten nor limited to one node', { timeout: 
   await a.start([...addresses, '--volumes', a.volumes.join(), '--replicas', '1']);
   await a.stop();
   const init = ['node', 'init', ...a.flags, ...plainHttp];
-  expect((await a.run(...init, '--replicas', '2')).err).toContain('set `replicas` in');
-  const { invitation = '' } = await a.json(...init);
+  expect((await a.run(...init, '--replicas', '2')).err).toContain('on every node, once the site has a disk');
+  const { invitation = '' } = await a.json(...init, '--replicas', '1');
   await appendFile(join(a.directory, 'node.yaml'), 'replicas: 2\n');
   await expect(a.start(['--replicas', '3'])).rejects.toThrow('3 copies need at least 3 failure domains');
   await a.start();

@@ -10,6 +10,8 @@ import { silentLog } from '../../../base/observe/log.ts';
 import { systemRandom } from '../../../base/random.ts';
 import type { CatalogService, VerifyScope } from '../../../clients/admin/catalog-service.ts';
 import type { JobKind, JobProgress } from '../../../clients/admin/contract.ts';
+import { type StoreEntry, storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
+import { readRecord } from '../../catalog/stored.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import { hasCompleteHistory, verifyPlaces } from '../../kv/journal/inspect.ts';
 import { readStoreDirectory, refuseOtherFormat } from '../directory/open-directory.ts';
@@ -44,6 +46,18 @@ export function migrateCatalog(
 export function compareCatalogs(directory: string, url: string, call: CallOptions = {}): AsyncGenerator<JobProgress> {
   const work: Work = (store, folder, job) => compareWith(url, { store, folder, directory }, job);
   return run(directory, { kind: 'catalog-verify', unit: 'records' }, work, call);
+}
+
+/** Reads the record of a stopped store from its SQLite catalog. Resolves with undefined if that cannot be opened. */
+export async function readOfflineStore(directory: string): Promise<StoreEntry | undefined> {
+  let entry: StoreEntry | undefined;
+  const work: Work = async (store, folder) => {
+    const parts = { jobs: new Jobs(systemClock), clock: systemClock, random: systemRandom, log: silentLog };
+    const catalog = await openCatalog({ ...parts, directory: store, folder, waitsForJournals: false });
+    entry = (await readRecord(catalog.kv, storeCodec, storeKey).finally(() => catalog.close()))?.record;
+  };
+  await Array.fromAsync(run(directory, { kind: 'catalog-verify', unit: 'records' }, work));
+  return entry;
 }
 
 type Work = (store: StoreDirectory, folder: string, job: JobControl) => Promise<void>;
