@@ -30,8 +30,11 @@ export const catalogAcceptOld = defineCommand({
     if (!options.yes) {
       let lostObjects = 0;
       for await (const _ of service.lostObjects({})) lostObjects += 1;
+      const time = new Date(oldCatalog.missingMs).toISOString();
       const text = [
-        `The catalog lacks changes that were made up to ${new Date(oldCatalog.missingMs).toISOString()}.`,
+        oldCatalog.missingMs === oldCatalog.reachesMs
+          ? `The catalog may lack changes that were made after ${time}.`
+          : `The catalog lacks changes that were made up to ${time}.`,
         lostObjects === 0
           ? 'All its objects still have their blocks.'
           : `${counted(lostObjects, 'object has', 'objects have')} lost blocks. \`copyset object lost\` lists them.`,

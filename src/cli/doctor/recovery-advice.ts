@@ -226,7 +226,7 @@ const fromCopy: Step = {
   text:
     'If nothing newer is left, load the copy of the catalog that a volume may keep. This needs the root key. ' +
     'The disks of a single server keep no such copy.',
-  loses: 'all changes after that copy, usually those of the last minute',
+  loses: 'all changes after that copy: none if it had every commit, and otherwise usually those of the last minute',
 };
 
 const fromBackup: Step = {

@@ -78,6 +78,7 @@ test('a damaged member is given up only with --force, and a copy takes its place
   await expect
     .poll(async () => (await b.run('catalog', 'replace-etcd', '--yes')).err, patience)
     .toMatch(/on node [ab] cannot be read/);
+  expect((await surveySite(b.directory, { force: false })).hasEveryCommit).toBe(false);
   expect(await b.json('catalog', 'replace-etcd', '--yes', '--force')).toHaveProperty('source.copy.atMs');
   for (const machine of [a, b]) await expectObject(machine, 'before');
   await put(a, 'after');

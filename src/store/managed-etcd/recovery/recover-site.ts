@@ -87,7 +87,8 @@ export async function surveySite(directory: string, options: SurveyOptions): Pro
   const plan = planRecovery(answering, options);
   if (!options.force) refuseOtherKeys(silent.map(({ name }) => name).filter((name) => refusing.has(name)));
   const isPair = answering.length + silent.length === 2 && answering.every(({ voterCount }) => voterCount === 2);
-  const hasEveryCommit = isPair && plan.voters.length > 0 && damage === undefined;
+  const hasIntactVoter = answering.some(({ name, voter }) => voter === 'running' && plan.voters.includes(name));
+  const hasEveryCommit = isPair && hasIntactVoter && damage === undefined;
   return { entrance, answering, silent: silent.sort(byName), plan, hasEveryCommit };
 }
 

@@ -15,7 +15,7 @@ import { Jobs } from '../../../base/jobs/jobs.ts';
 import { silentLog as log } from '../../../base/observe/log.ts';
 import { systemRandom as random } from '../../../base/random.ts';
 import { type CopyOptions, copyCatalog } from '../../catalog/copy-catalog.ts';
-import { missingMark } from '../../catalog/history.ts';
+import { missingMark, readNewestMark } from '../../catalog/history.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';
 import { raiseTokens } from '../../catalog/lock-tokens.ts';
 import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
@@ -125,7 +125,9 @@ export async function loadCatalog(kv: Kv, { storeId, atMs, records, onProgress, 
   await copyCatalog(asPages(records), kv, { signal, onProgress });
   await migrateCopy(kv, { clock, signal });
   await raiseTokens(kv, { jump: 'oldCatalog', wallMs: clock.wallMs() }, call);
-  const missing = missingMark({ writer: newId<string>(random), count: 1, atMs });
+  // A later time would count as evidence that changes are missing, which only a volume can give.
+  const reachesMs = (await readNewestMark(kv, call))?.atMs ?? atMs;
+  const missing = missingMark({ writer: newId<string>(random), count: 1, atMs: reachesMs });
   await kv.commit({ put: [missing] }, call);
   return await collectRecords(kv, volumeCodec, allVolumes, call);
 }
