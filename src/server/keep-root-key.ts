@@ -20,6 +20,9 @@ const pauseMs = 2_000;
 /** How soon the volumes are read again if nothing has changed. */
 const repeatMs = { done: 600_000, unfinished: 60_000 };
 
+/** `late` has the volumes whose disks could not be compared with the system disk in time. */
+type FoundDisks = { readonly onSystemDisk: readonly VolumeId[]; readonly late: readonly VolumeId[] };
+
 /** The job that renews the shares, and the report on a machine that has too few disks for them. */
 export class RootKeyKeeper implements Feature {
   readonly service = {};
@@ -29,7 +32,7 @@ export class RootKeyKeeper implements Feature {
   /** Whether a volume had the whole key when it last answered, or may have received it since. */
   readonly #hasWhole = new Map<string, boolean>();
   #last = { state: '', untilMs: 0 };
-  #lookup: { state: string; untilMs: number; ids: Promise<readonly VolumeId[]> } | undefined;
+  #lookup: { state: string; untilMs: number; found: Promise<FoundDisks> } | undefined;
 
   constructor(host: Host<ServerOptions>, directory: StoreDirectory) {
     this.#host = host;
@@ -97,6 +100,9 @@ export class RootKeyKeeper implements Feature {
     ]);
     const state = JSON.stringify([key, nodes, this.#directory.local, seen]);
     if (state === this.#last.state && systemClock.monotonicMs() < this.#last.untilMs) return;
+    // A guess could replace the whole key on the other disk by a share, which is useless without the system disk.
+    const late = options.managed !== undefined && nodes === 1 ? (await this.#findDisks()).late : [];
+    if (late.some((id) => storage.registry.isAvailable(id))) return;
     const places = await this.#choosePlaces(nodes, entries);
     if (places.groups.length === 1) for (const { id } of places.groups.flat()) this.#hasWhole.set(id, true);
     const isDone = await spreadRootKey(places, key, systemRandom);
@@ -122,27 +128,35 @@ export class RootKeyKeeper implements Feature {
     return nodes > 1 && chosen.groups.length === 1 ? { groups: [], others: places } : chosen;
   }
 
-  /** Keeps its findings for a while, because every `status` asks, and a hanging disk blocks a thread each time. */
   async #offSystemDisk(entries: readonly VolumeEntry[]): Promise<VolumeEntry[]> {
+    const { onSystemDisk } = await this.#findDisks();
+    return entries.filter(({ id }) => !onSystemDisk.includes(id));
+  }
+
+  /** Keeps its findings for a while, because every `status` asks, and a hanging disk blocks a thread each time. */
+  #findDisks(): Promise<FoundDisks> {
     const { local } = this.#directory;
     const state = JSON.stringify([local, local.map(({ id }) => this.#host.storage.registry.isAvailable(id))]);
     const nowMs = systemClock.monotonicMs();
     if (this.#lookup?.state !== state || nowMs > this.#lookup.untilMs)
-      this.#lookup = { state, untilMs: nowMs + repeatMs.unfinished, ids: volumesOnSystemDisk(this.#directory) };
-    const ids = await this.#lookup.ids;
-    return entries.filter(({ id }) => !ids.includes(id));
+      this.#lookup = { state, untilMs: nowMs + repeatMs.unfinished, found: compareDisks(this.#directory) };
+    return this.#lookup.found;
   }
 }
 
-async function volumesOnSystemDisk(directory: StoreDirectory): Promise<VolumeId[]> {
+async function compareDisks(directory: StoreDirectory): Promise<FoundDisks> {
   using limit = deadline(systemClock, pauseMs, 'finding the disks of the volumes');
   const orNone = (disks: Promise<readonly string[]>) =>
-    raceAbort(disks, limit.signal).catch((): readonly string[] => []);
+    raceAbort(disks, limit.signal).catch((): readonly string[] | undefined => (limit.signal.aborted ? undefined : []));
   const { local } = directory;
   const system = await orNone(diskNamesOfNew(directory.path));
   // An empty mount point is on the system disk, but its volume is not.
   const disksOf = async (id: VolumeId, path: string) =>
     (await directory.identifyVolume(path))?.id === id ? diskNamesOfNew(path) : [];
   const disks = await Promise.all(local.map(({ id, path }) => orNone(disksOf(id, path))));
-  return local.filter((_, at) => disks[at]?.some((disk) => system.includes(disk))).map(({ id }) => id);
+  const ids = local.map(({ id }) => id);
+  return {
+    onSystemDisk: ids.filter((_, at) => disks[at]?.some((disk) => system?.includes(disk))),
+    late: ids.filter((_, at) => system === undefined || disks[at] === undefined),
+  };
 }
