@@ -6,7 +6,7 @@ import { deadline, systemClock } from '../base/clock.ts';
 import type { VolumeId } from '../base/ids.ts';
 import { diskNamesOfNew } from '../base/mounts.ts';
 import { systemRandom } from '../base/random.ts';
-import { issue } from '../clients/admin/issues.ts';
+import { issue, type Offer } from '../clients/admin/issues.ts';
 import type { VolumeEntry } from '../store/catalog/records/volume-entry.ts';
 import { hasWholeSecret, type KeyPlaces } from '../store/startup/directory/key-shares.ts';
 import { spreadRootKey } from '../store/startup/directory/root-key.ts';
@@ -71,10 +71,10 @@ export class RootKeyKeeper implements Feature {
       managed === undefined
         ? ', or keep the key elsewhere too, and configure it with root-access-key-id and root-secret-key-file'
         : ', or add a node';
-    const message =
+    const describe = (offer: Offer) =>
       `This machine has only two disks, so ${exposure}. ` +
-      `Add a volume on a third disk with \`copyset volume add PATH\`${remedy}.`;
-    return { fields: {}, issues: [issue('root_key.few_disks', {}, message)], exposure };
+      `Add a volume on a third disk with ${offer('copyset volume add PATH')}${remedy}.`;
+    return { fields: {}, issues: [issue('root_key.few_disks', {}, describe)], exposure };
   }
 
   #survey() {
