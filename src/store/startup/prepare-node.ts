@@ -13,7 +13,6 @@ import { type InitialVolumes, placesOf } from '../../base/config/initial-volumes
 import { isUrl } from '../../base/config/volume-location.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import { diskNamesOf } from '../../base/mounts.ts';
 import { readClasses } from '../catalog/placement.ts';
 import { type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec } from '../catalog/records/volume-entry.ts';
@@ -162,7 +161,7 @@ export async function addFirstVolumes(
   });
   const opened = await Promise.all(entries.map((entry) => directory.open(entry)));
   const volumes = entries.map((entry, at) => ({ entry, node, volume: opened[at] }));
-  const measured = onTheirDisks(await measureVolumes(volumes, own.clock), others, await diskNamesOf(own.path));
+  const measured = onTheirDisks(await measureVolumes(volumes, own.clock), others, (await own.home.space()).disks);
   for (const [at, { entry }] of measured.entries()) registry.set(entry, opened[at]);
   // The weights depend on those of the nodes that have joined by now. Another node may also have added the same
   // volumes, if they are on a shared file system.
