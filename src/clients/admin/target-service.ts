@@ -49,7 +49,10 @@ export type NewTarget = {
   readonly deletes?: boolean | undefined;
   /** Whether an object replaces one that another program has written to the target. */
   readonly overwrites?: boolean | undefined;
-  /** Whether encrypted objects may be copied as plain text. Otherwise only an S3 service that encrypts gets them. */
+  /**
+   * Whether encrypted objects may be copied as plain text. If it is false, only an S3 service that encrypts gets them.
+   * It is missing for the target of an earlier release, which decrypts them although nobody has chosen that.
+   */
   readonly plainText?: boolean | undefined;
   readonly bytesPerSecond?: number | undefined;
 };

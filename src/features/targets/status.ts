@@ -48,7 +48,7 @@ export async function readStatus(kv: Kv, target: TargetRecord, options: CallOpti
     url: shownUrl(url),
     deletes,
     overwrites,
-    plainText: target.encrypted === 'plain-text',
+    plainText: target.encrypted && target.encrypted === 'plain-text',
     limitBytesPerSecond: target.bytesPerSecond,
     state: trouble ?? (isScanning ? 'scanning' : pendingObjects > 0 ? 'catching-up' : 'in-sync'),
     problem: trouble && `Target ${name} ${explanations[trouble](problem.replace(/\.$/, ''))}`,
