@@ -1,5 +1,6 @@
 /** Keeps copies from changing the files of a checkpoint that is marked to be kept in their target. */
 import { existsSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { isMark, markKey, marksFolder } from '../../base/checkpoints/commit-keys.ts';
@@ -37,7 +38,7 @@ export class KeptCheckpoints {
     const key = isLocal ? resolve(target).slice(1) : target.key;
     const isUnchanged = async () => {
       if (await transfer.isUnchanged?.()) return true;
-      if (!(isLocal ? existsSync(target) : await transfer.replaces?.().catch(unlessSealed))) {
+      if (!(await (isLocal ? stat(target).catch(() => false) : transfer.replaces?.().catch(unlessSealed)))) {
         if (isMark(key)) this.#brought.add(key);
         return false;
       }
