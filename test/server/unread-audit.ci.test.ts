@@ -96,9 +96,10 @@ test('a server whose log is never read goes on, and keeps the lines in its data 
   const object = { Bucket, Key: 'ann/'.padEnd(1024, '"') };
   await ann.putObject({ ...object, Body: '' });
   const ids = new Set<string | undefined>();
-  const abortSignal = AbortSignal.timeout(patience.timeout);
-  while (ids.size < 600)
+  while (ids.size < 600) {
+    const abortSignal = AbortSignal.timeout(patience.timeout);
     ids.add((await ann.putObjectAcl({ ...object, ACL: 'private' }, { abortSignal })).$metadata.requestId);
+  }
   read();
   await expect.poll(() => lines.map(({ action }) => action), patience).toContain('audit:overflow');
   const saved = (await readFile(join(directory, 'audit.log'), 'utf8')).trimEnd().split('\n');

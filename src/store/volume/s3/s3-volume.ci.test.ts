@@ -335,9 +335,10 @@ describe('with an unreliable endpoint', () => {
   test('a hung endpoint blocks only its own callers, until they abort', async () => {
     proxy.decide = ({ target }) => (target.includes(blockObject(block.address)) ? 'hang' : undefined);
     const signal = AbortSignal.timeout(50);
-    const put = volume.put(block, { signal });
-    expect(await volume.put(blockOf(2))).toBe('stored');
-    await expect(put).rejects.toMatchObject({ code: 'request.aborted' });
+    await Promise.all([
+      expect(volume.put(block, { signal })).rejects.toMatchObject({ code: 'request.aborted' }),
+      expect(volume.put(blockOf(2))).resolves.toBe('stored'),
+    ]);
     proxy.decide = () => undefined;
     expect(await volume.put(block)).toMatch(/stored|present/);
   });
