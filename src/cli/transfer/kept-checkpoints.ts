@@ -1,6 +1,5 @@
 /** Keeps copies from changing the files of a checkpoint that is marked to be kept in their target. */
-import { existsSync } from 'node:fs';
-import { stat } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { isMark, markKey, marksFolder } from '../../base/checkpoints/commit-keys.ts';
@@ -42,9 +41,10 @@ export class KeptCheckpoints {
         if (isMark(key)) this.#brought.add(key);
         return false;
       }
-      const listed = isLocal ? undefined : await this.#marksAround(target);
-      const hasMark = (mark: string) => !this.#brought.has(mark) && (listed?.includes(mark) ?? existsSync(`/${mark}`));
-      const kept = keptCheckpointOf(key, hasMark);
+      const marks = await this.#marksAround(key, (folder) =>
+        isLocal ? localMarks(folder) : this.#remoteMarks(target.bucket, folder),
+      );
+      const kept = keptCheckpointOf(key, (mark) => marks.includes(mark) && !this.#brought.has(mark));
       if (kept === undefined || (transfer.isUnchanged === undefined && (await transfer.isSame()))) return false;
       const url = isLocal ? `/${kept}` : printS3Location({ ...target, key: kept });
       const unmark = isLocal ? cmd`rm ${markKey(url)}` : cmd`copyset checkpoint keep ${url} --off`;
@@ -54,15 +54,21 @@ export class KeptCheckpoints {
     return { ...transfer, isUnchanged };
   }
 
-  async #marksAround({ bucket, key }: S3Path): Promise<string[]> {
-    const list = async (run: string) => {
-      // A key for one prefix may not list the folders above it.
-      const pages = await Array.fromAsync(this.#client.list(bucket, { prefix: run + marksFolder })).catch(unlessDenied);
-      return (pages ?? []).flatMap(({ objects }) => objects.map((object) => object.key));
-    };
-    const marks = foldersAround(key).map((run) => getOrCreate(this.#marks, run, () => list(run)));
+  async #marksAround(key: string, list: (folder: string) => Promise<string[]>): Promise<string[]> {
+    const marks = foldersAround(key).map((run) => getOrCreate(this.#marks, run, () => list(run + marksFolder)));
     return (await Promise.all(marks)).flat();
   }
+
+  async #remoteMarks(bucket: string, prefix: string): Promise<string[]> {
+    // A key for one prefix may not list the folders above it.
+    const pages = await Array.fromAsync(this.#client.list(bucket, { prefix })).catch(unlessDenied);
+    return (pages ?? []).flatMap(({ objects }) => objects.map((object) => object.key));
+  }
+}
+
+/** Most folders have no marks, and the user may be unable to read those above the target. */
+async function localMarks(folder: string): Promise<string[]> {
+  return (await readdir(`/${folder}`).catch(() => [])).map((name) => folder + name);
 }
 
 /** HEAD gets the status 400 for an object that exists, but is encrypted with a client's key (SSE-C). */
