@@ -32,5 +32,8 @@ export async function checkHandover(desk: Desk, { bucket, path, token, fence, un
     check(status !== 200 || now() >= untilMs, `${desk.node.name} refuses a lock that its earlier holder still has`);
   }
   const { body } = await desk.until('the lock', () => desk.request('POST', request));
-  check((JSON.parse(body.toString()) as Grant).token > token, 'the next holder gets a higher token');
+  const next = JSON.parse(body.toString()) as Grant;
+  check(next.token > token, 'the next holder gets a higher token');
+  // A bucket with a lock cannot be deleted. The lock may also have expired by now.
+  await desk.ask('DELETE', `${path}&token=${next.token}`);
 }

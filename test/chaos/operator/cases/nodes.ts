@@ -250,8 +250,9 @@ export const managed: Topic = {
         for (const each of [first, second]) {
           await changeOptions(each, { 'node-listen': addressOf(each) });
           await each.change(`node reconnect ${[first, second].map(addressOf).join()}`);
-          await each.start();
         }
+        // Neither of two members has a quorum without the other.
+        await Promise.all([first.start(), second.start()]);
         await checkFixture(second, fixture);
       }),
     },

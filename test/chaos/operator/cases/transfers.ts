@@ -222,9 +222,10 @@ export const locks: Topic = {
       'a lock that is held': async (desk) => {
         const { bucket } = await newFixture(desk, {});
         const folder = await newFolder(desk);
-        await desk.request('POST', `${bucket}/job?copyset-lock=&ttl=60`);
+        const { body } = await desk.request('POST', `${bucket}/job?copyset-lock=&ttl=60`);
         await desk.refused(`lock s3://${bucket}/job --no-wait -- touch ${folder}/ran`, /held|holds/);
         await checkFolder(folder, {});
+        await desk.request('DELETE', `${bucket}/job?copyset-lock=&token=${JSON.parse(body.toString()).token}`);
       },
     },
   },
