@@ -8,6 +8,7 @@ It reads one command per line, and answers each with one line:
 The arguments are the rank, the number of ranks, and a file through which the ranks find each other.
 """
 
+import os
 import sys
 
 import s3fs
@@ -43,12 +44,15 @@ def load(step):
         sys.exit(f"step {step} has wrong values")
 
 
+# Gloo writes its own messages to the standard output, where they would pass for answers.
+answers = os.fdopen(os.dup(1), "w")
+os.dup2(2, 1)
 rank, ranks, meeting_file = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
 dist.init_process_group("gloo", init_method=f"file://{meeting_file}", rank=rank, world_size=ranks)
 for line in sys.stdin:
     name, step = line.split()
     try:
         {"save": save, "load": load}[name](int(step))
-        print("done", flush=True)
+        print("done", file=answers, flush=True)
     except (Exception, dcp.CheckpointException) as error:
-        print(repr(error).replace("\n", " "), flush=True)
+        print(repr(error).replace("\n", " "), file=answers, flush=True)
