@@ -96,7 +96,8 @@ class Connection:
             # Temporary credentials may be refreshed at any time, so one signature must use a frozen copy.
             S3SigV4Auth(self._credentials.get_frozen_credentials(), "s3", self._region).add_auth(request)
             response = self._http.send(request.prepare())
-            content = _read_body(response.raw, path)
+            # Since version 1.45.16, botocore has already read the body of an error.
+            content = response.content if response.status_code >= 300 else _read_body(response.raw, path)
         except ClientError as cause:
             raise ConfigurationError(f"the temporary credentials could not be refreshed: {cause}") from cause
         except (BotoCoreError, HTTPError) as cause:
