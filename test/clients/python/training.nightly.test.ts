@@ -23,7 +23,7 @@ import { buildWheel } from './wheel.ts';
 const run = 's3://runs/large/';
 const graceMs = 5_000;
 const patiently = { timeout: 180_000, interval: 100 };
-/** These steps get more files, so that the deletion of the first takes long enough to be interrupted. */
+/** These steps get empty files too, so that the deletion of the first takes long enough to be interrupted. */
 const [largeSteps, extraFiles] = [[1300, 1400, 1500, 1600], 900];
 
 type Site = LinkedSite & { readonly s3: S3Client; readonly python: string; readonly env: NodeJS.ProcessEnv };
@@ -87,7 +87,7 @@ async function saveTwelveSteps(home: Site, replica: Site): Promise<void> {
 async function freezeReplica(home: Site, replica: Site): Promise<void> {
   for (let file = 0; file < extraFiles; file++)
     await Promise.all(
-      largeSteps.map((step) => home.s3.put('runs', `large/step-${step}/extra-${file}.distcp`, Buffer.from('x'))),
+      largeSteps.map((step) => home.s3.put('runs', `large/step-${step}/extra-${file}.distcp`, Buffer.alloc(0))),
     );
   process.kill(replica.dev.ready.pid, 'SIGSTOP');
   try {
