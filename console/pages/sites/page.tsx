@@ -16,6 +16,7 @@ import { Results } from '../../ui/result.tsx';
 import { Buckets } from './buckets.tsx';
 import { Conflicts } from './conflicts.tsx';
 import { InviteButton, JoinButton } from './connect.tsx';
+import { DeletedBuckets } from './deleted-buckets.tsx';
 import { Dropped } from './dropped.tsx';
 import { EdgePins } from './edge-pins.tsx';
 import { Edges } from './edges.tsx';
@@ -46,6 +47,7 @@ export function SitesPage() {
             <Dropped dropped={store.dropped ?? []} />
             <Unreplicated unreplicated={store.unreplicated ?? []} />
             <Conflicts counts={store.conflicts ?? []} />
+            <DeletedBuckets deleted={store.deletedBuckets ?? []} />
             <Undo kept={store.kept ?? []} />
             {group && <Verifications replication={store.replication ?? []} self={group.self} />}
             {group && <Members group={group} />}

@@ -4,7 +4,13 @@ import { useMutation } from '@tanstack/react-query';
 import { useState } from 'react';
 import { counted } from '../../../src/base/counted.ts';
 import { sh } from '../../../src/base/shell.ts';
-import type { KeptVersions, UndoProgress, UndoRequest } from '../../../src/clients/admin/undo-service.ts';
+import {
+  type DeletedBucket,
+  type KeptVersions,
+  printSince,
+  type UndoProgress,
+  type UndoRequest,
+} from '../../../src/clients/admin/undo-service.ts';
 import { describeUndo } from '../../../src/clients/terminal/describe-undo.ts';
 import { printBytes, printCount, printDuration } from '../../../src/clients/terminal/print.ts';
 import { callAdmin, streamAdmin } from '../../api/admin.ts';
@@ -94,12 +100,12 @@ function localTime(ms: number): string {
 }
 
 /** `undo` resolves with the result in words. It is aborted when the component disappears. */
-function useUndo({ bucket, prefix, sinceMs }: UndoRequest) {
+function useUndo(request: UndoRequest) {
   const [progress, setProgress] = useState<UndoProgress>();
   const newSignal = useNewSignal();
   const undo = async (dryRun: boolean) => {
     let text = '';
-    for await (const report of streamAdmin('undoDeletes', { bucket, prefix, sinceMs, dryRun }, newSignal())) {
+    for await (const report of streamAdmin('undoDeletes', { ...request, dryRun }, newSignal())) {
       if (!dryRun) setProgress(report);
       text = [describeUndo(report, { dryRun }), ...(report.notes ?? [])].join(' ');
     }
@@ -108,19 +114,29 @@ function useUndo({ bucket, prefix, sinceMs }: UndoRequest) {
   return { progress, undo: (dryRun: boolean) => undo(dryRun).finally(() => setProgress(undefined)) };
 }
 
-function UndoDialog({ bucket, massDeletion, onClose }: KeptVersions & { readonly onClose: () => void }) {
+type DialogProps = Pick<KeptVersions, 'bucket' | 'massDeletion'> & {
+  readonly deleted?: DeletedBucket;
+  readonly onClose: () => void;
+};
+
+export function UndoDialog({ bucket, massDeletion, deleted, onClose }: DialogProps) {
   const [prefix, setPrefix] = useState(massDeletion?.prefix ?? '');
-  const [since, setSince] = useState(() => localTime(massDeletion?.sinceMs ?? Date.now() - 3_600_000));
+  const [suggestedMs] = useState(() => (deleted ?? massDeletion)?.sinceMs ?? Date.now() - 3_600_000);
+  const [since, setSince] = useState(localTime(suggestedMs));
+  const [name, setName] = useState(deleted?.isNameTaken === true ? '' : bucket);
   const showResult = useShowResult();
-  const sinceMs = new Date(since).getTime();
-  const { progress, undo } = useUndo({ bucket, prefix, sinceMs });
+  // The field has only seconds, and another bucket of this name may have been deleted in the same second.
+  const sinceMs = since === localTime(suggestedMs) ? suggestedMs : new Date(since).getTime();
+  const into = name === bucket ? undefined : name;
+  const { progress, undo } = useUndo({ bucket, prefix, sinceMs, into });
   const preview = useMutation({ mutationFn: () => undo(true) });
   const change = (set: (text: string) => void, text: string) => {
     set(text);
     preview.reset();
   };
-  const isValid = !Number.isNaN(sinceMs);
-  const time = isValid ? `${new Date(sinceMs).toISOString().slice(0, 19)}Z` : 'TIME';
+  const isValid = !Number.isNaN(sinceMs) && name !== '';
+  const time = Number.isNaN(sinceMs) ? 'TIME' : printSince(sinceMs);
+  const flags = into === undefined ? [] : ['--into', into || 'NEW-NAME'];
   const run = async () => {
     preview.reset();
     const text = await undo(false);
@@ -128,9 +144,9 @@ function UndoDialog({ bucket, massDeletion, onClose }: KeptVersions & { readonly
   };
   return (
     <ActionDialog
-      title={`Undo deletes in ${bucket}`}
+      title={deleted ? `Bring back ${bucket}` : `Undo deletes in ${bucket}`}
       label="Undo"
-      command={sh`copyset undo ${`s3://${bucket}/${prefix}`} --since ${time}`}
+      command={sh`copyset undo ${`s3://${bucket}/${prefix}`} --since ${time} ${flags}`}
       isDisabled={!isValid}
       run={run}
       onClose={onClose}
@@ -139,6 +155,14 @@ function UndoDialog({ bucket, massDeletion, onClose }: KeptVersions & { readonly
         Every object that was deleted under the prefix since that time is written again, unless it has a newer version.
         Closing this dialog stops the undo, and another one continues it.
       </Text>
+      {deleted && (
+        <TextInput
+          label="Name"
+          description="Under another name, the bucket keeps only the denials of its policy, and sends no events."
+          value={name}
+          onChange={(event) => change(setName, event.currentTarget.value)}
+        />
+      )}
       <TextInput label="Prefix" value={prefix} onChange={(event) => change(setPrefix, event.currentTarget.value)} />
       <Group align="flex-end" gap="xs">
         <TextInput

@@ -49,6 +49,8 @@ export function rightsOf(sender: Sender & { readonly requireAllowedPaths: Requir
   return {
     authorize: async (call, options) => {
       await requirePermissions(call, sender, options);
+      // The permissions were checked against the bucket that has the name now, so they do not cover deleted ones.
+      if (call.name === 'undoDeletes' || call.name === 'forgetDeleted') return { ...call.input, onlyExisting: true };
       return keyChanges.includes(call.name) ? confineToOwnKeys(call, sender, options) : call.input;
     },
     show: (name, reply, options) => visibleReply(name, reply, sender, options),

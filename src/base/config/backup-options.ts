@@ -59,7 +59,7 @@ export const backupOptions = {
     anyText('TIME|SNAPSHOT'),
     'a snapshot id, or the last snapshot before a time such as `2026-12-24T18:00Z` or `3h` ago; by default the newest',
   ),
-  into: optional(anyText('BUCKET'), 'the name of the new bucket; by default that of the saved one'),
+  into: optional(anyText('BUCKET'), 'the name of the new bucket; by default that of the original'),
   series: optional(
     anyText('SERIES'),
     'a series of snapshots from `backup ls`, if several stores have made backups there',

@@ -42,7 +42,7 @@ import { describeLostObject } from './object.ts';
 import { describeCatalogCopies } from './old-catalog.ts';
 import { describeTargets } from './targets.ts';
 import { describeTeams } from './teams.ts';
-import { describeKept } from './undo.ts';
+import { describeDeleted, describeKept } from './undo.ts';
 import { describeVerifications } from './verify-sites.ts';
 
 export const status = defineCommand({
@@ -120,6 +120,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
       ...describePair(store),
       ...describeReplication(store, showsDetails),
       ...describeKept(store.kept),
+      ...describeDeleted(store.deletedBuckets, showsDetails),
     ]),
     ...section('Targets', describeTargets(store.targets)),
     ...section('Checkpoint rules', (store.checkpoints ?? []).flatMap(describeCheckpointRules)),

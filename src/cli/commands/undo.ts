@@ -3,7 +3,14 @@
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { KeptVersions, UndoneVersion, UndoProgress } from '../../clients/admin/undo-service.ts';
+import { cmd } from '../../base/shell.ts';
+import {
+  type DeletedBucket,
+  type KeptVersions,
+  printSince,
+  type UndoneVersion,
+  type UndoProgress,
+} from '../../clients/admin/undo-service.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { describeUndo } from '../../clients/terminal/describe-undo.ts';
 import { printBytes, printCount, printDuration, printLine } from '../../clients/terminal/print.ts';
@@ -12,9 +19,9 @@ import { parseS3Location, printS3Location } from '../s3-location.ts';
 
 export const undo = defineCommand({
   name: 'undo',
-  text: 'bring back deleted objects of a replicated bucket; run this in a replica',
+  text: 'bring back deleted objects of a replicated bucket, or the bucket itself; run this in a replica',
   arguments: [{ name: 'prefix', text: 's3://BUCKET or s3://BUCKET/PREFIX' }],
-  options: ['since', 'accept', 'forget', 'dryRun', 'dir', 'json'],
+  options: ['since', 'into', 'accept', 'forget', 'dryRun', 'dir', 'json'],
   question: ({ args: [where], options }) => options.forget && `Give up the deleted versions of ${where} for good?`,
   async *atStake({ args: [where = ''], options: { dir } }, { connect }) {
     const { bucket, key: prefix } = parseS3Location(where);
@@ -23,12 +30,13 @@ export const undo = defineCommand({
   },
   run: async ({ args: [where = ''], options }, context) => {
     const { output } = context;
-    const { since, accept, forget, dryRun } = options;
+    const { since, into, accept, forget, dryRun } = options;
     const { bucket, key: prefix } = parseS3Location(where);
     if ([since !== undefined, accept, forget].filter(Boolean).length !== 1)
       throw new CopysetError('request.invalid', 'give one of --since, --accept and --forget, such as `--since 1h`');
     if (accept && (prefix !== '' || dryRun))
       throw new CopysetError('request.invalid', '--accept applies to a whole bucket, and has no dry run');
+    if (into !== undefined && since === undefined) throw new CopysetError('request.invalid', '--into needs --since');
     const service = context.connect(options.dir);
     if (accept) {
       const result = await service.acceptDeletion({ bucket });
@@ -48,7 +56,8 @@ export const undo = defineCommand({
     const sinceMs = parseTime(since ?? '', systemClock.wallMs());
     if (sinceMs === undefined)
       throw new CopysetError('request.invalid', `--since needs a time such as 1h or 2026-12-24T18:00Z, not "${since}"`);
-    const last = await show(service.undoDeletes({ bucket, prefix, sinceMs, dryRun }), { bucket, dryRun }, context);
+    const reports = service.undoDeletes({ bucket, prefix, sinceMs, into, dryRun });
+    const last = await show(reports, { bucket: into ?? bucket, dryRun }, context);
     return last?.isDone === true && last.failed === 0 ? exitCodes.ok : exitCodes.notMet;
   },
 });
@@ -88,4 +97,22 @@ export function describeKept(kept: readonly KeptVersions[] = []): string[] {
   const what = `${counted(sum('versions'), 'deleted version')} (${printBytes(sum('bytes'))})`;
   const where = some.length === 1 ? `s3://${first.bucket}` : counted(some.length, 'bucket');
   return [`Keeping ${what} of ${where} for ${printDuration(first.windowMs)}; see \`copyset undo\``];
+}
+
+const maxDeletedBuckets = 5;
+
+/** Returns the lines of `status` about the deleted buckets. Without `showsAll`, it names only the latest. */
+export function describeDeleted(deleted: readonly DeletedBucket[] = [], showsAll: boolean): string[] {
+  const describe = ({ bucket, versions, bytes, givenUpAtMs, isNameTaken, replica, ...times }: DeletedBucket) => {
+    const event = `Bucket ${bucket} was deleted at ${printSince(times.deletedAtMs)}`;
+    if (replica !== undefined) return `${event}; \`copyset status\` in site ${replica} says how to bring it back`;
+    const into = isNameTaken ? ['--into', 'NEW-NAME'] : [];
+    const command = cmd`copyset undo s3://${bucket} --since ${printSince(times.sinceMs)} ${into}`;
+    const lost = givenUpAtMs === undefined ? '' : ', but not those that were given up for lack of space';
+    const what = `its settings and ${counted(versions, 'version')} (${printBytes(bytes)})${lost}`;
+    return `${event}. Until ${printSince(times.untilMs)}, this site keeps ${what}: ${command}`;
+  };
+  const shown = showsAll ? deleted : deleted.slice(0, maxDeletedBuckets);
+  const more = deleted.length - shown.length;
+  return [...shown.map(describe), ...(more > 0 ? [`and ${counted(more, 'more deleted bucket')}`] : [])];
 }

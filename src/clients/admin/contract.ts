@@ -44,7 +44,7 @@ import type { SharingService } from './sharing-service.ts';
 import type { Backend, SiteStatus } from './site-status.ts';
 import type { TargetService, TargetStatus } from './target-service.ts';
 import type { LimitChange, TeamUsage } from './teams.ts';
-import type { KeptVersions } from './undo-service.ts';
+import type { DeletedBucket, KeptVersions } from './undo-service.ts';
 import type { VolumeService, VolumeStatus } from './volume-service.ts';
 import type { WebhookStatus } from './webhook-status.ts';
 
@@ -186,6 +186,7 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   /** In a protected pair, the buckets of this site that the pair leaves alone. */
   readonly optedOut?: readonly string[] | undefined;
   readonly kept?: readonly KeptVersions[];
+  readonly deletedBuckets?: readonly DeletedBucket[];
   /** The bytes of blocks that the asked process has received from each other site since it started. */
   readonly receivedBytes?: Readonly<Record<string, number>>;
   /** Undefined if the store has no `backup-url` and has never been backed up. */

@@ -270,13 +270,14 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   },
   undoDeletes: {
     ...job,
-    summary: 'Write deleted versions again through the home; also needs s3:ListBucket',
-    input: { bucket, prefix: text, sinceMs: v.number(), dryRun: flag },
+    summary: 'Bring back deleted versions, and their bucket if it was deleted; also needs s3:ListBucket',
+    input: { bucket, prefix: text, sinceMs: v.number(), into: v.optional(bucket), onlyExisting: flag, dryRun: flag },
+    needsAdministrator: ['into'],
   },
   forgetDeleted: {
     ...change,
     summary: 'Give up the deleted versions that this site keeps; also needs s3:ListBucket',
-    input: { bucket, prefix: text, dryRun: flag },
+    input: { bucket, prefix: text, onlyExisting: flag, dryRun: flag },
   },
   acceptDeletion: { ...change, summary: 'End the report of a mass deletion', input: { bucket } },
   verifySites: {

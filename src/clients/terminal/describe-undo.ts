@@ -5,12 +5,13 @@ import type { UndoProgress } from '../admin/undo-service.ts';
 import { printBytes } from './print.ts';
 
 export function describeUndo(
-  { restored, restoredBytes, restoredEarlier, skipped, failed }: UndoProgress,
+  { restored, restoredBytes, restoredEarlier, skipped, failed, broughtBack }: UndoProgress,
   { dryRun }: { readonly dryRun: boolean },
 ): string {
-  if (restored + restoredEarlier + skipped + failed === 0)
+  if (broughtBack === undefined && restored + restoredEarlier + skipped + failed === 0)
     return 'There is nothing to undo under this prefix since that time.';
   const sentences = [
+    broughtBack !== undefined && `${dryRun ? 'Would bring' : 'Brought'} back bucket ${broughtBack}.`,
     `${dryRun ? 'Would restore' : 'Restored'} ${counted(restored, 'version')} (${printBytes(restoredBytes)}).`,
     restoredEarlier > 0 && `An earlier undo has restored ${counted(restoredEarlier, 'object')}.`,
     skipped > 0 && `Skipped ${counted(skipped, 'object')} with a newer version.`,

@@ -9,7 +9,6 @@ import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
 import { cmd, sh } from '../../base/shell.ts';
 import { nameForRestore } from '../../clients/admin/backup-service.ts';
-import { fieldsFor } from '../../store/catalog/bucket-travel.ts';
 import { addBucket, changeBucket, findBucket, listBuckets } from '../../store/catalog/buckets.ts';
 import { withRulesDisabled } from '../../store/catalog/lifecycle/rules.ts';
 import { findPlaceholder, isPlaceholder, removePlaceholder } from '../../store/catalog/placeholders.ts';
@@ -22,13 +21,13 @@ import {
   classOf,
   lastingIdOf,
 } from '../../store/catalog/records/bucket.ts';
+import { settingsUnder } from '../../store/catalog/saved-settings.ts';
 import { readRecord, type Stored } from '../../store/catalog/stored.ts';
 import type { Kv } from '../../store/kv/kv.ts';
 import { codedPlacement } from '../../store/object/buckets.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { checkBucketName, refuseReservedName } from '../../store/object/names.ts';
 import { classWithCode } from '../../store/replica/coded-classes.ts';
-import { denialsFor } from './renamed-policy.ts';
 
 /** `saved` is the bucket in the snapshot, and `name` is its name in the store. */
 export type BucketTask = {
@@ -169,14 +168,7 @@ async function savedCode({ kv }: ObjectContext, saved: BucketRecord, options: Ca
 /** A new bucket gets this store's default number of copies, because its disks may be different. */
 function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: BucketTask): BucketRecord {
   const { sites } = saved;
-  const settings =
-    name === saved.name
-      ? { ...fieldsFor('restore', saved), firstId: lastingIdOf(saved) }
-      : {
-          ...fieldsFor('renamedRestore', saved),
-          policy: denialsFor(name, saved.policy),
-          ownership: 'BucketOwnerEnforced' as const,
-        };
+  const settings = settingsUnder(name, saved);
   // A replicated bucket returns as an independent one. Its versions still have epochs, and a key may have conflicts.
   const independent = sites && {
     self: sites.self,

@@ -27,6 +27,8 @@ export type GroupView = {
   readonly sites: readonly Peer[];
   /** The names of the sites that were removed with `--force`. Only such a removal takes the standby from a bucket. */
   readonly forcedOut?: readonly string[];
+  /** The name of the group's home. */
+  readonly home?: string;
   /** The other site of the protected pair to which this site belongs. */
   readonly partner?: string | undefined;
 };

@@ -20,7 +20,7 @@ import type { Jobs } from '../../base/jobs/jobs.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
 import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../../clients/admin/replication-status.ts';
-import type { KeptVersions, UndoService } from '../../clients/admin/undo-service.ts';
+import type { Kept, UndoService } from '../../clients/admin/undo-service.ts';
 import type { Verification } from '../../clients/admin/verification.ts';
 import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
 import type { SiteRoles } from '../../store/catalog/records/bucket-sites.ts';
@@ -228,8 +228,8 @@ export type Replication = {
   /** Reads only this site's catalog, so it works while peers are down. */
   status(options?: CallOptions): Promise<readonly BucketReplicationStatus[]>;
   readonly undo: UndoService;
-  /** Lists the buckets that have lost objects to received deletes. */
-  kept(options?: CallOptions): Promise<readonly KeptVersions[]>;
+  /** Lists the buckets that have lost objects to received deletes, and the deleted buckets that can return. */
+  kept(options?: CallOptions): Promise<Kept>;
   /** Returns the bytes of blocks that this process has received from each site since it started. */
   receivedBytes(): ReadonlyMap<string, number>;
   stop(): Promise<void>;

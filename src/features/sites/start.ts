@@ -31,7 +31,9 @@ import { groupHealth, ownHealth } from './admin/group-health.ts';
 import { readStatus } from './admin/link-status.ts';
 import type { Sites } from './admin/parts.ts';
 import { replicationService } from './admin/replication-service.ts';
-import { KeptVersionsMonitor, readKept } from './admin/undo/kept-monitor.ts';
+import { serveReturns } from './admin/undo/bring-back.ts';
+import { KeptVersionsMonitor } from './admin/undo/kept-monitor.ts';
+import { readKept } from './admin/undo/kept-status.ts';
 import { Restorer } from './admin/undo/restore-versions.ts';
 import { undoService } from './admin/undo/undo-deletes.ts';
 import { unreplicatedService } from './admin/unreplicated.ts';
@@ -319,7 +321,7 @@ export function startReplication(options: ReplicationParts): Replication {
   const restorer = new Restorer(parts);
   const unseenWrites = new UnseenWrites(parts);
   return {
-    methods: [...methodsOf(parts), ...restorer.methods],
+    methods: [...methodsOf(parts), ...restorer.methods, serveReturns(parts)],
     blockMethods: [serveBlocks(context.blocks, options.differences)],
     undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService(parts.context) },
     kept: (call = {}) => readKept(parts, call),

@@ -14,9 +14,9 @@ type Travel = {
    * key may use it, and no rule that deletes. Its versions keep their own locks.
    */
   readonly setAside: boolean;
-  /** A bucket that a restore creates under its original name gets the field from the snapshot. */
+  /** A bucket that a restore or an undo creates under its original name gets the field. */
   readonly restore: boolean;
-  /** A bucket that a restore creates under another name gets the field. It must grant no access and send no events. */
+  /** A bucket that they create under another name gets the field. It must grant no access and send no events. */
   readonly renamedRestore: boolean;
 };
 
@@ -57,6 +57,7 @@ const travel = {
 
   // What Copyset records for itself. The roles in `sites` have their own protocol.
   firstId: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: false },
+  undoOf: { replica: true, edge: false, setAside: false, restore: false, renamedRestore: false },
   settingsCount: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   ruleTeams: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },
   lockTerm: { replica: true, edge: false, setAside: false, restore: true, renamedRestore: true },

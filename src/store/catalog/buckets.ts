@@ -11,6 +11,7 @@ import type { BucketId, BucketIds } from '../../base/ids.ts';
 import { cmd } from '../../base/shell.ts';
 import type { Expectation, Kv } from '../kv/kv.ts';
 import { planNewBucket, planRemovedBucket } from './bucket-count.ts';
+import { planKeptBucket } from './deleted-buckets.ts';
 import { appLocksIn } from './records/app-lock.ts';
 import {
   type BucketRecord,
@@ -126,19 +127,19 @@ const maxRemovedUploads = 20;
  * Removes a bucket that has no objects. As in S3, unfinished uploads do not prevent this; they are aborted. A bucket
  * with a quota stays, because a tenant could otherwise create it again without one. A replicated bucket stays, unless
  * its roles say that it is being deleted. Only features/sites/roles/delete-bucket.ts may then remove a copy, so it must
- * name the bucket's id as `deletingId`.
+ * name the bucket's id and the time as `deleting`. The site then keeps the bucket's record for an undo.
  */
 export async function removeBucket(
   kv: Kv,
   name: string,
-  { deletingId, ...options }: BucketCall & { readonly deletingId?: BucketId } = {},
+  { deleting, ...options }: BucketCall & { readonly deleting?: { readonly id: BucketId; readonly atMs: number } } = {},
 ): Promise<void> {
   const { id } = await transact(
     kv,
     async () => {
       const bucket = await findBucket(kv, name, options);
-      const isAgreed = bucket.record.id === deletingId && bucket.record.sites?.isDeleting === true;
-      if (deletingId !== undefined && !isAgreed)
+      const isAgreed = bucket.record.id === deleting?.id && bucket.record.sites?.isDeleting === true;
+      if (deleting !== undefined && !isAgreed)
         throw new CopysetError('site.not_home', `The deletion of bucket ${name} was cancelled; try again`);
       if (isReplicated(bucket.record) && !isAgreed)
         throw new CopysetError(
@@ -152,8 +153,12 @@ export async function removeBucket(
       const locks = isAgreed ? [] : [await requireNoLocks(kv, bucket.record, options)];
       const versions = versionsIn(bucket.record.id);
       const count = await planRemovedBucket(kv, bucket.record.id, options);
-      const expect = [unchanged(bucket), emptyRange(versions), ...locks, ...count.expect];
-      return { commit: { expect, put: count.put, delete: [bucket.key, ...count.delete] }, value: bucket.record };
+      const kept = deleting && (await planKeptBucket(kv, bucket.record, { ...options, atMs: deleting.atMs }));
+      const expect = [unchanged(bucket), emptyRange(versions), ...locks, ...count.expect, ...(kept?.expect ?? [])];
+      const put = [...count.put, ...(kept?.put ?? [])];
+      // A record that is kept only moves, so a full catalog must not refuse that.
+      const commit = { expect, put, delete: [bucket.key, ...count.delete], isEssential: kept !== undefined };
+      return { commit, value: bucket.record };
     },
     options,
   );

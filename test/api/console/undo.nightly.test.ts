@@ -3,6 +3,8 @@
  */
 import { describe, expect, test } from 'vitest';
 import { mapBounded } from '../../../src/base/async/promises.ts';
+import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { startLocalPair } from '../../features/sites/protected-pair.ts';
 import { startJoinedSites } from '../../support/joined-sites.ts';
 import { needsBrowser, noBrowser, useBrowser } from './browser.ts';
 
@@ -39,5 +41,33 @@ describe.skipIf(noBrowser)(`the undo on the page Sites${needsBrowser}`, () => {
     await section.getByRole('button', { name: 'Accept' }).click();
     await visit.confirm('Accept');
     await section.getByText('none').waitFor();
+  });
+
+  test.skipIf(whyNoEtcd())('shows a deleted bucket, and brings it back', async () => {
+    await using pair = await startLocalPair({ volumes: 1 });
+    const { east, west } = pair;
+    const [s3, Bucket] = [east.client(), 'runs'];
+    await s3.createBucket({ Bucket });
+    const Objects = Array.from({ length: 20 }, (_, at) => ({ Key: `data/${at}` }));
+    await mapBounded(Objects, 16, ({ Key }) => s3.putObject({ Bucket, Key, Body: 'x' }));
+    await s3.deleteObjects({ Bucket, Delete: { Objects } });
+    await s3.deleteBucket({ Bucket });
+
+    await using visit = await browser.open(west.admin, west.server.credentials, '/sites');
+    const section = visit.section('Deleted buckets');
+    await section.getByText('20 versions').waitFor();
+    await visit.review('sites-deleted-buckets');
+    await section.getByRole('button', { name: 'Bring back' }).click();
+    await visit.review('sites-bring-back-dialog');
+    // The answer waits until the page has seen that the bucket exists again, which must not close the dialog.
+    await visit.page.route(/undoDeletes/, async (route) => {
+      const response = await route.fetch();
+      await visit.page.getByText('When another site deletes a version').waitFor();
+      await route.fulfill({ response });
+    });
+    await visit.confirm('Undo');
+    await visit.page.getByText('Brought back bucket runs. Restored 20 versions').waitFor();
+    expect((await s3.listObjectsV2({ Bucket })).KeyCount).toBe(20);
+    await section.waitFor({ state: 'detached' });
   });
 });

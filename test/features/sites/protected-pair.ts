@@ -1,8 +1,12 @@
 /** Two sites and an arbiter on virtual machines, for the stories about `copyset site protect`. */
 import { expect } from 'vitest';
+import type { StartOptions } from '../../../src/server/library/start-server.ts';
+import { startEtcd } from '../../../tools/engines/etcd.ts';
 import { launchSingleEtcd } from '../../store/cluster/machines/databases.ts';
+import { startJoinedSites } from '../../support/joined-sites.ts';
 import { command, joinGroup } from '../../support/linked-sites.ts';
 import { type SiteNode, type SitePlan, startSite } from '../../support/machine-sites.ts';
+import { runCommand } from '../../support/run-command.ts';
 import type { VirtualNetwork } from '../../virtual/stories/network.ts';
 
 export const patiently = { timeout: 40_000, interval: 250 };
@@ -22,6 +26,18 @@ export async function startPair(network: VirtualNetwork, plan: Omit<SitePlan, 'n
     await expect.poll(async () => (await west.admin.listSites({})).sites[0]?.standby, patiently).toBe('west');
   };
   return { east, west, sites, arbiter: third, protect };
+}
+
+/** Starts a protected pair in this process, for clients that need the loopback address. */
+export async function startLocalPair(settings: StartOptions = {}) {
+  await using starting = new AsyncDisposableStack();
+  const etcd = starting.adopt(await startEtcd(), (running) => running.stop());
+  const options = { ...settings, arbiter: `etcd://${etcd.endpoint}`, adminListen: '127.0.0.1:0' };
+  const { east, west } = starting.use(await startJoinedSites(['east', 'west'], options));
+  await runCommand(['site', 'protect', '--dir', east.directory]);
+  await expect.poll(async () => (await west.admin.listSites({})).sites[0]?.standby, patiently).toBe('west');
+  const running = starting.move();
+  return { east, west, [Symbol.asyncDispose]: () => running.disposeAsync() };
 }
 
 /** Returns a text such as `home east, standby west ready, automatic`, or undefined unless the bucket is replicated. */

@@ -6,12 +6,14 @@ import { join } from 'node:path';
 import type { S3 } from '@aws-sdk/client-s3';
 import { expect, test } from 'vitest';
 import { mapBounded } from '../../../src/base/async/promises.ts';
+import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { awsEnvironment, pythonTool, run } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient } from '../../api/s3/stock-clients/support/presence.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
 import { runCommand, runWithText } from '../../support/run-command.ts';
 import { customerKey } from '../../support/sdk-encryption.ts';
 import { patiently, readCommands } from './operated-sites.ts';
+import { startLocalPair } from './protected-pair.ts';
 
 const Bucket = 'runs';
 const secret = customerKey(randomBytes(32));
@@ -116,5 +118,32 @@ describeClient('awscli', await pythonTool('awscli'), ({ python }) => {
     expect((await command('Data that must be gone')).out).toContain('Gave up 200 deleted versions');
     expect((await copyset(west, real ?? '')).out).toContain('There is nothing to undo');
     expect(await count(replica)).toBe(1);
+  });
+
+  test.skipIf(whyNoEtcd())('`aws s3 rb --force` in a protected pair is undone from the standby', async () => {
+    await using cleanup = new AsyncDisposableStack();
+    const folder = await mkdtemp(join(tmpdir(), 'copyset-undo-'));
+    cleanup.defer(() => rm(folder, { recursive: true }));
+    const masterKeyFile = join(folder, 'master-key');
+    await runCommand(['encryption', 'create-master-key', masterKeyFile]);
+    const { east, west } = cleanup.use(await startLocalPair({ masterKeyFile, volumes: 1 }));
+    const home = east.client();
+    await home.createBucket({ Bucket });
+    const Rules = [{ ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'AES256' as const } }];
+    await home.putBucketEncryption({ Bucket, ServerSideEncryptionConfiguration: { Rules } });
+    const keys = await fill(home);
+    const before = await describeAll(home, keys);
+
+    const environment = awsEnvironment({ endpoint: east.server.endpoint, ...east.server.credentials });
+    const removal = await run(python, ['-m', 'awscli', 's3', 'rb', '--force', 's3://runs'], environment);
+    expect(removal).toMatchObject({ code: 0, err: '' });
+    const [line = '', renamed = ''] = (page.get('Bring back a bucket') ?? []).map((each) => each.line);
+    expect((await copyset(west, renamed)).out).toContain('Brought back bucket old-runs. Restored 100 versions');
+    expect((await copyset(west, line)).out).toBe('Brought back bucket runs. Restored 100 versions (5.2 MiB).\n');
+    for (const client of [home, west.client()]) expect(await describeAll(client, keys)).toEqual(before);
+    for (const name of [Bucket, 'old-runs'])
+      expect(await home.putObject({ Bucket: name, Key: 'new', Body: 'x' })).toMatchObject({
+        ServerSideEncryption: 'AES256',
+      });
   });
 });

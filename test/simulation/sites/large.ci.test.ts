@@ -103,7 +103,7 @@ test('kept versions stay within their bytes, and the status says that some were 
     await sites.settled('a', 'b');
     await sites.until(
       'some are given up',
-      async () => (await sites.replication('b').kept())[0]?.givenUpAtMs !== undefined,
+      async () => (await sites.replication('b').kept()).kept[0]?.givenUpAtMs !== undefined,
     );
     await sites.clock.sleep(10_000);
     const bytes = await bytesIn(sites, 'b', allKept);

@@ -43,7 +43,7 @@ async function history(sites: RolesStory, site = 'a'): Promise<string[]> {
 }
 
 async function keptIn(sites: RolesStory, site: string) {
-  return (await sites.replication(site).kept())[0];
+  return (await sites.replication(site).kept()).kept[0];
 }
 
 test('deletes are undone after garbage collection, and later writes and other prefixes stay as they are', () =>
@@ -275,7 +275,7 @@ test('kept versions are given up after their time, on request, for space, and wi
     await sites.collect('b');
     expect(countBlocks(b)).toBe(0);
     b.isSpaceNeeded = false;
-    const status = async () => ({ issues: (await sites.replication('b').kept()).flatMap(describeGivenUp) });
+    const status = async () => ({ issues: (await sites.replication('b').kept()).kept.flatMap(describeGivenUp) });
     await remedyByHand('data.undo_incomplete', status, () => sites.clock.sleep(60_000));
 
     await writeAndDelete('xy');

@@ -6,6 +6,7 @@ import type { Auditing } from '../group/wire/answer.ts';
 import { decodeMessage, type Question } from '../peers.ts';
 import { deleteCopy, enlistWriter, offerBucket, requestFailover, requestHome } from '../protocol/messages.ts';
 import { runTask } from './failover/steps.ts';
+import { bringBackAtHome } from './undo/bring-back.ts';
 import { restoreAtHome } from './undo/restore-versions.ts';
 import { runVerification } from './verify/messages.ts';
 
@@ -35,6 +36,7 @@ const changes = new Map([
   row(requestFailover, ofBucket),
   row(requestHome, ofBucket),
   row(runTask, ({ task }) => JSON.parse(task).action !== 'preview' && { task }),
+  row(bringBackAtHome, ({ onlyChecks, deleted, name }) => !onlyChecks && { bucket: deleted.name, into: name }),
   row(restoreAtHome, ({ name, restorations }) => ({ bucket: name, versions: restorations.length })),
   row(runVerification, ({ name, repair }) => repair && { bucket: name, repair }),
 ]);

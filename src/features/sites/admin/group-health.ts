@@ -38,7 +38,7 @@ export async function groupHealth(
 ): Promise<Report> {
   await parts.sites.group.probe(options);
   const group = await parts.sites.group.status(options);
-  const [replication, unreplicated, kept, attachments] = await Promise.all([
+  const [replication, unreplicated, { kept, deletedBuckets }, attachments] = await Promise.all([
     parts.sites.replication.status(options).then((statuses) => withoutContact(statuses, group)),
     findUnreplicated(parts.storage.context.kv, buckets, options),
     parts.sites.replication.kept(options),
@@ -66,6 +66,7 @@ export async function groupHealth(
       dropped,
       receivedBytes,
       kept,
+      deletedBuckets,
       conflicts,
       optedOut: pair.optedOut,
     },

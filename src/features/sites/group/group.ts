@@ -176,6 +176,7 @@ export class Group {
       self: peerOf(selfOf(group)),
       sites: membersOf(group).map(peerOf),
       forcedOut: forcedOutOf(group),
+      home: homeOf(group).name,
       partner: partnerOf(group, selfOf(group))?.name,
     };
   }

@@ -7,7 +7,14 @@ import { checkpointField, commitsFolder, entryOf } from '../../../base/checkpoin
 import { runOf } from '../../../base/checkpoints/pattern.ts';
 import { patternOf } from '../../../store/catalog/checkpoints.ts';
 import { listKeys } from '../../../store/catalog/listing.ts';
-import { keptPut, recordBytesOf, type Tally, tallyCodec, tallyKey } from '../../../store/catalog/records/kept.ts';
+import {
+  emptyTally,
+  keptPut,
+  recordBytesOf,
+  type Tally,
+  tallyCodec,
+  tallyKey,
+} from '../../../store/catalog/records/kept.ts';
 import {
   type ListedVersion,
   type VersionRecord,
@@ -36,7 +43,7 @@ export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Pro
   const { id } = run.bucket;
   const nowMs = context.stamps.nowMs();
   const stored = await readRecord(context.kv, tallyCodec, tallyKey(id), run.call);
-  const before = stored?.record ?? { bucketId: id, versions: 0, bytes: 0, recordBytes: 0, losses: [] };
+  const before = stored?.record ?? emptyTally(id);
   const onlyWrites = effects.every(({ version, isRemoval }) => !isRemoval && !version.isDeleteMarker);
   if (onlyWrites && !hasLosses(before, nowMs)) return nothing;
 

@@ -11,6 +11,7 @@ import { planNewBucket } from '../../../store/catalog/bucket-count.ts';
 import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { isEmpty } from '../../../store/catalog/buckets.ts';
 import { requireNoRules } from '../../../store/catalog/checkpoints.ts';
+import { findPredecessor } from '../../../store/catalog/deleted-buckets.ts';
 import { removesOnlyAtHome } from '../../../store/catalog/object-lock.ts';
 import { findPlaceholder, isPlaceholder, removePlaceholder } from '../../../store/catalog/placeholders.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
@@ -202,9 +203,10 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
     return await requireRoom(parts, self, options);
   }
   if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
-  // Each site chooses how it stores a bucket, so the replica keeps what an operator has set for the placeholder.
+  // Each site chooses how it stores a bucket, so the replica keeps what an operator has set for the placeholder,
+  // or for the deleted bucket that returns.
   const { copies, hasChosenCopies, writeQuorum, blockBytes, classId }: Partial<BucketRecord> & typeof bucketDefaults =
-    placeholder ?? bucketDefaults;
+    placeholder ?? (await findPredecessor(kv, offered, options)) ?? bucketDefaults;
   const storedAs = { copies, hasChosenCopies, writeQuorum, blockBytes, classId };
   const created = { ...bucketDefaults, ...storedAs, name, id, createdAtMs };
   const key = bucketKey(name);

@@ -92,8 +92,9 @@ async function askReplicas(
 
 /** The request and the role keeper both finish a deletion, so the copy may be gone, and its name in use again. */
 async function removeCopy(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
-  const { kv } = parts.context;
-  await removeBucket(kv, bucket.name, { ...options, deletingId: bucket.id }).catch(async (error: unknown) => {
+  const { kv, stamps } = parts.context;
+  const deleting = { id: bucket.id, atMs: stamps.nowMs() };
+  await removeBucket(kv, bucket.name, { ...options, deleting }).catch(async (error: unknown) => {
     if (!isCopysetError(error) || (await findSame(kv, bucket, options)) !== undefined) throw error;
   });
   parts.onNewRoles();

@@ -79,8 +79,10 @@ const fields = {
   id: required(1, idField<BucketId>()),
   name: required(2, textField),
   createdAtMs: required(3, uintField),
-  /** The id of the original, if a restore has created this bucket under the original's name. */
+  /** The id of the original, if a restore or an undo has created this bucket under the original's name. */
   firstId: optional(83, idField<BucketId>()),
+  /** The lasting id of a deleted bucket, if an undo has brought it back as this one, under another name. */
+  undoOf: optional(131, idField<BucketId>()),
   /** The number of replicas of each block (M). A coded bucket has m+1, which survive as many lost disks. */
   copies: required(4, uintField),
   /** An operator has named `copies` for this bucket, so the store never changes it. */

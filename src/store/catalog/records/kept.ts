@@ -11,6 +11,7 @@ import { type VersionRecord, versionCodec, versionKeyParts } from './version.ts'
 
 const versionPart = Uint8Array.of(0);
 const tallyPart = Uint8Array.of(1);
+const bucketPart = Uint8Array.of(2);
 
 export function keptPut(bucket: BucketId, version: VersionRecord, removedAtMs: number): Put {
   const key = keyOf('undo', versionPart, ...versionKeyParts(bucket, version));
@@ -53,6 +54,15 @@ const alarmFields = {
   objectsBefore: required(2, uintField),
 };
 
+const deletedFields = {
+  name: required(1, textField),
+  atMs: required(2, uintField),
+  /** A bucket has the same lasting id after it was brought back. */
+  lastingId: required(3, idField<BucketId>()),
+  /** Only in the bucket's home: the site that has received the deletes, and keeps their versions. */
+  replica: optional(4, textField),
+};
+
 const tallyFields = {
   bucketId: required(1, idField<BucketId>()),
   /** The number and the size of the kept versions. */
@@ -70,6 +80,8 @@ const tallyFields = {
   losses: required(6, listField(recordField(defineRecord('loss of objects', 1, lossFields)))),
   /** This is set while the losses count as a mass deletion. */
   alarm: optional(7, recordField(defineRecord('mass deletion', 1, alarmFields))),
+  /** The bucket itself was deleted. Invariant: the field is set exactly while `keptBucketKey` has its record. */
+  deleted: optional(10, recordField(defineRecord('deleted bucket', 1, deletedFields))),
 };
 
 /** What a bucket has lost to received deletes. Every commit that adds or deletes kept versions updates this record. */
@@ -78,6 +90,15 @@ export const tallyCodec = defineRecord('tally of deletes', 1, tallyFields);
 
 export function tallyKey(bucket: BucketId): Uint8Array {
   return keyOf('undo', tallyPart, idKey(bucket));
+}
+
+export function emptyTally(bucketId: BucketId): Tally {
+  return { bucketId, versions: 0, bytes: 0, recordBytes: 0, losses: [] };
+}
+
+/** The value is the last record of a deleted bucket. It can be large, so it is not part of the tally. */
+export function keptBucketKey(bucket: BucketId): Uint8Array {
+  return keyOf('undo', bucketPart, idKey(bucket));
 }
 
 export const allTallies = rangeOf('undo', tallyPart);

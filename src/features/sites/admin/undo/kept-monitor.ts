@@ -1,15 +1,16 @@
-/** The background work for kept versions: it gives them up when their time is over, and reports mass deletions. */
+/** Gives up kept versions and deleted buckets when their time is over, and reports mass deletions. */
 
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { equalBytes } from '../../../../base/bytes.ts';
 import type { BucketId } from '../../../../base/ids.ts';
 import { dayMs } from '../../../../base/units.ts';
-import type { KeptVersions } from '../../../../clients/admin/undo-service.ts';
 import { findBucket, listBuckets } from '../../../../store/catalog/buckets.ts';
 import { absenceCheck } from '../../../../store/catalog/confirm-reads.ts';
+import { isOfDeletedBucket } from '../../../../store/catalog/deleted-buckets.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import {
   allTallies,
+  keptBucketKey,
   keptIn,
   recordBytesOf,
   type Tally,
@@ -56,7 +57,7 @@ export class KeptVersionsMonitor {
 
   /** Resolves with false if no bucket has kept versions or losses. */
   async round(options: CallOptions): Promise<boolean> {
-    const { kv, clock } = this.#parts.context;
+    const { kv, clock, stamps } = this.#parts.context;
     for (const [id, { untilMs }] of this.#harmless) if (untilMs < clock.monotonicMs()) this.#harmless.delete(id);
     const tallies = await collectRecords(kv, tallyCodec, allTallies, options);
     if (tallies.length === 0) return false;
@@ -65,9 +66,20 @@ export class KeptVersionsMonitor {
     const sizes = tallies.map((tally) => [tally, tally.recordBytes] as const);
     const tooLarge = largestBeyond(sizes, this.#parts.limits.maxLogBytes);
     const isDeleted = absenceCheck(kv, () => listBuckets(kv, options), options);
+    const surplus = this.#surplusBuckets(tallies);
     for (const tally of tallies) {
       const bucket = buckets.get(tally.bucketId);
+      if (tally.deleted !== undefined) {
+        const isOver = tally.deleted.atMs + this.#parts.limits.undoWindowMs <= stamps.passedMs();
+        // A home that was restored from an old copy can offer the deleted bucket again.
+        if (isOver || surplus.has(tally) || bucket !== undefined)
+          await giveUpBucket(this.#parts, tally.bucketId, options);
+        else await this.#expire(tally, { isOrphan: false, isTooLarge: tooLarge.includes(tally) }, options);
+        continue;
+      }
       if (bucket === undefined && !(await isDeleted(tally.bucketId))) continue;
+      // The bucket may have been deleted after its tally was read, and is then kept.
+      if (bucket === undefined && (await kv.get(keptBucketKey(tally.bucketId), options)) !== undefined) continue;
       const blockedAtMs = bucket && (await this.#noteFirstCopy(tally, bucket, options));
       await this.#expire(
         { ...tally, blockedAtMs },
@@ -78,6 +90,13 @@ export class KeptVersionsMonitor {
       if (tally.oldestMs === undefined) await this.#dropIfUnused(tally.bucketId, bucket === undefined, options);
     }
     return true;
+  }
+
+  /** The smallest deleted buckets go first, so that a flood of temporary ones cannot push out a valuable one. */
+  #surplusBuckets(tallies: readonly Tally[]): ReadonlySet<Tally> {
+    const deleted = tallies.filter(isOfDeletedBucket);
+    deleted.sort((a, b) => b.bytes - a.bytes || b.versions - a.versions || b.deleted.atMs - a.deleted.atMs);
+    return new Set(deleted.slice(this.#parts.limits.maxBuckets));
   }
 
   /** An undo waits for the end of a first copy. Resolves with the last time at which such a copy was running. */
@@ -155,7 +174,7 @@ export class KeptVersionsMonitor {
   async #dropIfUnused(id: BucketId, isOrphan: boolean, options: CallOptions): Promise<void> {
     const { context, limits, wallMs } = this.#parts;
     const stored = await readRecord(context.kv, tallyCodec, tallyKey(id), options);
-    if (stored === undefined || stored.record.oldestMs !== undefined) return;
+    if (stored === undefined || stored.record.oldestMs !== undefined || stored.record.deleted !== undefined) return;
     const { givenUpAtMs = 0, alarm } = stored.record;
     const hasNews = recentLosses(stored.record, wallMs()).length > 0 || wallMs() < givenUpAtMs + limits.undoWindowMs;
     if (isOrphan || (!hasNews && alarm === undefined))
@@ -249,23 +268,8 @@ export async function acceptDeletion(parts: SiteParts, name: string, options: Ca
   return wasReported;
 }
 
-export async function readKept({ context, limits, wallMs }: SiteParts, options: CallOptions): Promise<KeptVersions[]> {
-  const tallies = await collectRecords(context.kv, tallyCodec, allTallies, options);
-  const buckets = tallies.length === 0 ? [] : await context.buckets.all(options);
-  const byBucket = new Map(tallies.map((tally) => [tally.bucketId, tally]));
-  const windowMs = limits.undoWindowMs;
-  return buckets.flatMap(({ id, name: bucket }) => {
-    const tally = byBucket.get(id);
-    if (tally === undefined) return [];
-    const { versions, bytes, alarm } = tally;
-    const loss = alarm && notableLoss(tally, wallMs());
-    const massDeletion = loss && {
-      objects: loss.objects,
-      objectsBefore: Math.max(loss.objects, alarm.objectsBefore),
-      prefix: loss.prefix,
-      sinceMs: loss.sinceMs,
-    };
-    const givenUpAtMs = wallMs() < (tally.givenUpAtMs ?? 0) + windowMs ? tally.givenUpAtMs : undefined;
-    return { bucket, versions, bytes, windowMs, givenUpAtMs, massDeletion };
-  });
+/** Gives up the record of a deleted bucket. The monitor then gives up the versions that are left. */
+export function giveUpBucket(parts: SiteParts, id: BucketId, options: CallOptions): Promise<void> {
+  const update = (tally: Tally) => ({ ...tally, deleted: undefined });
+  return changeTally(parts, id, { update, delete: [keptBucketKey(id)] }, options);
 }

@@ -6,6 +6,7 @@
  * with versioning, the other kept versions return to their places in the history.
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
+import type { BucketId } from '../../../../base/ids.ts';
 import { keepsVersions } from '../../../../store/catalog/find-version.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import { keptIn, keptOf } from '../../../../store/catalog/records/kept.ts';
@@ -24,6 +25,8 @@ import type { Kv } from '../../../../store/kv/kv.ts';
 export type Scope = CallOptions & {
   readonly kv: Kv;
   readonly bucket: BucketRecord;
+  /** The ids under which versions of the bucket are kept, the latest first. It gets a new one each time it returns. */
+  readonly keptIds: readonly BucketId[];
   readonly prefix: string;
   readonly sinceMs: number;
 };
@@ -42,22 +45,29 @@ export type Decision =
 const scannedDecoder = versionCodec.only('key', 'isDeleteMarker', 'modifiedAtMs', 'removedAtMs');
 
 export async function* planUndo(scope: Scope): AsyncGenerator<Decision> {
-  const { kv, bucket, prefix, sinceMs } = scope;
-  let lastKey = '';
-  for await (const { record } of scanRecords(kv, scannedDecoder, keptIn(bucket.id, prefix), scope)) {
-    if (record.key === lastKey) continue;
-    lastKey = record.key;
-    yield* planKey(scope, record.key);
+  const { kv, bucket, keptIds, prefix, sinceMs } = scope;
+  for (const [at, id] of keptIds.entries()) {
+    let lastKey = '';
+    for await (const { record } of scanRecords(kv, scannedDecoder, keptIn(id, prefix), scope)) {
+      if (record.key === lastKey) continue;
+      lastKey = record.key;
+      if (!(await isKept(scope, keptIds.slice(0, at), record.key))) yield* planKey(scope, record.key);
+    }
   }
   if (!keepsVersions(bucket)) return;
-  lastKey = '';
+  let lastKey = '';
   for await (const { record } of scanRecords(kv, scannedDecoder, versionsIn(bucket.id, prefix), scope)) {
     const isCurrent = record.key !== lastKey;
     lastKey = record.key;
     if (!isCurrent || !record.isDeleteMarker || record.modifiedAtMs < sinceMs) continue;
-    const { entries } = await kv.range({ ...keptOf(bucket.id, record.key), limit: 1 }, scope);
-    if (entries.length === 0) yield* planKey(scope, record.key);
+    if (!(await isKept(scope, keptIds, record.key))) yield* planKey(scope, record.key);
   }
+}
+
+async function isKept(scope: Scope, ids: readonly BucketId[], key: string): Promise<boolean> {
+  for (const id of ids)
+    if ((await scope.kv.range({ ...keptOf(id, key), limit: 1 }, scope)).entries.length > 0) return true;
+  return false;
 }
 
 type StoredVersions = {
@@ -146,8 +156,9 @@ async function readStored(scope: Scope, key: string): Promise<StoredVersions> {
 
 /** Yields the versions of the key that were removed in the time of the undo, newest first. */
 async function* keptVersions(scope: Scope, key: string): AsyncGenerator<VersionRecord> {
-  for await (const { record } of scanRecords(scope.kv, versionCodec, keptOf(scope.bucket.id, key), scope))
-    if ((record.removedAtMs ?? 0) >= scope.sinceMs && !isUndoneMarker(record, scope.sinceMs)) yield record;
+  for (const id of scope.keptIds)
+    for await (const { record } of scanRecords(scope.kv, versionCodec, keptOf(id, key), scope))
+      if ((record.removedAtMs ?? 0) >= scope.sinceMs && !isUndoneMarker(record, scope.sinceMs)) yield record;
 }
 
 /** Returns the newest kept version, and the newest one that is not a delete marker. */

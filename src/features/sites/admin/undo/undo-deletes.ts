@@ -1,7 +1,8 @@
 /**
  * Undoes deletes from the site that keeps the deleted versions. docs/design/backups.md explains the design.
  *
- * 1. The site catches up with the home, so that it knows all deletes, later writes and earlier undos.
+ * 1. A deleted bucket is brought back, empty. The site catches up with the home, so that it knows all deletes, later
+ *    writes and earlier undos.
  * 2. It counts what there is to restore. A dry run ends here.
  * 3. It sends the versions that become current to the home, in batches. Last files such as `_SUCCESS` follow the
  *    rest, unless a file of their folder has failed or was skipped.
@@ -15,9 +16,16 @@ import { heldBackReason, IncompleteFolders } from '../../../../base/last-files/i
 import { isLastFile, rankOf } from '../../../../base/last-files/names.ts';
 import { cmd } from '../../../../base/shell.ts';
 import { MiB } from '../../../../base/units.ts';
-import type { UndoneVersion, UndoProgress, UndoRequest, UndoService } from '../../../../clients/admin/undo-service.ts';
+import type {
+  ForgetRequest,
+  UndoneVersion,
+  UndoProgress,
+  UndoRequest,
+  UndoService,
+} from '../../../../clients/admin/undo-service.ts';
 import { findBucket } from '../../../../store/catalog/buckets.ts';
-import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
+import { type DeletedTally, findDeleted } from '../../../../store/catalog/deleted-buckets.ts';
+import { type BucketRecord, bucketKey } from '../../../../store/catalog/records/bucket.ts';
 import { versionCodec } from '../../../../store/catalog/records/version.ts';
 import { isReplica, isReplicated, isWriter, sitesOf, sourcesOf } from '../../../../store/catalog/replicated.ts';
 import { withRetriedReads } from '../../../../store/kv/retried-reads.ts';
@@ -25,8 +33,10 @@ import { isSiteFailure } from '../../peers.ts';
 import { type GuardParts, seeEarlierWrites } from '../../requests/guard.ts';
 import { askAbout, withCurrentRoles } from '../../roles/agree.ts';
 import { catchUpWith } from '../../roles/catch-up.ts';
-import { acceptDeletion, giveUp } from './kept-monitor.ts';
-import { type Decision, planUndo } from './plan-undo.ts';
+import { bringBack, isReturnOf, nameInUse } from './bring-back.ts';
+import { findTarget } from './find-target.ts';
+import { acceptDeletion, giveUp, giveUpBucket } from './kept-monitor.ts';
+import { type Decision, planUndo, type Scope } from './plan-undo.ts';
 import { type Batch, type Restorer, type Result, restoreAtHome } from './restore-versions.ts';
 
 export type UndoParts = GuardParts & { readonly restorer: Restorer };
@@ -36,29 +46,87 @@ const perBatch = { versions: 256, recordBytes: MiB, contentBytes: 256 * MiB };
 const perSort = { versions: 20_000, recordBytes: 64 * MiB, contentBytes: Number.POSITIVE_INFINITY };
 const versionsPerReport = 1_000;
 
-type Counts = { -readonly [Name in Exclude<keyof UndoProgress, 'isDone' | 'versions' | 'notes'>]: number };
+type Counts = {
+  -readonly [Name in Exclude<keyof UndoProgress, 'isDone' | 'versions' | 'notes' | 'broughtBack'>]: number;
+};
 
 export function undoService(parts: UndoParts): Omit<UndoService, 'handleUnreplicated'> {
   return {
     undoDeletes: (request, options = {}) => undoDeletes(parts, request, options),
-    forgetDeleted: async ({ bucket, prefix, dryRun }, options = {}) => {
-      // A delete that is still on its way would be kept afterwards.
-      const warning = await catchUpWithAll(parts, bucket, options);
-      const { id } = (await findBucket(parts.context.kv, bucket, options)).record;
-      const selection = { bucketId: id, prefix, dryRun, upToMs: Number.POSITIVE_INFINITY };
-      const { versions, bytes } = await giveUp(parts, selection, options);
-      if (prefix === '' && dryRun !== true) await acceptDeletion(parts, bucket, options);
-      return { versions, bytes, ...(warning !== undefined && { warning }) };
-    },
+    forgetDeleted: (request, options = {}) => forgetDeleted(parts, request, options),
     acceptDeletion: async ({ bucket }, options = {}) => ({ wasReported: await acceptDeletion(parts, bucket, options) }),
   };
 }
 
+async function forgetDeleted(parts: UndoParts, request: ForgetRequest, options: CallOptions) {
+  const { kv } = parts.context;
+  const { bucket: name, prefix, dryRun, onlyExisting } = request;
+  const all = await findDeleted(kv, name, options);
+  const isGone = all.length > 0 && onlyExisting !== true && (await kv.get(bucketKey(name), options)) === undefined;
+  // A delete that is still on its way would be kept afterwards.
+  const warning = isGone ? undefined : await catchUpWithAll(parts, name, options);
+  const bucket = isGone ? undefined : (await findBucket(kv, name, options)).record;
+  const isMeant = ({ deleted }: DeletedTally) => onlyExisting !== true || (bucket && isReturnOf(bucket, deleted));
+  const deletedIds = all.filter(isMeant).map(({ bucketId }) => bucketId);
+  const sums = { versions: 0, bytes: 0 };
+  for (const bucketId of new Set(bucket === undefined ? deletedIds : [bucket.id, ...deletedIds])) {
+    const selection = { bucketId, prefix, dryRun, upToMs: Number.POSITIVE_INFINITY };
+    const { versions, bytes } = await giveUp(parts, selection, options);
+    sums.versions += versions;
+    sums.bytes += bytes;
+  }
+  if (prefix === '' && dryRun !== true) {
+    for (const id of deletedIds) await giveUpBucket(parts, id, options);
+    if (bucket !== undefined) await acceptDeletion(parts, name, options);
+  }
+  return { ...sums, ...(warning !== undefined && { warning }) };
+}
+
+/** Runs step 1, and returns what to plan. In a dry run, the record of a deleted bucket stands in for the new one. */
+async function prepare(parts: UndoParts, request: UndoRequest, options: CallOptions) {
+  const { prefix, sinceMs, dryRun = false } = request;
+  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
+  const { name, deleted, earlier, other } = await findTarget(kv, request, options);
+  const scopeOf = (bucket: BucketRecord): Scope => {
+    const keptIds = [...new Set([bucket.id, ...earlier.map(({ bucketId }) => bucketId)])];
+    return { kv, bucket, keptIds, prefix, sinceMs, signal: options.signal };
+  };
+  const notes: string[] = [];
+  if (earlier.some(({ givenUpAtMs = -1 }) => givenUpAtMs >= sinceMs))
+    notes.push('Some objects of the deleted bucket cannot return, because this site lacked the space to keep them.');
+  const noteFailure = (error: unknown) => {
+    if (!dryRun || !isSiteFailure(error)) throw error;
+    notes.push(`${error.message}.`);
+  };
+  if (deleted !== undefined) {
+    // The home would bring the bucket back without the objects that were deleted in it.
+    const elsewhere = whereElse(deleted);
+    if (elsewhere !== undefined && (await planUndo(scopeOf(deleted)).next()).done === true)
+      throw nothingHere(elsewhere);
+    const more = await bringBack(parts, { deleted, name, onlyChecks: dryRun }, options).catch(noteFailure);
+    notes.push(...(more ?? []));
+    if (name !== deleted.name)
+      notes.push('Under another name, the bucket has only the denials of its policy, and sends no events.');
+  }
+  const about = { notes, other, broughtBack: deleted && name };
+  if (deleted !== undefined && dryRun) return { ...about, scope: scopeOf(deleted) };
+  await catchUpWithHome(parts, name, options).catch(noteFailure);
+  const { record: bucket } = await findBucket(kv, name, options);
+  // The name may have passed to another bucket meanwhile, which must not get these objects.
+  if (!earlier.every((tally) => isReturnOf(bucket, tally.deleted))) throw nameInUse(name);
+  return { ...about, scope: scopeOf(bucket) };
+}
+
+function nothingHere(advice: string): CopysetError {
+  return new CopysetError('precondition_failed', `This site has nothing to restore. ${advice}`);
+}
+
 async function* undoDeletes(
   parts: UndoParts,
-  { bucket: name, prefix, sinceMs, dryRun = false }: UndoRequest,
+  request: UndoRequest,
   options: CallOptions,
 ): AsyncGenerator<UndoProgress> {
+  const { dryRun = false } = request;
   const counts: Counts = { total: 0, restored: 0, restoredBytes: 0, restoredEarlier: 0, skipped: 0, failed: 0 };
   const finished: UndoneVersion[] = [];
   const report = () => ({ isDone: false, ...counts, versions: finished.splice(0) });
@@ -68,14 +136,8 @@ async function* undoDeletes(
     if (result.outcome === 'restored') counts.restoredBytes += bytes;
     else if (isCurrent) incomplete.noteMissing(key);
   };
-  const notes: string[] = [];
-  await catchUpWithHome(parts, name, options).catch((error: unknown) => {
-    if (!dryRun || !isSiteFailure(error)) throw error;
-    notes.push(`${error.message}.`);
-  });
-  const { record: bucket } = await findBucket(parts.context.kv, name, options);
-  const kv = withRetriedReads(parts.context.kv, parts.context.clock);
-  const scope = { kv, bucket, prefix, sinceMs, signal: options.signal };
+  const { scope, notes, other, broughtBack } = await prepare(parts, request, options);
+  const { bucket } = scope;
 
   const incomplete = new IncompleteFolders();
   const passes = new Set<Pass>();
@@ -90,8 +152,9 @@ async function* undoDeletes(
     if (++seen % versionsPerReport === 0) yield report();
   }
   const elsewhere = whereElse(bucket);
-  if (seen === 0 && elsewhere !== undefined)
-    throw new CopysetError('precondition_failed', `This site has nothing to restore. ${elsewhere}`);
+  const advice = [other, elsewhere].filter((text) => text !== undefined);
+  if (seen === 0 && broughtBack === undefined && advice.length > 0) throw nothingHere(advice.join('. '));
+  if (other !== undefined) notes.push(`${other}.`);
   if (elsewhere !== undefined && isReplicated(bucket)) notes.push(`${elsewhere}.`);
 
   for (const pass of passOrder.filter((each) => !dryRun && passes.has(each))) {
@@ -102,9 +165,9 @@ async function* undoDeletes(
       for (const [decision, outcome] of outcomes) finish(decision, decision.becomesCurrent, outcome);
       yield report();
     }
-    await catchUpWithHome(parts, name, options);
+    await catchUpWithHome(parts, bucket.name, options);
   }
-  yield { ...report(), isDone: true, notes };
+  yield { ...report(), isDone: true, notes, ...(broughtBack !== undefined && { broughtBack }) };
 }
 
 const passOrder = ['current', 'last-files', 'older'] as const;
