@@ -220,10 +220,8 @@ async function planTerm(catalog: LockCatalog, { bucket, state }: Omit<InTerm, 't
   return { expect: [unchanged(bucket), ...state.expect], put };
 }
 
-/** The first renewal under new roles goes into the bucket's log, so that a new or returning standby gets the lock. */
 function renewal(held: AppLockRecord, validity: ReturnType<typeof validityIn>, expect: Commit['expect'] = []) {
-  const hasSameRoles = held.validity?.epoch === validity.epoch && held.validity.changeCount === validity.changeCount;
-  const lock = { ...held, validity, renewals: hasSameRoles ? held.renewals + 1 : 0 };
+  const lock = { ...held, validity, renewals: held.renewals + 1, isResent: undefined };
   return { commit: { expect, put: [lockPut(lock)] }, value: lock };
 }
 

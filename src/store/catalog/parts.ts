@@ -52,14 +52,15 @@ export async function putPart(
 ): Promise<'committed' | 'layout-moved'> {
   const { part, guard, stamps } = request;
   const epoch = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch } as const;
-  const partPut = { key: partKey(part.uploadId, part.number), value: partCodec.encode(part) };
   let { bucket, upload } = request;
   for (let tries = 0; tries < maxAttempts; tries++) {
     bucket = await resumeWrites(kv, bucket, stamps, options);
     requireSiteOfUploads(bucket.record);
     const usage = await planPartUsage(kv, bucket.record, request, options);
     const expect = [epoch, unchanged(upload), unchanged(bucket), ...usage.expect];
-    const put = [partPut, ...reopenPut(upload), ...usage.put];
+    // A standby may have got the upload while the part's data was arriving.
+    const value = partCodec.encode({ ...part, isLogged: upload.record.isLogged });
+    const put = [{ key: partKey(part.uploadId, part.number), value }, ...reopenPut(upload), ...usage.put];
     const result = await kv.commit({ expect, put }, options);
     if (result.committed) return 'committed';
     if (result.failed === 0) return 'layout-moved';

@@ -3,7 +3,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes, successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BucketId, UploadId } from '../../base/ids.ts';
-import type { Kv, Put } from '../kv/kv.ts';
+import type { Commit, Kv, Put } from '../kv/kv.ts';
 import { partCharge, uploadCharge } from './charges.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from './records/bucket.ts';
 import {
@@ -127,12 +127,20 @@ export function totalPartBytes(parts: readonly PartRecord[]): number {
   return parts.reduce((sum, part) => sum + part.bytes, 0);
 }
 
-/** Deletes the part records of a completed or aborted upload, in batches. The call is idempotent. */
-export async function removeParts(kv: Kv, upload: UploadId, options: CallOptions = {}): Promise<void> {
+/**
+ * Deletes the part records of a completed or aborted upload, in batches. The call is idempotent. It stops when one of
+ * the expectations fails.
+ */
+export async function removeParts(
+  kv: Kv,
+  upload: UploadId,
+  { expect = [], ...options }: CallOptions & Pick<Commit, 'expect'> = {},
+): Promise<void> {
   for (;;) {
-    const { entries } = await kv.range({ ...partsOf(upload), limit: kv.limits.maxOpsPerCommit }, options);
+    const limit = kv.limits.maxOpsPerCommit - expect.length;
+    const { entries } = await kv.range({ ...partsOf(upload), limit }, options);
     if (entries.length === 0) return;
-    await kv.commit({ delete: entries.map(({ key }) => key) }, options);
+    if (!(await kv.commit({ expect, delete: entries.map(({ key }) => key) }, options)).committed) return;
   }
 }
 

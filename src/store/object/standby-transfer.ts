@@ -22,9 +22,7 @@ export type StandbyTransfer = {
   pace(block: PendingBlock, options: CallOptions): Promise<void>;
   /** Resolves when the version may be committed. The caller must protect the blocks from garbage collection. */
   finish(content: SizedContent, options: CallOptions): Promise<void>;
-  /**
-   * Works like `finish` for a part of an upload. It sends even little data, because the link fetches none for a part.
-   */
+  /** Works like `finish` for a part of an upload. It sends even little data, which the link would fetch slowly. */
   finishPart(content: SizedContent, options: CallOptions): Promise<void>;
   /** The time that the write has spent in these methods so far. */
   waitedMs(): number;

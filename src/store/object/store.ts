@@ -229,7 +229,7 @@ export type PartPlace = {
   readonly sections?: readonly number[] | undefined;
 };
 
-/** `isScratch` says that the upload will never be completed, so its parts need no MD5 and no copy at a standby. */
+/** `isScratch` says that the upload will never be completed, so its parts need no MD5 and go only to a standby. */
 export type PutPartOptions = PartOptions &
   WithStandby &
   CustomerKey & { readonly isScratch?: boolean | undefined; readonly place?: PartPlace | undefined };

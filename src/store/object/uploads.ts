@@ -133,8 +133,7 @@ export async function recordPart(
   const { bucket, upload } = await findOpenUpload(context, path, options);
   checkWriter(upload.record, options);
   const key = await openUploadKey(context, upload.record.encryption, options);
-  const { isLogged } = upload.record;
-  const toStandby = isLogged === true ? options.toStandby : undefined;
+  const toStandby = upload.record.isLogged === true ? options.toStandby : undefined;
   return withSession(
     context,
     placedAs(bucket.record, upload.record),
@@ -148,7 +147,7 @@ export async function recordPart(
       const identity = { uploadId: path.id, bucketId: bucket.record.id, key: path.key, number: path.number };
       const { kv, stamps } = context;
       const { modifiedAtMs } = stamps.next();
-      const part: PartRecord = { ...identity, bytes, etag, checksum, crc64, modifiedAtMs, isLogged, ...content };
+      const part: PartRecord = { ...identity, bytes, etag, checksum, crc64, modifiedAtMs, ...content };
       const committing = { ...call, contents: [content] };
       await session.commit((guard) => putPart(kv, { bucket, upload, stamps, part, guard }, call), committing);
       return { ...partInfo(part), encryption: encryptionInfo(upload.record.encryption) };

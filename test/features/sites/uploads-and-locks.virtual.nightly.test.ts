@@ -79,6 +79,25 @@ test('an upload and a lock go on when the home is killed', async () => {
   await lock.release();
 });
 
+test('an upload outlasts a restart of one site and then of the other', async () => {
+  await using network = new VirtualNetwork();
+  const { a, b } = await startPair(network, { hasStandby: true });
+  const finish = await begin(a);
+  for (const [node, other, home] of [
+    [a, b, 'b'],
+    [b, a, 'a'],
+  ] as const) {
+    await node.machine.killPrograms();
+    await expect.poll(async () => (await other.replication())[0]?.home, patiently).toBe(home);
+    await node.start();
+    await expect
+      .poll(async () => (await node.replication())[0], patiently)
+      .toMatchObject({ home, standby: { state: 'ready' } });
+  }
+  expect(await finish(a)).toBe(200);
+  await expectWhole(a);
+});
+
 test('a holder outlasts an outage of 20 seconds that begins just before a renewal', async () => {
   await using network = new VirtualNetwork();
   const [a] = (await startSite(network, { name: 'a' })).nodes;

@@ -140,8 +140,10 @@ test('a repeated completion does not acknowledge an object that was set aside', 
     await sites.settled('a', 'b', 'c');
     expect([sites.keys('b'), await sites.unreplicated('a')]).toEqual([[], ['big']]);
     expect(await complete(), 'in the replica').not.toBe('ok');
-    await sites.replication('a').takeOver(bucket, { abortsUploads: true });
-    expect(await complete(), 'after the failback').not.toBe('ok');
+    await sites.replication('a').takeOver(bucket);
+    // The upload was still open in site b, so the completion makes the object anew.
+    expect([sites.keys('a'), await complete(), sites.keys('a')]).toEqual([[], 'ok', ['big']]);
+    expect(await sites.text('b', 'big')).toBe('x');
   }));
 
 test('a rebuilt writer does not take itself for restored', () =>

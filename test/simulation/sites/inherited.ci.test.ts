@@ -116,23 +116,79 @@ test('a completion can be repeated at the new home, whether or not the standby h
     expect(sites.keys('b')).toEqual(['confirmed', 'unconfirmed']);
   }));
 
-test('a move names the uploads that are older than the standby, and those whose data it has missed', () =>
+test('a standby gets ready only with the uploads and locks that are older than it', () =>
   tellRoles({}, async (sites) => {
-    const old = await begin(sites, 'old');
+    const { token } = await sites.client('a').acquireLock(job, { accessKey });
+    await sites.client('a').renewLock({ ...job, token });
+    const [old, failed] = [await begin(sites, 'old'), await begin(sites, 'failed')];
+    await old.put('a', 2, new Uint8Array(0));
+    const wrong = { parts: [{ number: 1, etag: 'wrong' }] };
+    await expect(sites.client('a').completeUpload(failed.path, wrong)).rejects.toThrow();
     await sites.replication().replicate(bucket, { standby: 'b' });
     await sites.settled('a', 'b', 'c');
-    const [missed, whole] = [await begin(sites, 'missed'), await begin(sites, 'whole')];
-    // Without the guard, no data goes first, as while the standby is behind.
-    await sites.store('a').putPart(missed.path, 2, bodyOf(contentOf('late')));
-
-    expect((await preview(sites, 'b')).lostUploads).toEqual({ count: 2, keys: ['missed', 'old'] });
-    await expect(moveTo(sites, 'b')).rejects.toThrow('2 open uploads that site b cannot continue: missed, old');
     await old.put('a', 2, contentOf('more'));
-    await moveTo(sites, 'b', { abortsUploads: true });
-    for (const upload of [old, missed]) await expect(upload.complete('b')).rejects.toMatchObject(gone);
-    await whole.complete('b');
-    await sites.collect('a');
-    expect(countRecords(sites.site('a'), 'upload')).toBe(0);
+
+    await failOver(sites, 'a', 'b');
+    await sites.client('b').renewLock({ ...job, token });
+    for (const upload of [old, failed]) await upload.complete('b');
+    expect(await sites.read('b', 'old')).toEqual(
+      new Uint8Array(concatBytes(contentOf('old', 2_500), contentOf('more'))),
+    );
+  }));
+
+test('an upload survives two failovers in a row, with the parts that it got in between', () =>
+  withStandby(async (sites) => {
+    const upload = await begin(sites, 'model');
+    const aborted = await begin(sites, 'aborted');
+    await failOver(sites, 'a', 'b');
+    await upload.put('b', 1, contentOf('replaced', 2_500));
+    await upload.put('b', 2, contentOf('end'));
+    await sites.client('b').abortUpload(aborted.path);
+    sites.heal();
+    await sites.settled('a', 'b', 'c');
+
+    await failOver(sites, 'b', 'a');
+    await expect(aborted.complete('a')).rejects.toMatchObject(gone);
+    await upload.complete('a');
+    const expected = concatBytes(contentOf('replaced', 2_500), contentOf('end'));
+    expect(await sites.read('a', 'model')).toEqual(new Uint8Array(expected));
+  }));
+
+test('parts that clients replace while the standby gets the upload end up the same in both sites', () =>
+  tellRoles({}, async (sites) => {
+    const upload = await begin(sites, 'model');
+    for (let number = 2; number <= 40; number++) await upload.put('a', number, contentOf('equal', 1_024));
+    await sites.replication().replicate(bucket, { standby: 'b' });
+    for (let round = 0; (await sites.status('b')).standby?.state !== 'ready'; round++)
+      await upload.put('a', 1 + ((round * 7) % 40), contentOf(`round ${round}`, 1_024));
+    const list = (site: string) => sites.client(site).listParts(upload.path, 0, { limit: 100 });
+    const before = await list('a');
+
+    await failOver(sites, 'a', 'b');
+    expect(await list('b')).toEqual(before);
+    await upload.complete('b');
+    expect((await sites.read('b', 'model')).byteLength).toBe(before.parts.reduce((sum, { bytes }) => sum + bytes, 0));
+  }));
+
+test('a ready standby fetches a part whose data did not go first, and keeps scratch parts too', () =>
+  withStandby(async (sites) => {
+    const { path } = await begin(sites, 'model');
+    // Without the guard, no data goes first, as for a part that began while the standby was behind.
+    await sites.store('a').putPart(path, 2, bodyOf(contentOf('late')));
+    await sites.client('a').putPart(path, 3, bodyOf(contentOf('scratch')), { isScratch: true });
+    await failOver(sites, 'a', 'b');
+    expect((await sites.client('b').listParts(path, 0, { limit: 10 })).parts).toHaveLength(3);
+  }));
+
+test('a move loses nothing if it goes to the standby, and otherwise names the uploads', () =>
+  tellRoles({}, async (sites) => {
+    const old = await begin(sites, 'old');
+    expect((await preview(sites, 'b')).lostUploads).toEqual({ count: 1, keys: ['old'] });
+    await expect(moveTo(sites, 'b')).rejects.toThrow('1 open upload that site b cannot continue: old');
+    await sites.replication().replicate(bucket, { standby: 'b' });
+    await sites.settled('a', 'b', 'c');
+    await moveTo(sites, 'b');
+    await old.complete('b');
   }));
 
 test('what a move to a third site has ended does not return with a failover to the standby', () =>
@@ -180,8 +236,7 @@ test('an inherited lock keeps its token, gets its full time, and survives the fa
 
     sites.heal();
     await sites.settled('a', 'b', 'c');
-    expect((await preview(sites, 'a')).lostLocks).toBe(1);
-    await sites.client('b').renewLock({ ...job, token });
+    expect((await preview(sites, 'a')).lostLocks).toBeUndefined();
     await moveTo(sites, 'a');
     await sites.write('a', 'latest', 'fenced again', condition);
     await expiryIn(sites, 'a')(job.ttlMs);

@@ -255,11 +255,23 @@ test('the link checks the blocks of a version whose early part was given up whil
   );
 });
 
-test('the parts of an upload that will never be completed do not cross the link', () =>
-  tell(async (sites) => {
+test('the parts of an upload that will never be completed do not go to a plain replica', () =>
+  tellRoles({ replicas: ['b'] }, async (sites) => {
     await sites.client('a').putPart(await createUpload(sites), 1, bodyOf(large), { isScratch: true });
     await sites.clock.sleep(60_000);
     expect(sites.network.blockBytes).toBe(0);
+  }));
+
+test('no request waits for the parts that a new standby lacks', () =>
+  tellRoles({ replicas: ['b'] }, async (sites) => {
+    const upload = await createUpload(sites);
+    await sites.store('a').putPart(upload, 1, bodyOf(large));
+    sites.network.slowRate = 0;
+    sites.network.bytesPerSecond = KiB;
+    await sites.replication().replicate(bucket, { standby: 'b' });
+    const isReady = async () => (await sites.status('a')).standby?.state === 'ready';
+    await expectNoWaits(sites, () => sites.until('the standby is ready', isReady, 300_000));
+    expect(countRecords(sites.site('b'), 'upload')).toBe(1);
   }));
 
 test('the body of a PUT is read at the pace of the link, for longer than the deadline of a request', () =>

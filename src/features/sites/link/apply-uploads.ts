@@ -1,14 +1,16 @@
 /**
  * Plans the changes of open uploads. The standby copies them, so that their clients can go on after a failover.
  *
- * Invariant: an upload that a follower has is exactly the home's upload at the link's position, with all its parts.
- * Whenever the site cannot keep that up, it drops the upload, which costs what a failover costs without a standby:
+ * Invariant: a ready standby has exactly the home's uploads at the link's position, with all their parts. Any other
+ * copy may be missing or lack parts, until the home sends them again (roles/complete-standby.ts):
  *
  * - Only the standby begins copies. Any other follower still ends the uploads that it has from an earlier role.
- * - The link fetches no data for a part, because all writes would wait for that. The home sends the data first, and the
- *   link turns that early part into a real one. If the early part is missing, the upload is dropped.
+ * - The home sends the data of a part first, and the link turns that early part into a real one. If the early part is
+ *   missing, a standby for which writes wait fetches the data now. One that is behind drops the upload instead, so
+ *   that it catches up sooner.
  * - Uploads have no tombstones, so a scan drops them all, and so do some new roles (roles/drop-copies.ts).
  */
+import { CopysetError } from '../../../base/errors.ts';
 import type { UploadId } from '../../../base/ids.ts';
 import { partCharge, uploadCharge } from '../../../store/catalog/charges.ts';
 import { findEarlyPart, hasNoBlocks } from '../../../store/catalog/early-parts.ts';
@@ -18,10 +20,12 @@ import type { BucketChange } from '../../../store/catalog/records/bucket-log.ts'
 import { type PartRecord, partCodec, partKey } from '../../../store/catalog/records/part.ts';
 import { type UploadRecord, uploadCodec, uploadKey } from '../../../store/catalog/records/upload.ts';
 import { isStandby } from '../../../store/catalog/replicated.ts';
-import { asRead, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
-import { chargeWithParts, finishedUploadPut } from '../../../store/catalog/uploads.ts';
+import { absent, asRead, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
+import { chargeWithParts, finishedUploadPut, removeParts } from '../../../store/catalog/uploads.ts';
 import { recordKeyUse } from '../../../store/catalog/used-keys.ts';
 import type { Expectation, Put } from '../../../store/kv/kv.ts';
+import { orderFor, partNumbers } from '../blocks/intake.ts';
+import { isUnavailableInSource } from '../blocks/store-block.ts';
 import type { LinkRun } from './link-run.ts';
 
 export type UploadPlan = {
@@ -61,12 +65,13 @@ async function planUpload(planning: Planning, { id, key, changes }: History): Pr
   const { kv, clock } = run.parts.context;
   const catalogKey = uploadKey(run.bucket.id, key, id);
   const stored = await readRecord(kv, uploadCodec, catalogKey, run.call);
-  const begun = isStandby(run.bucket) ? changes[0]?.upload : undefined;
+  const begun = isStandby(run.bucket) ? changes.find(({ upload }) => upload !== undefined)?.upload : undefined;
   const upload = stored?.record ?? (begun && { ...begun, classId: classOf(run.bucket) });
-  const parts = await takeParts(planning, upload?.classId ?? classOf(run.bucket), changes);
+  const { endedUpload, version } = changes.at(-1) ?? {};
+  const isNeeded = upload !== undefined && endedUpload === undefined && run.bucket.sites.standby?.state !== 'behind';
+  const parts = await takeParts(planning, { classId: upload?.classId ?? classOf(run.bucket), isNeeded }, changes);
   if (upload === undefined) return;
   plan.expect.push(asRead(catalogKey, stored));
-  const { endedUpload, version } = changes.at(-1) ?? {};
   if (endedUpload?.request !== undefined && version !== undefined)
     plan.put.push(finishedUploadPut({ upload, request: endedUpload.request, version, wallMs: clock.wallMs() }));
   if (endedUpload === undefined && parts !== undefined) return await planOpen(planning, { upload, stored, parts });
@@ -79,14 +84,23 @@ async function planUpload(planning: Planning, { id, key, changes }: History): Pr
 /**
  * Uses up the early parts, and returns the last part of each number. Returns undefined if the data of one is missing.
  */
-async function takeParts({ run, plan, taken }: Planning, classId: number, changes: readonly BucketChange[]) {
+async function takeParts(
+  { run, plan, taken }: Planning,
+  { classId, isNeeded }: { readonly classId: number; readonly isNeeded: boolean },
+  changes: readonly BucketChange[],
+) {
   const parts = new Map<number, PartRecord | undefined>();
   for (const received of changes.flatMap(({ part }) => part ?? [])) {
     const part = { ...received, classId };
     parts.set(part.number, undefined);
     if (!isStandby(run.bucket)) continue;
     if (!hasNoBlocks(part)) {
-      const early = await findEarlyPart(run.parts.context.kv, part, [...taken, ...plan.delete], run.call);
+      const find = () => findEarlyPart(run.parts.context.kv, part, [...taken, ...plan.delete], run.call);
+      let early = await find();
+      if (early === undefined && isNeeded && (await fetchPart(run, received, classId))) {
+        early = await find();
+        if (early === undefined) throw new CopysetError('conflict', 'the data of a part went to another change');
+      }
       if (early === undefined) continue;
       plan.expect.push(unchanged(early));
       plan.delete.push(early.key);
@@ -95,6 +109,22 @@ async function takeParts({ run, plan, taken }: Planning, classId: number, change
   }
   const all = [...parts.values()];
   return all.every((part) => part !== undefined) ? all : undefined;
+}
+
+/** Makes an early part with the part's data. Resolves with false if the home cannot read it, as after an abort. */
+async function fetchPart(run: LinkRun, part: PartRecord, classId: number): Promise<boolean> {
+  // The early part is also missing if another process has applied this change.
+  await run.throwIfOvertaken();
+  const { parts, bucket, call } = run;
+  const { intakes, source, context } = parts;
+  const order = { ...orderFor(bucket, source, part), classId, wholeNumber: context.random.integer(partNumbers) };
+  try {
+    await intakes.receive({ ...order, isBackground: false }, call);
+    return true;
+  } catch (error) {
+    if (isUnavailableInSource(error)) return false;
+    throw error;
+  }
 }
 
 type OpenUpload = {
@@ -106,8 +136,11 @@ type OpenUpload = {
 async function planOpen({ run, plan }: Planning, { upload, stored, parts }: OpenUpload): Promise<void> {
   const { kv } = run.parts.context;
   if (stored === undefined) {
+    const key = uploadKey(run.bucket.id, upload.key, upload.id);
+    // A crash may have left the parts of an earlier copy, which the home may have replaced since.
+    if (upload.isResent === true) await removeParts(kv, upload.id, { ...run.call, expect: [absent(key)] });
     await recordKeyUse(kv, [upload], run.call);
-    plan.put.push({ key: uploadKey(run.bucket.id, upload.key, upload.id), value: uploadCodec.encode(upload) });
+    plan.put.push({ key, value: uploadCodec.encode(upload) });
     plan.addedBytes += uploadCharge(upload);
   } else plan.put.push(...reopenPut(stored));
   for (const part of parts) {

@@ -4,7 +4,6 @@
  * began. The result is stored in the link's report, from which every node reads the status of links and versions.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import type { LinkReport } from '../../../store/catalog/records/link.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import { type ReplicatedBucket, readLinkReports, readUnreplacedMs } from '../../../store/catalog/replicated.ts';
@@ -14,8 +13,8 @@ import { type BucketLog, judgePosition, readBatchHeader } from '../protocol/log/
 import type { Progress } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
+import { demoteStandby, isReadyAtHome } from '../roles/complete-standby.ts';
 import { changeReport } from '../roles/link-reports.ts';
-import { changeSites } from '../roles/store-roles.ts';
 
 type Link = { readonly bucket: ReplicatedBucket; readonly peer: Peer };
 
@@ -72,14 +71,11 @@ export async function recordProgress(
  */
 async function demoteForgetfulStandby(parts: SiteParts, report: Link & { progress: Progress }, options: CallOptions) {
   const { bucket, peer, progress } = report;
-  const { home, self, standby } = bucket.sites;
-  if (home !== self || standby?.site !== peer.name || standby.state !== 'ready') return;
+  if (!isReadyAtHome(bucket, peer.name)) return;
   const before = (await readLinkReports(parts.context.kv, bucket, options)).get(peer.name)?.record;
   const hasMovedBack = (progress.applied?.sequence ?? 0) < (before?.applied?.sequence ?? 0);
   if (!progress.isScanning && !hasMovedBack && progress.isUnfit !== true) return;
-  const demoted = { site: peer.name, state: 'arming' } as const;
-  const demote = (own: BucketSites) => ({ sites: { ...own, standby: demoted, changeCount: own.changeCount + 1 } });
-  await changeSites(parts, bucket, demote, options);
+  await demoteStandby({ parts, bucket, site: peer.name }, options);
   throw rolesChanged(bucket.name);
 }
 
@@ -92,6 +88,11 @@ export async function recordScanStart(
   { position, ...link }: Link & { readonly position: LogPosition },
   options: CallOptions,
 ): Promise<boolean> {
+  // The scan drops the standby's uploads and locks, and may end before any report shows it.
+  if (isReadyAtHome(link.bucket, link.peer.name)) {
+    await demoteStandby({ parts, bucket: link.bucket, site: link.peer.name }, options);
+    throw rolesChanged(link.bucket.name);
+  }
   const scanning = { applied: position, revision: 0, isScanning: true, pendingChanges: 0, pendingBytes: 0 };
   await changeReportOf(parts, link, options, (before) => ({ ...scanning, periodMs: before?.periodMs ?? 0 }));
   return (await parts.writer.open(link.bucket.id, options)).head.record.start.sequence <= position.sequence;

@@ -111,7 +111,7 @@ export const readLostInMove = question('lost-in-move', bucketFields, {
   locks: required(3, uintField),
 });
 
-/** The home asks a replica which of these uploads and locks it has. Both are named by their catalog keys. */
+/** The home asks its standby which of these uploads, parts and locks it has. They are named by their catalog keys. */
 export const lookUpCopies = question(
   'lookup-copies',
   { ...bucketFields, keys: required(3, listField(bytesField)) },

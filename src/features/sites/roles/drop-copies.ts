@@ -37,6 +37,6 @@ export async function dropCopiesFor(
 
 function keepsCopies(before: BucketSites, after: BucketSites): boolean {
   if (after.replicas.length === 0 || after.hold !== undefined || isWriter(after)) return false;
-  // In a planned move, the old home has ended all uploads and locks that the new one lacks (lost-in-move.ts).
+  // In a planned move, the old home has sent or ended all uploads and locks that the new one lacked (move-home.ts).
   return haveSameEpoch(before, after) || (after.home === after.self && after.losslessAt !== undefined);
 }

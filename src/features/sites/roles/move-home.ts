@@ -1,7 +1,8 @@
 /**
  * A planned move makes another site the home without losing a write.
  *
- * 1. The new home catches up while writes continue, and then asks the old home to hand over.
+ * 1. The new home catches up while writes continue, and then asks the old home to hand over. If it is the
+ *    standby, the old home sends it the uploads and locks that it still lacks (complete-standby.ts).
  * 2. The old home holds back writes, and has the new home and the standby confirm that they have everything. It
  *    ends the uploads and locks that the new home lacks (lost-in-move.ts).
  * 3. The old home commits the new roles. Any failure before this commit cancels the move. After it, the move is final.
@@ -23,7 +24,8 @@ import type { SiteParts } from '../protocol/parts.ts';
 import { askAbout, findAgreed, type Partner } from './agree.ts';
 import { becomeWriter } from './become-writer.ts';
 import { catchUpWith, confirmAt } from './catch-up.ts';
-import { endLost } from './lost-in-move.ts';
+import { resendMissing } from './complete-standby.ts';
+import { endLost, inheritsAll } from './lost-in-move.ts';
 import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
 /** Writes are held back for at most this long. */
@@ -67,8 +69,11 @@ async function closeInOn(home: Partner, options: CallOptions): Promise<void> {
 /** Creates the method with which the old home answers the request for a planned move. */
 export function serveMoves(parts: SiteParts): PeerMethod {
   return answering(requestHome, async (request, peer, options) => {
-    const holdUntilMs = Math.floor(parts.wallMs()) + 2 * maxMoveMs;
     const found = await findAgreed(parts, request, peer, options);
+    requireHome(found);
+    const target = { parts, bucket: found, site: peer.name };
+    if (inheritsAll(target)) await resendMissing(target, options);
+    const holdUntilMs = Math.floor(parts.wallMs()) + 2 * maxMoveMs;
     const hold = (sites: BucketSites) => {
       requireHome({ ...found, sites });
       return { sites: { ...sites, hold: 'moving' as const, holdUntilMs } };

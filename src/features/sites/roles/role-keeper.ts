@@ -18,6 +18,7 @@ import { heartbeatMs, maxSilenceMs } from './arbiter.ts';
 import { ArbiterWatch } from './arbiter-watch.ts';
 import { becomeWriter } from './become-writer.ts';
 import { confirmAt, explainNeed } from './catch-up.ts';
+import { completeStandby } from './complete-standby.ts';
 import { askForCopies } from './copies.ts';
 import { finishDeletion } from './delete-bucket.ts';
 import { untilDoneOrReleased } from './lost-standby.ts';
@@ -139,8 +140,7 @@ async function advance(
 
 /**
  * Moves the standby from `behind` to `arming`, or from `arming` to `ready`. In the state `arming`, every new write
- * waits for the standby. One more confirmation then covers all earlier writes, so the standby is ready. A standby whose
- * disks were replaced still has the records of those writes, so it must also know that it has lost no objects.
+ * waits for the standby. It is ready once it also has everything from before (complete-standby.ts).
  */
 async function armStandby(
   parts: SiteParts,
@@ -157,7 +157,7 @@ async function armStandby(
     if (report?.isScanning !== false || isOverdue) return;
     using limit = deadline(clock, maxStandbyLagMs, 'catching up', options);
     await confirmAt({ parts, bucket, site }, { signal: limit.signal });
-  } else await confirmAt({ parts, bucket, site }, { ...options, needsAllData: true });
+  } else if (!(await completeStandby({ parts, bucket, site }, options))) return;
   const state = standby.state === 'behind' ? 'arming' : 'ready';
   const plan = (own: BucketSites) =>
     own.hold === undefined

@@ -29,6 +29,8 @@ const lockFields = {
   validity: optional(9, recordField(defineRecord('validity of a lock', 1, validityFields))),
   /** Another site has granted the lock, so it counts against no limit here. */
   isCopy: optional(10, flagField),
+  /** A standby has lacked the lock, so the bucket's log gets this record, too. The next renewal clears the flag. */
+  isResent: optional(11, flagField),
 };
 
 /** A lock has a record only while it is held. */

@@ -56,8 +56,10 @@ const fields = {
   websiteRedirect: optional(19, textField),
   /** Only the server itself may store parts and complete the upload. */
   isInternal: optional(20, flagField),
-  /** The bucket had a standby when the upload began, so the upload and its parts are in the bucket's log. */
+  /** The upload and its new parts go into the bucket's log, because the bucket has or had a standby. */
   isLogged: optional(21, flagField),
+  /** A standby has lacked the upload, so the log gets every change of this record. */
+  isResent: optional(22, flagField),
   /** The version id that completions announce to their clients, so that a repeated one announces the same. */
   reservedId: optional(25, recordField(defineRecord('reserved id', 1, reservedIdFields))),
   /** The upload can be completed only while this lock is held. */

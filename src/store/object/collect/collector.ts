@@ -29,7 +29,7 @@ import { allUploads, uploadCodec, uploadKey } from '../../catalog/records/upload
 import { dequeueRepair } from '../../catalog/repair-queue.ts';
 import { isReplicated } from '../../catalog/replicated.ts';
 import { Stamps } from '../../catalog/stamps.ts';
-import { type Stored, scanRecords } from '../../catalog/stored.ts';
+import { absent, type Stored, scanRecords } from '../../catalog/stored.ts';
 import { type ConfirmCatalog, readTrash, type TrashEntry } from '../../catalog/trash.ts';
 import { expireFinishedUploads, removeParts, removeUploadsOf } from '../../catalog/uploads.ts';
 import type { Kv, Revision } from '../../kv/kv.ts';
@@ -292,7 +292,7 @@ export class Collector {
     const replicatedIds = once(
       async () => new Set((await listBuckets(kv, call)).filter(isReplicated).map(({ id }) => id)),
     );
-    const orphans: UploadId[] = [];
+    const orphans: { readonly id: UploadId; readonly key: Uint8Array }[] = [];
     const expired: Uint8Array[] = [];
     // Parts are sorted by upload, so each upload needs to be checked only once.
     let checked: UploadId | undefined;
@@ -305,12 +305,14 @@ export class Collector {
       }
       if (record.uploadId === checked || !isOlder(record, graceMs)) continue;
       checked = record.uploadId;
-      if ((await kv.get(uploadKey(record.bucketId, record.key, record.uploadId), call)) !== undefined) continue;
-      if (orphans.push(record.uploadId) === maxOrphansPerPass) break;
+      const upload = { id: record.uploadId, key: uploadKey(record.bucketId, record.key, record.uploadId) };
+      if ((await kv.get(upload.key, call)) !== undefined) continue;
+      if (orphans.push(upload) === maxOrphansPerPass) break;
     }
     if (expired.length > 0) await kv.commit({ delete: expired }, call);
     if (orphans.length > 0) await confirm();
-    for (const id of orphans) await removeParts(kv, id, call);
+    // A standby can get an upload again that it has dropped.
+    for (const { id, key } of orphans) await removeParts(kv, id, { ...call, expect: [absent(key)] });
   }
 }
 

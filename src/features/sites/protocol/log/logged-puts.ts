@@ -71,14 +71,18 @@ function completionsIn(puts: readonly Put[]) {
 }
 
 const partFlags = partCodec.only('isLogged', 'bucketId');
-const uploadFlags = uploadCodec.only('isLogged', 'isCompleting', 'reopened');
+const uploadFlags = uploadCodec.only('isLogged', 'isResent', 'isCompleting', 'reopened');
 
-/** The record of an upload is logged only when it begins, and that of a lock not with every renewal. */
+/** The record of an upload or a lock is logged when it begins, and again only if a standby has lacked it. */
 function isLogged({ key, value }: Put): boolean {
   if (isOfKind(key, 'part')) return partFlags.decode(value).isLogged === true;
-  if (isOfKind(key, 'appLock')) return key.byteLength > nameOffset && appLockCodec.decode(value).renewals === 0;
+  if (isOfKind(key, 'appLock') && key.byteLength > nameOffset) {
+    const { renewals, isResent } = appLockCodec.decode(value);
+    return renewals === 0 || isResent === true;
+  }
   if (!isOfKind(key, 'upload')) return isOfKind(key, 'object') || isOfKind(key, 'tombstone') || isOfKind(key, 'bucket');
   const upload = uploadFlags.decode(value);
+  if (upload.isResent === true) return true;
   return upload.isLogged === true && upload.isCompleting !== true && upload.reopened === undefined;
 }
 

@@ -9,10 +9,10 @@ import { partCodec, partKey } from '../../../../store/catalog/records/part.ts';
 import { isReplicated, readersOf } from '../../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';
 import type { PartInfo, UploadPath } from '../../../../store/object/store.ts';
+import { announceParts, type Data, dataOf } from '../../protocol/data-messages.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { askAbout, type Partner } from '../../roles/agree.ts';
 import { reachMs } from '../../roles/catch-up.ts';
-import { announceParts, type Data, dataOf } from './messages.ts';
 
 /** This many parts of one bucket can wait for one replica. */
 const maxWaitingParts = 1_024;

@@ -26,8 +26,8 @@ export function sendDataFirst(
       write({ bucket, key }, options, (all) => store.put(bucket, key, object, all)),
     copy: (from, to, options = {}) => write(to, options, (all) => store.copy(from, to, all)),
     putPart: async (upload, number, body, options = {}) => {
-      if (options.isScratch === true) return await store.putPart(upload, number, body, options);
-      return announce(upload, await write(upload, options, (all) => store.putPart(upload, number, body, all)));
+      const part = await write(upload, options, (all) => store.putPart(upload, number, body, all));
+      return options.isScratch === true ? part : announce(upload, part);
     },
     copyPart: async (from, to, options = {}) =>
       announce(to, await write(to, options, (all) => store.copyPart(from, to, all))),

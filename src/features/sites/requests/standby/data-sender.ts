@@ -21,12 +21,12 @@ import { isHome } from '../../../../store/catalog/replicated.ts';
 import { maxSmallBytes } from '../../blocks/carrier.ts';
 import { patiently } from '../../blocks/download.ts';
 import { partNumbers } from '../../blocks/intake.ts';
+import { type Data, storeData } from '../../protocol/data-messages.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { haveRolesChanged } from '../../protocol/problems.ts';
 import { type Partner, withCurrentRoles } from '../../roles/agree.ts';
 import { askLong } from '../../roles/long-calls.ts';
 import { untilDoneOrReleased } from '../../roles/lost-standby.ts';
-import { type Data, storeData } from './messages.ts';
 
 type Request = Data & { readonly wholeNumber?: number | undefined };
 

@@ -5,10 +5,10 @@ import { sourcesOf } from '../../../../store/catalog/replicated.ts';
 import { orderFor } from '../../blocks/intake.ts';
 import type { BlockParts } from '../../blocks/intakes.ts';
 import { answering, type Peer, type PeerMethod } from '../../peers.ts';
+import { announceParts, storeData } from '../../protocol/data-messages.ts';
 import type { BucketRequest } from '../../protocol/messages.ts';
 import { findAgreed } from '../../roles/agree.ts';
 import { answeringLong } from '../../roles/long-calls.ts';
-import { announceParts, storeData } from './messages.ts';
 
 export function serveData(parts: BlockParts): PeerMethod[] {
   const { intakes, context } = parts;

@@ -8,9 +8,9 @@ import { findBucket } from '../../../../store/catalog/buckets.ts';
 import { hasNoBlocks } from '../../../../store/catalog/early-parts.ts';
 import type { PendingBlock, SizedContent, StandbyTransfer } from '../../../../store/object/standby-transfer.ts';
 import type { ObjectPath } from '../../../../store/object/store.ts';
+import { dataOf } from '../../protocol/data-messages.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import type { DataSender } from './data-sender.ts';
-import { dataOf } from './messages.ts';
 
 /** The body is read ahead of the standby by at most the bytes that the link carries in this time, on average. */
 const maxLeadMs = 2_000;

@@ -1,7 +1,7 @@
 /** The calls with which a site has a replica fetch data before the version exists. data-sender.ts explains them. */
-import { blockRefField, listField, recordField, textField, uintField } from '../../../../store/catalog/codec/fields.ts';
-import { defineRecord, optional, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
-import { bucketFields, question } from '../../protocol/messages.ts';
+import { blockRefField, listField, recordField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
+import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import { bucketFields, question } from './messages.ts';
 
 const dataFields = {
   key: required(6, textField),
