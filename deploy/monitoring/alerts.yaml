@@ -988,6 +988,15 @@ groups:
           description: "If its site is down, do what `copyset status` advises. Otherwise let it catch up, or choose another standby."
           runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#replicationstandby_not_ready
 
+      - alert: CopysetReplicationKeysDiffer
+        expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="replication.keys_differ"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "A site lacks encryption keys of the site whose standby it is."
+          description: "Give both sites the same master key file and the same key service."
+          runbook: /usr/share/doc/copyset/docs/reference/status-codes.md#replicationkeys_differ
+
       - alert: CopysetReplicationUnprotected
         expr: max by (code, job, node, volume, member, site, target, webhook, edge) (copyset_issue{code="replication.unprotected"}) > 0
         for: 5m

@@ -4,6 +4,7 @@
  * used, because it creates a key when a client misspells a name. Two calls do not justify a client library.
  */
 import { type CallOptions, throwIfAborted } from '../async/abort.ts';
+import { BoundedMap } from '../bounded-map.ts';
 import { type Clock, deadline } from '../clock.ts';
 import { CopysetError } from '../errors.ts';
 import { type KeySource, noSuchKey, type WrappingKey } from './key-source.ts';
@@ -12,6 +13,7 @@ const timeoutMs = 10_000;
 /** Clients read a large object in many ranges. A key that the service revokes stops working after this time. */
 const keepMs = 10_000;
 const maxKeptKeys = 4096;
+const maxUsedNames = 16;
 
 export type TransitOptions = {
   /** The URL at which the engine is mounted, such as `https://vault:8200/v1/transit`. */
@@ -30,10 +32,16 @@ export class Transit implements KeySource {
   readonly #options: TransitOptions;
   /** The decrypted data keys, oldest first. */
   readonly #kept = new Map<string, { readonly key: Uint8Array; readonly untilMs: number }>();
+  readonly #usedNames = new BoundedMap<string, true>(maxUsedNames);
 
   constructor(options: TransitOptions) {
     this.url = options.url.replace(/(?<!\/)\/+$/, '');
     this.#options = options;
+  }
+
+  /** The names of the last keys with which this process has encrypted or decrypted. */
+  get usedNames(): string[] {
+    return [...this.#usedNames.keys()];
   }
 
   async current(name: string, options: CallOptions = {}): Promise<WrappingKey> {
@@ -76,6 +84,7 @@ export class Transit implements KeySource {
     const { plaintext, ciphertext } = answer?.data ?? {};
     const key = Buffer.from(typeof plaintext === 'string' ? plaintext : '', 'base64');
     if (key.byteLength !== 32) throw this.#unavailable('its answer has no key');
+    this.#usedNames.set(name, true);
     return { key: new Uint8Array(key), ciphertext };
   }
 

@@ -438,6 +438,11 @@ export const issueCodes = {
     'If its site is down, do what `copyset status` advises. Otherwise let it catch up, or choose another standby.',
     { alert: 'critical', after: '2m', see: 'protect-a-pair.md#what-happens-by-itself' },
   ),
+  'replication.keys_differ': problem(
+    'A site lacks encryption keys of the site whose standby it is.',
+    'Give both sites the same master key file and the same key service.',
+    { alert: 'critical', after: '2m', see: 'encryption.md#nodes-sites-and-restores' },
+  ),
   'replication.unprotected': problem(
     'A bucket in a protected pair of sites has no standby.',
     'Remove the obstacle that the message names, or let the bucket opt out.',

@@ -225,6 +225,14 @@ export type Replication = {
   guard(store: ObjectStore): ObjectStore;
   /** Says in a sentence why a bucket that needs the partner as its standby cannot get it. It changes nothing. */
   whyUnprotected(bucket: BucketRecord, options?: CallOptions): Promise<string | undefined>;
+  /**
+   * Says which encryption keys of this site the other one lacks, and the reverse. If the site does not answer before
+   * the signal aborts, the result is the last one, if any.
+   */
+  compareKeys(
+    site: string,
+    options?: CallOptions,
+  ): Promise<Readonly<Record<'there' | 'here', string | undefined>> | undefined>;
   /** Reads only this site's catalog, so it works while peers are down. */
   status(options?: CallOptions): Promise<readonly BucketReplicationStatus[]>;
   readonly undo: UndoService;

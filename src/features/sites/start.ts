@@ -28,6 +28,7 @@ import { failoverService } from './admin/failover/service.ts';
 import { serveSteps } from './admin/failover/steps.ts';
 import { watchPartner } from './admin/failover/unattended.ts';
 import { groupHealth, ownHealth } from './admin/group-health.ts';
+import { withKeyProblems } from './admin/key-problems.ts';
 import { readStatus } from './admin/link-status.ts';
 import type { Sites } from './admin/parts.ts';
 import { replicationService } from './admin/replication-service.ts';
@@ -52,6 +53,7 @@ import { rejoin } from './link/run-rejoin.ts';
 import { serveLinks } from './link/serve-links.ts';
 import { sourceFor, UnseenWrites } from './link/unseen-writes.ts';
 import { answering, type GroupView, type PeerMethod } from './peers.ts';
+import { KeyComparison } from './protocol/compare-keys.ts';
 import { deleteLeftovers } from './protocol/housekeeping.ts';
 import { LinkSignals } from './protocol/link-signals.ts';
 import { BucketLogTrimmer } from './protocol/log/log-trimmer.ts';
@@ -70,7 +72,7 @@ import { withCurrentRoles } from './roles/agree.ts';
 import { serveEnlisting } from './roles/become-writer.ts';
 import { acceptOffer, setRoles } from './roles/bucket-sites.ts';
 import { CatchUp, serveConfirmations } from './roles/catch-up.ts';
-import { serveCopyLookups } from './roles/complete-standby.ts';
+import { demoteWithoutKeys, serveCopyLookups } from './roles/complete-standby.ts';
 import { serveCopies } from './roles/copies.ts';
 import { serveDeletions } from './roles/delete-bucket.ts';
 import { servePresence } from './roles/enable-object-lock.ts';
@@ -143,6 +145,8 @@ export async function startSitesFeature<Others extends OtherCallers>(
       ...conflictService(parts),
       ...replicationService(parts),
       ...sites.group.service,
+      protectSites: async (change, each = {}) =>
+        withKeyProblems(parts, await sites.group.service.protectSites(change, each), each),
     },
     report: (buckets, each) => groupHealth(parts, conflicts, buckets, each),
     ownReport: (each) => ownHealth(parts, each),
@@ -293,6 +297,7 @@ const logPauseMs = 100;
 const linksPauseMs = 1_000;
 const trimPauseMs = 2_000;
 const protectPauseMs = 2_000;
+const keysPauseMs = 2_000;
 const verifyPauseMs = { min: 1_000, max: 60_000 };
 /** The job that drops tombstones reads all of them, so it pauses much longer than it works. */
 const tombstonePauseMs = { min: 1_000, usual: 5 * 60_000, max: hourMs, perMsOfWork: 10 };
@@ -312,6 +317,7 @@ export function startReplication(options: ReplicationParts): Replication {
     ...options,
     limits,
     writer,
+    keys: new KeyComparison(context, options.peers, stopping.signal),
     stopping: stopping.signal,
     signals: new LinkSignals(),
     onNewRoles,
@@ -342,6 +348,8 @@ export function startReplication(options: ReplicationParts): Replication {
     flush: (name, call = {}) => flush(parts, name, call),
     whyUnwritable: (name, call = {}) => parts.availability.whyUnwritable(name, call),
     whyUnprotected: (bucket, call = {}) => whyUnprotected(parts, bucket, call),
+    compareKeys: (site, call = {}) =>
+      parts.keys.compare(site, call).catch((error: unknown) => throwIfBug(error) ?? parts.keys.lastWith(site)),
     guard: (store) => guardStore(parts, sendDataFirst(parts, store)),
     status: async (call = {}) => {
       // The pending changes should include the latest writes. If the catalog refuses commits, the status has older
@@ -401,6 +409,7 @@ function methodsOf(parts: Parts): PeerMethod[] {
     serveLogWatch(parts),
     ...serveData(parts),
     accept,
+    parts.keys.method,
     serveDeletions(parts),
     ...roles.map((serve) => serve(parts)),
     ...verificationMethods(parts),
@@ -451,6 +460,9 @@ function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
     // A site that has just started may have been replaced or restored, which only its partner can tell it.
     if (group !== undefined && parts.exchange.hasHeardFrom(group.partner ?? ''))
       await protectBuckets(parts, group, call);
+  });
+  jobs.every('keys of the standbys', { ...scanning, pauseMs: keysPauseMs }, async (call) => {
+    if (!parts.exchange.isAlone) await demoteWithoutKeys(parts, call);
   });
   jobs.every('trimmer of the bucket logs', { ...scanning, pauseMs: trimPauseMs }, async (call) => {
     if (state.mayHaveRecords) await trimmer.round(call);

@@ -268,7 +268,7 @@ test('no request waits for the parts that a new standby lacks', () =>
     await sites.store('a').putPart(upload, 1, bodyOf(large));
     sites.network.slowRate = 0;
     sites.network.bytesPerSecond = KiB;
-    await sites.replication().replicate(bucket, { standby: 'b' });
+    await sites.replication().replicate(bucket, { standby: 'b', readsLatest: true });
     const isReady = async () => (await sites.status('a')).standby?.state === 'ready';
     await expectNoWaits(sites, () => sites.until('the standby is ready', isReady, 300_000));
     expect(countRecords(sites.site('b'), 'upload')).toBe(1);

@@ -19,6 +19,7 @@ import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
 import type { Kv } from '../../../store/kv/kv.ts';
 import { type ConflictCounter, conflictWarnings } from './conflicts.ts';
+import { keyProblems } from './key-problems.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
 import { judgePair } from './pair-problems.ts';
@@ -72,6 +73,7 @@ export async function groupHealth(
     },
     issues: [
       ...outages.issues,
+      ...(group === undefined ? [] : await keyProblems(parts, group, replication, options)),
       ...roles.issues,
       ...pair.issues,
       ...(group?.issues ?? []).filter((each) => !isOfOutage(each)),

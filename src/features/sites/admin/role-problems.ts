@@ -113,8 +113,8 @@ function describeUnprotected(site: string, buckets: Buckets): Issue {
     (offer) =>
       `${nameBuckets(buckets)} ${buckets.length === 1 ? 'is' : 'are'} unprotected: the standby, site ${site}, is not ` +
       'ready, so acknowledged writes can be lost with the home, and there is no automatic failover. The standby gets ' +
-      'ready by itself when it is reachable, has caught up and has no lost objects; `copyset site verify --repair` ' +
-      'fetches those. If it stays down, choose another one at the home with ' +
+      'ready by itself when it is reachable, has caught up, has the encryption keys and has no lost objects; ' +
+      '`copyset site verify --repair` fetches those. If it stays down, choose another one at the home with ' +
       `${offer(command, { site: buckets[0]?.home })}${andOthers(buckets)}.`,
   );
 }

@@ -1,7 +1,9 @@
 /**
- * A *ready* standby has everything: the versions and settings, and also the open uploads and the locks. Its link brings
- * only those uploads and locks that begin while it follows the log. So before it gets ready, the home asks for each of
- * them, and writes the records of the missing ones again, which puts them into the log.
+ * A *ready* standby has everything: the versions and settings, the open uploads and the locks, and with automatic
+ * failover the encryption keys (protocol/compare-keys.ts).
+ *
+ * Its link brings only those uploads and locks that begin while it follows the log. So before it gets ready, the home
+ * asks for each of them, and writes the records of the missing ones again, which puts them into the log.
  *
  * That happens in the state `arming`, in which the standby drops no upload (link/apply-uploads.ts). What it has once,
  * it therefore keeps. Clients may go on meanwhile, because their changes and these take the same way.
@@ -27,7 +29,7 @@ import { answering, type PeerMethod } from '../peers.ts';
 import { dataOf, storeData } from '../protocol/data-messages.ts';
 import { lookUpCopies } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
-import { askAbout, findAgreed, type Partner } from './agree.ts';
+import { askAbout, findAgreed, ignorePassing, type Partner } from './agree.ts';
 import { confirmAt } from './catch-up.ts';
 import { askLong } from './long-calls.ts';
 import { changeSites, findUnchanged } from './store-roles.ts';
@@ -43,8 +45,30 @@ const resentAtOnce = 4;
  * disks were replaced still has the records of all writes.
  */
 export async function completeStandby(standby: Partner, options: CallOptions): Promise<boolean> {
+  // The keys come first, because they can differ for days, and all buckets share their comparison.
+  if ((await missingKeys(standby, options)) !== undefined) return false;
   await confirmAt(standby, { ...options, needsAllData: true });
   return (await resendMissing(standby, options)) === 0;
+}
+
+/** Names the encryption keys that the standby lacks. They count only if no operator is there when it takes over. */
+export async function missingKeys({ parts, bucket, site }: Partner, options: CallOptions) {
+  const { failsOverAutomatically, standby } = bucket.sites;
+  return failsOverAutomatically === true && standby?.site === site
+    ? await parts.keys.missingIn(site, options)
+    : undefined;
+}
+
+/** Runs one round of the job that notices when the keys of a ready standby begin to differ. */
+export async function demoteWithoutKeys(parts: SiteParts, options: CallOptions): Promise<void> {
+  const standbys = (await parts.context.buckets.where(isHome, options)).flatMap((bucket) => {
+    const { standby, failsOverAutomatically } = bucket.sites;
+    return standby?.state === 'ready' && failsOverAutomatically === true ? { parts, bucket, site: standby.site } : [];
+  });
+  for (const [site, all] of Map.groupBy(standbys, (each) => each.site)) {
+    if ((await parts.keys.missingIn(site, options).catch(ignorePassing)) === undefined) continue;
+    for (const standby of all) await demoteStandby(standby, options).catch(ignorePassing);
+  }
 }
 
 /** Puts the uploads, parts and locks that the standby lacks into the log, and resolves with their number. */
@@ -85,7 +109,7 @@ async function resendPart(standby: Partner, { key, record }: Stored<PartRecord>,
     await askLong(standby, storeData, data, options).catch((cause: unknown) => {
       if (!isCopysetError(cause, 'block.unavailable')) throw cause;
       const problem = `Site ${standby.site} cannot get part ${record.number} of the open upload ${record.uploadId}`;
-      const message = `${problem} to ${encodeURI(record.key)}: ${cause.message}. If that data is lost, abort the upload`;
+      const message = `${problem} to ${encodeURI(record.key)}: ${cause.message}. If it is lost, abort the upload`;
       throw new CopysetError('precondition_failed', message, { cause });
     });
   return await logAgain(standby, { codec: partCodec, key, flags: { isLogged: true }, owner }, options);

@@ -24,7 +24,7 @@ import type { SiteParts } from '../protocol/parts.ts';
 import { askAbout, findAgreed, type Partner } from './agree.ts';
 import { becomeWriter } from './become-writer.ts';
 import { catchUpWith, confirmAt } from './catch-up.ts';
-import { resendMissing } from './complete-standby.ts';
+import { missingKeys, resendMissing } from './complete-standby.ts';
 import { endLost, inheritsAll } from './lost-in-move.ts';
 import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
@@ -72,6 +72,7 @@ export function serveMoves(parts: SiteParts): PeerMethod {
     const found = await findAgreed(parts, request, peer, options);
     requireHome(found);
     const target = { parts, bucket: found, site: peer.name };
+    await requireKeys(target, options);
     if (inheritsAll(target)) await resendMissing(target, options);
     const holdUntilMs = Math.floor(parts.wallMs()) + 2 * maxMoveMs;
     const hold = (sites: BucketSites) => {
@@ -93,6 +94,16 @@ export function serveMoves(parts: SiteParts): PeerMethod {
       throw error;
     }
   });
+}
+
+async function requireKeys(target: Partner, options: CallOptions): Promise<void> {
+  const missing = await missingKeys(target, options);
+  if (missing === undefined) return;
+  const problem = `Site ${target.site} lacks ${missing}, so it could not serve encrypted objects`;
+  throw new CopysetError(
+    'precondition_failed',
+    `${problem}. Give it the keys of site ${target.bucket.sites.self} first`,
+  );
 }
 
 /** Runs steps 2 and 3 while writes are held back, and resolves with the new roles. */
