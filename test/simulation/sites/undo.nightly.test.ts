@@ -2,9 +2,12 @@
 
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
+import type { BucketId } from '../../../src/base/ids.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import type { UndoProgress, UndoRequest } from '../../../src/clients/admin/undo-service.ts';
 import { describeGivenUp } from '../../../src/features/sites/admin/group-health.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { planKeptBucket } from '../../../src/store/catalog/deleted-buckets.ts';
 import { allKept } from '../../../src/store/catalog/records/kept.ts';
 import { versionCodec } from '../../../src/store/catalog/records/version.ts';
 import { stampsPerMs } from '../../../src/store/catalog/stamps.ts';
@@ -346,4 +349,26 @@ test('a committed run is intact after its deletion is undone', () =>
       checkpoint: { step: 1 },
       warnings: [],
     });
+  }));
+
+test('a flood of empty deleted buckets pushes out the oldest of them, and not one with objects', () =>
+  tellRoles({ ...two, limits: { maxBuckets: 2 } }, async (sites) => {
+    await sites.write('a', 'key', 'content');
+    await sites.settled('a', 'b');
+    await remove(sites, 'a', 'key');
+    await sites.settled('a', 'b');
+    // A home that still replicated the bucket would offer it again.
+    await sites.replication('a').stopReplicating(bucket, { force: true });
+    await sites.clock.sleep(5_000);
+    const { kv, stamps } = present(sites.site('b').running, 'a site').context;
+    const { record, key } = await findBucket(kv, bucket);
+    const others = [1, 2, 3].map((at) => ({ ...record, id: `${at}`.repeat(16) as BucketId, name: `empty-${at}` }));
+    for (const each of [record, ...others]) {
+      await kv.commit({ ...(await planKeptBucket(kv, each, { atMs: stamps.nowMs() })), delete: [key] });
+      await sites.clock.sleep(5_000);
+    }
+    const { deletedBuckets } = await sites.replication('b').kept();
+    expect(deletedBuckets).toMatchObject([{ bucket: 'empty-3' }, { bucket, versions: 1 }]);
+    // Two records and their tallies are left, and one version.
+    expect(countRecords(sites.site('b'), 'undo')).toBe(5);
   }));
