@@ -155,14 +155,7 @@ export function UndoDialog({ bucket, massDeletion, deleted, onClose }: DialogPro
         Every object that was deleted under the prefix since that time is written again, unless it has a newer version.
         Closing this dialog stops the undo, and another one continues it.
       </Text>
-      {deleted && (
-        <TextInput
-          label="Name"
-          description="Under another name, the bucket keeps only the denials of its policy, and sends no events."
-          value={name}
-          onChange={(event) => change(setName, event.currentTarget.value)}
-        />
-      )}
+      {deleted && <NameInput value={name} onChange={(text) => change(setName, text)} />}
       <TextInput label="Prefix" value={prefix} onChange={(event) => change(setPrefix, event.currentTarget.value)} />
       <Group align="flex-end" gap="xs">
         <TextInput
@@ -188,5 +181,16 @@ export function UndoDialog({ bucket, massDeletion, deleted, onClose }: DialogPro
         <Notice>{`Restored ${printCount(progress.restored)} of ${counted(progress.total, 'version')}.`}</Notice>
       )}
     </ActionDialog>
+  );
+}
+
+function NameInput({ value, onChange }: { readonly value: string; readonly onChange: (text: string) => void }) {
+  return (
+    <TextInput
+      label="Name"
+      description="Under another name, the bucket keeps only the denials of its policy, and sends no events."
+      value={value}
+      onChange={(event) => onChange(event.currentTarget.value)}
+    />
   );
 }

@@ -116,7 +116,11 @@ async function newRecord({ context }: SiteParts, deleted: BucketRecord, name: st
   }: Partial<BucketRecord> & typeof context.bucketDefaults = own ?? context.bucketDefaults;
   return {
     ...settingsUnder(name, deleted),
-    ...{ copies, hasChosenCopies, writeQuorum, blockBytes, classId },
+    copies,
+    hasChosenCopies,
+    writeQuorum,
+    blockBytes,
+    classId,
     id: newId<BucketId>(context.random),
     name,
     undoOf: name === deleted.name ? undefined : lastingIdOf(deleted),
