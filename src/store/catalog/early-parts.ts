@@ -1,10 +1,13 @@
 /**
  * An *early part* records data that a replica has received before it commits the version. It is stored as a part that
  * belongs to no upload, so that garbage collection protects its blocks, and deletes the record in the end if nobody
- * else does. There are two kinds:
+ * else does. There are three kinds:
  *
  * - The part of a *task* has a few blocks that one node has fetched. It only saves fetching them again. Its id comes
  *   from the bucket and the key, so the link can delete these parts when it has committed a version of that key.
+ * - An *announced* part is that of a task for an open upload. Its id comes from the link, and its key continues with the
+ *   upload, so the link can delete the parts of an upload that has ended, or all of its own. It gives way to all other
+ *   data.
  * - The part that has the whole content of a version gets its id from that content, so the link can find it. The link
  *   commits the version in place of the part, as the completion of an upload does, and need not look at any block.
  *   A standby gets the parts of uploads in the same way.
@@ -16,8 +19,11 @@ import { sha256 } from '../../base/hash.ts';
 import { type BucketId, idBytes, type UploadId } from '../../base/ids.ts';
 import { dayMs, hourMs } from '../../base/units.ts';
 import type { Commit, Kv, Put } from '../kv/kv.ts';
+import { idKey, rangeOf, uint16Key } from './codec/keys.ts';
+import type { BucketRecord } from './records/bucket.ts';
 import { type PartRecord, partCodec, partKey, partsOf } from './records/part.ts';
 import { type Content, haveSameBlocks } from './records/version.ts';
+import { isReplicated, sourcesOf } from './replicated.ts';
 import { unchanged } from './stored.ts';
 
 /**
@@ -26,10 +32,20 @@ import { unchanged } from './stored.ts';
  */
 export const earlyPartsMs = { ofOpenWrite: dayMs, ofVersion: 7 * dayMs, ifSpaceIsNeeded: hourMs } as const;
 
-/** `isReplicated` is false if the part's bucket is gone or independent, so that no link will use the part. */
-export function lifetimeOfEarlyPart(part: PartRecord, site: { isSpaceNeeded: boolean; isReplicated: boolean }): number {
-  if (part.isOfVersion === true && site.isReplicated) return earlyPartsMs.ofVersion;
-  return site.isSpaceNeeded || !site.isReplicated ? earlyPartsMs.ifSpaceIsNeeded : earlyPartsMs.ofOpenWrite;
+/** Returns milliseconds since the part was written. `bucket` is undefined if the part's bucket is gone. */
+export function lifetimeOfEarlyPart(
+  part: PartRecord,
+  { bucket, isSpaceNeeded }: { readonly bucket: BucketRecord | undefined; readonly isSpaceNeeded: boolean },
+): number {
+  const sites = bucket !== undefined && isReplicated(bucket) ? bucket.sites : undefined;
+  if (part.isAnnounced === true) {
+    // Only the link that has brought the part can hear that its upload has ended.
+    const isItsSource = (source: string) => idOfAnnounced({ ...part, source }) === part.uploadId;
+    return !isSpaceNeeded && sites !== undefined && sourcesOf(sites).some(isItsSource) ? earlyPartsMs.ofOpenWrite : 0;
+  }
+  if (sites === undefined) return earlyPartsMs.ifSpaceIsNeeded;
+  if (part.isOfVersion === true) return earlyPartsMs.ofVersion;
+  return isSpaceNeeded ? earlyPartsMs.ifSpaceIsNeeded : earlyPartsMs.ofOpenWrite;
 }
 
 /** The content of a version, with the placement class that it has in the replica. */
@@ -51,6 +67,22 @@ export function idOfTasks({ bucketId, key }: Pick<PartRecord, 'bucketId' | 'key'
   return hex(digestOf(['tasks', bucketId, key])) as UploadId;
 }
 
+/** The uploads that one source has announced for a bucket, or only the one with the id `upload`. */
+export type Announced = {
+  readonly bucketId: BucketId;
+  readonly source: string;
+  readonly upload?: UploadId | undefined;
+};
+
+function idOfAnnounced({ bucketId, source }: Announced): UploadId {
+  return hex(digestOf(['announced', bucketId, source])) as UploadId;
+}
+
+/** Returns the range of the catalog that has their early parts. */
+export function announcedPartsOf(announced: Announced): { from: Uint8Array; to: Uint8Array } {
+  return rangeOf('part', idKey(idOfAnnounced(announced)), uint16Key(0), idKey(announced.upload ?? ''));
+}
+
 function digestOf(words: readonly unknown[]): Uint8Array {
   return sha256(utf8(words.join(' '))).subarray(0, idBytes);
 }
@@ -60,25 +92,25 @@ type NewPart = EarlyContent & Pick<PartRecord, 'key' | 'bytes' | 'modifiedAtMs' 
 /** `number` is from 0 to 65,535. A part of the same content and number is replaced. */
 export function putOfWhole(part: NewPart, number: number): Put {
   const uploadId = idOfWhole(part);
-  return { key: partKey(uploadId, number), value: encodePart(part, uploadId, number) };
+  return { key: partKey(uploadId, number), value: encodePart(part, { uploadId, number }) };
 }
 
 /** An object can need more tasks than there are part numbers, so the key ends with a digest of the task's blocks. */
-export function putOfTask(part: NewPart): Put {
-  const uploadId = idOfTasks(part);
-  const key = concatBytes(partKey(uploadId, 0), digestOf([part.classId, ...part.blocks.map(({ name }) => name)]));
-  return { key, value: encodePart(part, uploadId, 0) };
+export function putOfTask(part: NewPart, announced?: Announced): Put {
+  const uploadId = announced === undefined ? idOfTasks(part) : idOfAnnounced(announced);
+  const prefix = announced === undefined ? partKey(uploadId, 0) : announcedPartsOf(announced).from;
+  const key = concatBytes(prefix, digestOf([part.classId, ...part.blocks.map(({ name }) => name)]));
+  return { key, value: encodePart(part, { uploadId, number: 0, isAnnounced: announced !== undefined || undefined }) };
 }
 
-function encodePart(part: NewPart, uploadId: UploadId, number: number): Uint8Array {
+function encodePart(part: NewPart, identity: Pick<PartRecord, 'uploadId' | 'number' | 'isAnnounced'>): Uint8Array {
   const { bucketId, key, bytes, modifiedAtMs, classId, blocks, manifest, manifestDepth, isOfVersion } = part;
   const content = { classId, blocks, manifest, manifestDepth };
   return partCodec.encode({
     ...content,
-    uploadId,
+    ...identity,
     bucketId,
     key,
-    number,
     bytes,
     etag: '',
     modifiedAtMs,

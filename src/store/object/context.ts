@@ -82,7 +82,7 @@ export type ObjectContext = {
   /** Counts the bytes of bodies by the kind of thread that has put them into blocks. */
   readonly countFilled?: ((thread: 'main' | 'data', bytes: number) => void) | undefined;
   /** Keeps background work out of the clients' last space. An edge has no volumes, and therefore none. */
-  readonly room?: Pick<Room, 'claimBlock'> | undefined;
+  readonly room?: Pick<Room, 'claimBlock' | 'claimOptional'> | undefined;
   /** The clock for ages and timeouts. Changes to the system clock do not affect it. */
   readonly clock: Clock;
   readonly stamps: Stamps;

@@ -35,6 +35,11 @@ export function clientReserveOf(usage: VolumeUsage): number {
   return Math.min(nearlyFullBytes(usage), totalBytes / 4);
 }
 
+/** The free space that optional data leaves, so that other data can arrive while the optional data is collected. */
+export function headroomOf(usage: VolumeUsage): number {
+  return Math.max(2 * minFreeBytes, lowSpaceShare * capacityOf(usage));
+}
+
 function nearlyFullBytes(usage: VolumeUsage): number {
   return Math.max(minFreeBytes, minFreeFraction * capacityOf(usage));
 }

@@ -3,6 +3,7 @@
  * work leaves a reserve for the clients. See docs/design/repair.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockName } from '../../base/block-name.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
@@ -13,10 +14,11 @@ import type { SealedBlock } from '../volume/stored-form.ts';
 import type { PutOptions, Volume, VolumeUsage } from '../volume/volume.ts';
 import { slotsNeeded } from './core/spare.ts';
 import type { Layouts } from './layouts.ts';
-import { clientReserveOf } from './nearly-full.ts';
+import { clientReserveOf, headroomOf } from './nearly-full.ts';
 import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
 
-export type Need = { readonly bytes: number; readonly isRepair: boolean };
+/** Optional data leaves more free space than other work, and its lack of room is no shortage. */
+export type Need = { readonly bytes: number; readonly isRepair: boolean; readonly isOptional?: boolean };
 
 /**
  * - `full`: a repair does not fit.
@@ -93,7 +95,7 @@ export class Room {
         granted.push(room.measured.claimed);
       } else {
         refused.push(volume);
-        this.#note({ volume, cause: need.isRepair ? 'full' : 'reserve' }, need);
+        if (need.isOptional !== true) this.#note({ volume, cause: need.isRepair ? 'full' : 'reserve' }, need);
       }
     }
     const end = () => {
@@ -144,6 +146,20 @@ export class Room {
     throw onlyReserveLeft(claim.refused);
   }
 
+  /** Claims the space for a block that the site can do without. Rejects with `disk.full` if a volume would run low. */
+  async claimOptional(
+    block: { name: BlockName; bytes: number },
+    classId: number,
+    call: CallOptions,
+  ): Promise<Disposable> {
+    const copyset = copysetOf(await this.#parts.layouts.current(classId, call), block.name);
+    const bytes = Math.ceil(block.bytes / slotsNeeded(classId));
+    const claim = await this.claim(copyset, { bytes, isRepair: false, isOptional: true }, call);
+    if (claim.refused.length === 0) return claim;
+    claim[Symbol.dispose]();
+    throw new CopysetError('disk.full', `volume ${claim.refused[0]} has too little free space for optional data`);
+  }
+
   /** Rejects with `disk.full` if a volume of the class has only the clients' reserve left. */
   async requireInClass(classId: number, call: CallOptions): Promise<void> {
     const { copysets } = await this.#parts.layouts.current(classId, call);
@@ -192,12 +208,13 @@ export class Room {
 }
 
 /** The last block may reach into the reserve. The volume is then nearly full, which makes garbage collection hurry. */
-function fits({ measured }: VolumeRoom, { bytes, isRepair }: Need): boolean {
+function fits({ measured }: VolumeRoom, { bytes, isRepair, isOptional }: Need): boolean {
   if (measured === undefined) return true;
   const { usage, claimed, ended } = measured;
   // A repair does not make way for other claims, because it does no harm if its put fails.
   if (isRepair) return usage.freeBytes >= bytes;
-  return usage.freeBytes - (claimed.begun - ended) > Math.max(bytes, clientReserveOf(usage));
+  const freeBytes = usage.freeBytes - (claimed.begun - ended);
+  return freeBytes > (isOptional === true ? bytes + headroomOf(usage) : Math.max(bytes, clientReserveOf(usage)));
 }
 
 /** Whether so many claims have ended that the measurement is outdated. Some of them may have written nothing. */

@@ -1,9 +1,14 @@
 /** Data that reaches an ordinary replica before its version, over a link that needs many seconds for each object. */
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import { hourMs, KiB } from '../../../src/base/units.ts';
-import { allParts } from '../../../src/store/catalog/records/part.ts';
-import { deleteRange } from '../../../src/store/catalog/stored.ts';
+import { hourMs, KiB, MiB } from '../../../src/base/units.ts';
+import { ask } from '../../../src/features/sites/peers.ts';
+import { announceParts, dataOf } from '../../../src/features/sites/protocol/data-messages.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { expireUpload } from '../../../src/store/catalog/lifecycle/expire.ts';
+import { allParts, partCodec, partKey } from '../../../src/store/catalog/records/part.ts';
+import { allUploads, uploadCodec } from '../../../src/store/catalog/records/upload.ts';
+import { deleteRange, readRecord, scanRecords } from '../../../src/store/catalog/stored.ts';
 import { bodyOf } from '../../support/bodies.ts';
 import { countBlocks, countRecords, earlyBytes } from './checks.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';
@@ -11,25 +16,30 @@ import { contentOf } from './story.ts';
 import { bucket } from './world.ts';
 
 const large = contentOf('large', 80 * KiB);
+const other = contentOf('other', large.byteLength);
 
-function tell(story: (sites: RolesStory) => Promise<void>) {
-  return tellRoles({ replicas: ['b'], roles: {} }, async (sites) => {
+type Options = Parameters<typeof tellRoles>[0];
+
+function tell(story: (sites: RolesStory) => Promise<void>, options: Options = {}) {
+  return tellRoles({ replicas: ['b'], roles: {}, ...options }, async (sites) => {
     sites.network.slowRate = 0;
     sites.network.bytesPerSecond = KiB;
     await story(sites);
   });
 }
 
-/** Uploads the content as one part, and returns the function that completes the upload. */
-async function putPart(sites: RolesStory, content = large) {
-  const client = sites.client('a');
-  const upload = {
-    bucket,
-    key: 'large',
-    id: await client.createUpload(bucket, 'large', { headers: { metadata: {} } }),
+/** Begins an upload, and uploads the content as its first part. */
+async function putPart(sites: RolesStory, content = large, site = 'a') {
+  const client = sites.client(site);
+  const id = await client.createUpload(bucket, 'large', { headers: { metadata: {} } });
+  const upload = { bucket, key: 'large', id };
+  const add = async (partNumber: number, bytes: Uint8Array) => {
+    const { number, etag } = await client.putPart(upload, partNumber, bodyOf(bytes));
+    return { number, etag };
   };
-  const { number, etag } = await client.putPart(upload, 1, bodyOf(content));
-  return () => client.completeUpload(upload, { parts: [{ number, etag }] });
+  const first = await add(1, content);
+  const complete = (part = first) => client.completeUpload(upload, { parts: [part] });
+  return { upload, add, complete, abort: () => client.abortUpload(upload) };
 }
 
 function untilArrived(sites: RolesStory, bytes = large.byteLength): Promise<void> {
@@ -42,6 +52,13 @@ async function collect(sites: RolesStory, { isSpaceNeeded }: { readonly isSpaceN
   for (let pass = 0; pass < 3; pass++) await collector.collect({ isSpaceNeeded: () => isSpaceNeeded });
 }
 
+/** The wait is longer than any transfer in these stories, so that late parts would show. */
+async function expectNothingLeft(sites: RolesStory): Promise<void> {
+  await sites.clock.sleep(300_000);
+  await collect(sites, { isSpaceNeeded: false });
+  expect([earlyBytes(sites.site('b')), countBlocks(sites.site('b'))]).toEqual([0, 0]);
+}
+
 async function expectInReplica(sites: RolesStory): Promise<void> {
   await sites.until('the replica has the version', () => sites.keys('b').includes('large'));
   expect(await sites.read('b', 'large')).toEqual(large);
@@ -50,9 +67,9 @@ async function expectInReplica(sites: RolesStory): Promise<void> {
 
 test('parts cross the link during the upload, and only once', () =>
   tell(async (sites) => {
-    const complete = await putPart(sites);
+    const { complete } = await putPart(sites);
     await untilArrived(sites);
-    await collect(sites, { isSpaceNeeded: true });
+    await collect(sites, { isSpaceNeeded: false });
     await complete();
     await expectInReplica(sites);
     expect(sites.network.blockBytes).toBeLessThan(1.1 * large.byteLength);
@@ -60,7 +77,7 @@ test('parts cross the link during the upload, and only once', () =>
 
 test('a version that overtakes its announced part shares the blocks that are on their way', () =>
   tell(async (sites) => {
-    const complete = await putPart(sites);
+    const { complete } = await putPart(sites);
     await untilArrived(sites, large.byteLength / 8);
     await complete();
     await expectInReplica(sites);
@@ -69,7 +86,7 @@ test('a version that overtakes its announced part shares the blocks that are on 
 
 test('blocks that the intake remembers are fetched again if they have been collected', () =>
   tell(async (sites) => {
-    const complete = await putPart(sites);
+    const { complete } = await putPart(sites);
     await untilArrived(sites);
     await deleteRange(present(sites.site('b').running, 'the replica').storage.kv, allParts, [], {});
     await collect(sites, { isSpaceNeeded: true });
@@ -78,31 +95,191 @@ test('blocks that the intake remembers are fetched again if they have been colle
     await expectInReplica(sites);
   }));
 
-test('the data of an upload that never ends is kept for a day, or for an hour if space is needed', () =>
+test('the data of an upload that never ends is kept for a day, whatever other uploads its key gets', () =>
+  tell(async (sites) => {
+    const pass = async (ms: number) => {
+      for (const site of sites.sites.values()) site.crash();
+      await sites.clock.sleep(ms);
+      for (const site of sites.sites.values()) await site.start();
+      await collect(sites, { isSpaceNeeded: false });
+    };
+    await putPart(sites);
+    await untilArrived(sites);
+    await pass(23 * hourMs);
+    expect(earlyBytes(sites.site('b'))).toBeGreaterThanOrEqual(large.byteLength);
+    await putPart(sites, other);
+    await untilArrived(sites, 2 * large.byteLength);
+    await pass(2 * hourMs);
+    expect(earlyBytes(sites.site('b')) / large.byteLength).toBeCloseTo(1, 0);
+  }));
+
+test('the data of an open upload goes as soon as space is needed, and its version still arrives', () =>
+  tell(async (sites) => {
+    const { complete } = await putPart(sites);
+    await untilArrived(sites);
+    await collect(sites, { isSpaceNeeded: true });
+    expect([earlyBytes(sites.site('b')), countBlocks(sites.site('b'))]).toEqual([0, 0]);
+    await complete();
+    await expectInReplica(sites);
+  }));
+
+test('a replica that is low on space fetches no parts, but their version', () =>
+  tell(async (sites) => {
+    for (const volume of sites.site('b').disks.volumes.values()) volume.setCapacity(100 * MiB);
+    await sites.clock.sleep(2_000);
+    const { complete } = await putPart(sites);
+    await sites.clock.sleep(120_000);
+    expect(sites.network.blockBytes).toBeLessThan(0.1 * large.byteLength);
+    await complete();
+    await expectInReplica(sites);
+  }));
+
+test('an abort ends the parts that are on their way, and those that wait', () =>
+  tell(async (sites) => {
+    sites.network.sharedBytesPerSecond = 2 * KiB;
+    const { add, abort } = await putPart(sites);
+    await add(2, other);
+    await sites.until('blocks are crossing', () => sites.network.blockBytes > large.byteLength / 4);
+    await abort();
+    await expectNothingLeft(sites);
+    expect(sites.network.blockBytes).toBeLessThan(large.byteLength);
+  }));
+
+test.for(['comes after the abort', 'names no upload'])('an announcement is ignored if it %s', (flaw) =>
+  tell(async (sites) => {
+    const { upload, abort } = await putPart(sites);
+    const { kv } = present(sites.home.running, 'the home').context;
+    const part = present(await readRecord(kv, partCodec, partKey(upload.id, 1), {}), 'the part').record;
+    await abort();
+    await expectNothingLeft(sites);
+    const { name, id, sites: roles } = (await findBucket(kv, bucket)).record;
+    const parts = [{ ...dataOf(part), upload: flaw === 'names no upload' ? undefined : upload.id }];
+    const to = { peers: sites.network.peersOf(sites.home), site: 'b' };
+    await ask(to, announceParts, { name, id, roles: present(roles, 'the roles'), parts }, {});
+    await expectNothingLeft(sites);
+  }),
+);
+
+test('an abort leaves the data of another upload of the key alone', () =>
+  tell(async (sites) => {
+    const [{ complete }, { abort }] = [await putPart(sites), await putPart(sites, other)];
+    await untilArrived(sites, 2 * large.byteLength);
+    await abort();
+    await sites.until('the abort has arrived', () => earlyBytes(sites.site('b')) < 1.5 * large.byteLength);
+    await collect(sites, { isSpaceNeeded: false });
+    await complete();
+    await expectInReplica(sites);
+    expect(sites.network.blockBytes).toBeLessThan(2.2 * large.byteLength);
+  }));
+
+test('an upload that repeats an aborted one gets its parts early, too', () =>
+  tell(async (sites) => {
+    const { abort } = await putPart(sites);
+    await untilArrived(sites);
+    await abort();
+    await expectNothingLeft(sites);
+    await putPart(sites);
+    await untilArrived(sites);
+  }));
+
+test('a replica hears of an abort by a lifecycle rule', () =>
   tell(async (sites) => {
     await putPart(sites);
     await untilArrived(sites);
-    for (const site of sites.sites.values()) site.crash();
-    await sites.clock.sleep(2 * hourMs);
-    await sites.site('b').start();
+    const { kv, stamps, random } = present(sites.home.running, 'the home').context;
+    const stored = await findBucket(kv, bucket);
+    const upload = present((await Array.fromAsync(scanRecords(kv, uploadCodec, allUploads, {})))[0], 'the upload');
+    expect(await expireUpload(kv, { upload }, { bucket: stored, stamps, random })).toBe('expired');
+    await expectNothingLeft(sites);
+  }));
+
+test.for([
+  { how: 'from the log', maxLogChanges: 1_000, scans: 1 },
+  { how: 'although the log was trimmed', maxLogChanges: 3, scans: 2 },
+])('a replica hears of an abort while it was cut off, $how', ({ maxLogChanges, scans }) =>
+  tell(
+    async (sites) => {
+      const { add, abort } = await putPart(sites);
+      await add(2, other);
+      await untilArrived(sites, large.byteLength / 2);
+      sites.cutOff('b');
+      await abort();
+      for (let at = 0; at < 5; at++) await sites.put(`empty ${at}`, 0);
+      await sites.clock.sleep(120_000);
+      sites.heal();
+      await expectNothingLeft(sites);
+      expect(sites.scans).toBe(scans);
+    },
+    { limits: { maxLogChanges } },
+  ),
+);
+
+test('a completion frees the parts that it has replaced or left out, also those that still wait', () =>
+  tell(async (sites) => {
+    const { add, complete } = await putPart(sites, other);
+    await untilArrived(sites);
+    const part = await add(1, large);
+    for (const number of [2, 3]) await add(number, contentOf(`part ${number}`, large.byteLength));
+    await untilArrived(sites, 2 * large.byteLength);
+    await complete(part);
+    await expectInReplica(sites);
+    await sites.clock.sleep(300_000);
+    expect(earlyBytes(sites.site('b'))).toBe(0);
+  }));
+
+test('a writer hears of an abort in another writer', () =>
+  tell(
+    async (sites) => {
+      const { abort } = await putPart(sites, large, 'c');
+      await sites.until('the home has the data', () => earlyBytes(sites.home) >= large.byteLength);
+      await untilArrived(sites, large.byteLength / 2);
+      await abort();
+      await expectNothingLeft(sites);
+      expect(earlyBytes(sites.home)).toBe(0);
+    },
+    { replicas: ['b', 'c'], roles: { isMultiPrimary: true } },
+  ));
+
+test('a replica frees the parts of a bucket that was deleted with an open upload', () =>
+  tell(async (sites) => {
+    await putPart(sites);
+    await untilArrived(sites);
+    await sites.replication('a').stopReplicating(bucket, { force: true });
+    await sites.dropped('b');
+    await sites.client('a').deleteBucket(bucket);
     await collect(sites, { isSpaceNeeded: false });
-    expect(earlyBytes(sites.site('b'))).toBeGreaterThanOrEqual(large.byteLength);
-    await collect(sites, { isSpaceNeeded: true });
     expect([earlyBytes(sites.site('b')), countBlocks(sites.site('b'))]).toEqual([0, 0]);
   }));
 
-test('new uploads of a key do not keep the data of its earlier ones', () =>
-  tell(async (sites) => {
-    await putPart(sites);
-    await untilArrived(sites);
-    for (const site of sites.sites.values()) site.crash();
-    await sites.clock.sleep(2 * hourMs);
-    for (const site of sites.sites.values()) await site.start();
-    await putPart(sites, contentOf('next', large.byteLength));
-    await untilArrived(sites, 1.5 * large.byteLength);
-    await collect(sites, { isSpaceNeeded: true });
-    expect(earlyBytes(sites.site('b'))).toBeLessThan(1.2 * large.byteLength);
-  }));
+test('a replica frees the parts of a home that was replaced', () =>
+  tell(
+    async (sites) => {
+      await putPart(sites);
+      await untilArrived(sites, large.byteLength / 2);
+      sites.home.crash();
+      await sites.replication('c').takeOver(bucket, { force: true });
+      await sites.until('the replica knows the new home', async () => (await sites.status('b')).home === 'c');
+      await collect(sites, { isSpaceNeeded: false });
+      expect(earlyBytes(sites.site('b'))).toBe(0);
+    },
+    { replicas: ['b', 'c'] },
+  ));
+
+test('a scan gets the room that a deleted version has taken', () =>
+  tell(
+    async (sites) => {
+      await sites.put('large', 10 * large.byteLength);
+      await untilArrived(sites, large.byteLength / 2);
+      sites.site('b').crash();
+      await sites.client('a').delete(bucket, 'large');
+      for (let at = 0; at < 5; at++) await sites.put(`empty ${at}`, 0);
+      await sites.clock.sleep(120_000);
+      sites.site('b').isSpaceNeeded = true;
+      await sites.site('b').start();
+      await expectNothingLeft(sites);
+    },
+    { limits: { maxLogChanges: 3 } },
+  ));
 
 test('the data of a committed version outlasts a lack of space, but not the replication of its bucket', () =>
   tell(async (sites) => {

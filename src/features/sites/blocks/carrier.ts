@@ -8,7 +8,7 @@ import { runForTeam } from '../../../base/async/current-team.ts';
 import { allDone } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import type { BlockName } from '../../../base/block-name.ts';
-import type { BucketId } from '../../../base/ids.ts';
+import type { BucketId, UploadId } from '../../../base/ids.ts';
 import { MiB } from '../../../base/units.ts';
 import type { BlockRef } from '../../../store/catalog/codec/fields.ts';
 import { putOfTask, putOfWhole } from '../../../store/catalog/early-parts.ts';
@@ -36,6 +36,8 @@ export type Delivery = {
   readonly isBackground: boolean;
   /** The source has committed the version, so the early parts are kept for longer. */
   readonly isOfVersion?: true | undefined;
+  /** The open upload for which the source has announced the blocks. They are stored only in room that is spare. */
+  readonly upload?: UploadId | undefined;
 };
 
 /** The base of a difference, as ranges of this site's blocks in one placement class. */
@@ -135,8 +137,14 @@ export class Carrier {
       return arrived;
     };
     const options = { signal, memory: this.#readMemory, isBackground: task.isBackground };
+    const { room } = this.#context;
+    const store = async (session: WriteSession, block: Task['blocks'][number]) => {
+      // The claim comes first, so that a block without room does not cross the link.
+      using _ = task.upload === undefined ? undefined : await room?.claimOptional(block, task.classId, { signal });
+      await storeBlock(session, block, { ...options, fetch: () => fetch(block) });
+    };
     await this.#inSession(task, async (session) => {
-      await allDone(task.blocks.map((block) => storeBlock(session, block, { ...options, fetch: () => fetch(block) })));
+      await allDone(task.blocks.map((block) => store(session, block)));
       await this.#commitTask(session, task, task.blocks, { signal });
     });
     return { ...totals, windowBytes: downloader.measuredWindowBytes, wantsDifferences: downloader.wantsDifferences };
@@ -164,7 +172,8 @@ export class Carrier {
   #commitTask(session: WriteSession, delivery: Delivery, refs: readonly BlockRef[], { signal }: CallOptions) {
     const blocks = refs.map(({ name, bytes }) => ({ name, bytes }));
     const part = { ...this.#partFields(delivery), blocks, bytes: blocks.reduce((sum, { bytes }) => sum + bytes, 0) };
-    return this.#commit(session, putOfTask(part), { signal, contents: [part] });
+    const put = putOfTask(part, delivery.upload === undefined ? undefined : delivery);
+    return this.#commit(session, put, { signal, contents: [part] });
   }
 
   async #commit(session: WriteSession, put: Put, options: CallOptions & { contents: Content[] }): Promise<void> {

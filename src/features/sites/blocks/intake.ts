@@ -9,19 +9,23 @@
  *
  * Only step 3 is needed for safety. The rest saves work, and so does all that the intake remembers.
  */
-import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import { type CallOptions, LinkedAbort, raceAbort } from '../../../base/async/abort.ts';
 import { allDone, InFlight } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { BoundedMap } from '../../../base/bounded-map.ts';
+import { CopysetError } from '../../../base/errors.ts';
 import type { BucketId, UploadId } from '../../../base/ids.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
 import { MiB } from '../../../base/units.ts';
-import { earlyPartsMs, idOfTasks } from '../../../store/catalog/early-parts.ts';
+import { type Announced, announcedPartsOf, earlyPartsMs, idOfTasks } from '../../../store/catalog/early-parts.ts';
 import { type BucketRecord, classOf } from '../../../store/catalog/records/bucket.ts';
+import { allParts, partCodec } from '../../../store/catalog/records/part.ts';
+import { deleteRange, scanRecords } from '../../../store/catalog/stored.ts';
 import { removeParts } from '../../../store/catalog/uploads.ts';
 import { type PlacedRef, walkContent } from '../../../store/object/content/manifest.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
 import type { SizedContent } from '../../../store/object/standby-transfer.ts';
+import type { SiteParts } from '../protocol/parts.ts';
 import type { Carrier, Delivery, StoredBase, Task, TaskReport, Whole } from './carrier.ts';
 import type { CarrierPool } from './carrier-pool.ts';
 import { minChargedBytes } from './download.ts';
@@ -35,6 +39,8 @@ export type Order = Delivery & {
   readonly wholeNumber?: number | undefined;
 };
 
+export type AnnouncedOrder = Order & { readonly upload: UploadId };
+
 export type ReceiveOptions = CallOptions & {
   readonly findBase?: ((block: PlacedRef) => Promise<StoredBase | undefined>) | undefined;
   /** Called when the last batch has got its turn, so that the next content can follow without a pause. */
@@ -42,10 +48,13 @@ export type ReceiveOptions = CallOptions & {
   readonly onTask?: (report: TaskReport) => void;
 };
 
-type Job = Order & ReceiveOptions & { readonly isAnnounced?: boolean };
+/** Stands for the early parts of the tasks for one key or upload. It is open for as long as they should exist. */
+type Arrival = { isOpen: boolean; readonly isAnnounced?: true };
 
-/** Stands for the early parts of the tasks for one key. It is open for as long as they should exist. */
-type Arrival = { isOpen: boolean };
+/** An upload whose parts were announced. `orders` has those that wait or run, with what cancels each of them. */
+type OpenUpload = { readonly bucketId: BucketId; readonly orders: Map<LinkedAbort, Promise<void>>; arrival: Arrival };
+
+type Job = Order & ReceiveOptions & { readonly announced?: OpenUpload };
 
 export const partNumbers = 2 ** 16;
 
@@ -68,6 +77,7 @@ export class Intake {
   /** The buckets whose next large version will probably have a base, because the last one had. */
   readonly similar = new BoundedMap<BucketId, true>(maxArrivals);
   readonly #context: ObjectContext;
+  readonly #isSpaceNeeded: () => boolean;
   readonly #carrier: Carrier;
   /** A turn ends only with its slowest block. With twice its window, a carrier does not run dry meanwhile. */
   readonly #turns = new Turns(() => 2 * this.pool.windowBytes);
@@ -79,9 +89,13 @@ export class Intake {
   /** The blocks that carriers have verified. */
   readonly #verified = new BoundedMap<string, { readonly arrival: Arrival; readonly atMs: number }>(maxVerifiedBlocks);
   readonly #arrivals = new BoundedMap<UploadId, Arrival>(maxArrivals);
+  readonly #openUploads = new BoundedMap<UploadId, OpenUpload>(maxAnnouncements);
+  /** An announcement takes another way than the log, so it can arrive after the end of its upload. */
+  readonly #endedUploads = new BoundedMap<UploadId, true>(maxAnnouncements);
 
-  constructor(context: ObjectContext, carrier: Carrier, pool: CarrierPool) {
+  constructor({ context, isSpaceNeeded }: SiteParts, carrier: Carrier, pool: CarrierPool) {
     this.#context = context;
+    this.#isSpaceNeeded = isSpaceNeeded;
     this.#carrier = carrier;
     this.pool = pool;
   }
@@ -97,11 +111,59 @@ export class Intake {
       await this.pool.protect({ ...order, number, isVerified: true }, { signal: options.signal });
   }
 
-  /** Works like `receive` for an announced part, while the link is idle. Rejects with `busy` if too many wait. */
-  async receiveAnnounced(order: Order, isWanted: () => boolean, { signal }: CallOptions): Promise<void> {
-    using first = await this.#announcements.acquire(1, { signal });
-    if (!isWanted()) return;
-    await this.#carryAll({ ...order, signal, isAnnounced: true, onDealt: first.release });
+  /**
+   * Works like `receive` for an announced part, while the link is idle. Rejects with `busy` if too many wait, with
+   * `disk.full` if the site has no room to spare, and with `not_found` if the upload ends meanwhile.
+   */
+  async receiveAnnounced(order: AnnouncedOrder, isWanted: () => boolean, { signal }: CallOptions): Promise<void> {
+    const { bucketId, upload } = order;
+    if (this.#endedUploads.has(upload)) return;
+    const announced = getOrCreate(
+      this.#openUploads,
+      upload,
+      (): OpenUpload => ({ bucketId, orders: new Map(), arrival: { isOpen: false } }),
+    );
+    using abort = new LinkedAbort(signal, () => announced.orders.delete(abort));
+    const carry = async () => {
+      using first = await this.#announcements.acquire(1, abort);
+      if (isWanted()) await this.#carryAll({ ...order, signal: abort.signal, announced, onDealt: first.release });
+    };
+    const carrying = carry();
+    announced.orders.set(abort, carrying);
+    await carrying;
+  }
+
+  /**
+   * A scan skips a part of the log, in which any upload may have ended, and any version may have been deleted. What has
+   * arrived of a version may have taken days, so it is given up only if the scan would lack room.
+   */
+  async forgetBeforeScan(link: Omit<Announced, 'upload'>, options: CallOptions): Promise<void> {
+    await this.forgetAnnounced(link, options);
+    if (!this.#isSpaceNeeded()) return;
+    const { kv } = this.#context;
+    for await (const { key, record } of scanRecords(kv, partCodec, allParts, options)) {
+      if (record.bucketId !== link.bucketId || record.isOfVersion !== true) continue;
+      if (record.uploadId === idOfTasks(record)) await this.forget(record, options);
+      else await kv.commit({ delete: [key] }, options);
+    }
+  }
+
+  /** Stops fetching announced parts, and deletes those that have arrived. If an upload is named, it must have ended. */
+  async forgetAnnounced(which: Announced, options: CallOptions): Promise<void> {
+    if (which.upload !== undefined) this.#endedUploads.set(which.upload, true);
+    const orders: Promise<void>[] = [];
+    for (const id of which.upload === undefined ? this.#openUploads.keys() : [which.upload]) {
+      const announced = this.#openUploads.get(id);
+      if (announced?.bucketId !== which.bucketId) continue;
+      this.#openUploads.delete(id);
+      announced.arrival.isOpen = false;
+      const reason = new CopysetError('not_found', `the parts of upload ${id} are no longer wanted`);
+      for (const abort of announced.orders.keys()) abort.abort(reason);
+      orders.push(...announced.orders.values());
+    }
+    // A task that is still running could commit its early part after the delete.
+    await raceAbort(Promise.allSettled(orders), options.signal);
+    await deleteRange(this.#context.kv, announcedPartsOf(which), [], options);
   }
 
   /** Protects a small content on this node, without a turn. */
@@ -134,7 +196,7 @@ export class Intake {
     try {
       for await (const batch of this.#batchesOf(job)) {
         const bytes = batch.reduce((sum, block) => sum + chargeOf(block), 0);
-        const endTurn = await this.#turns.take(job.isAnnounced ? undefined : job.bucketId, bytes, job);
+        const endTurn = await this.#turns.take(job.announced === undefined ? job.bucketId : undefined, bytes, job);
         if (failure !== undefined) endTurn();
         if (failure !== undefined) break;
         void batches.track(this.#carryBatch(job, batch).catch(noteFailure).finally(endTurn));
@@ -172,10 +234,20 @@ export class Intake {
 
   #deal(job: Job, blocks: readonly PlacedRef[]): Promise<void> {
     const { source, classInSource, bucketId, key, classId, quorum, isBackground, isOfVersion, findBase, signal } = job;
-    const delivery = { source, classInSource, bucketId, key, classId, quorum, isBackground, isOfVersion };
+    const delivery = {
+      source,
+      classInSource,
+      bucketId,
+      key,
+      classId,
+      quorum,
+      isBackground,
+      isOfVersion,
+      upload: job.upload,
+    };
     const withBase = async (block: PlacedRef) => ({ ...block.ref, base: await findBase?.(block) });
     const onDone = (task: Task, report: TaskReport) => {
-      this.#noteVerified(task);
+      this.#noteVerified(job, task);
       job.onTask?.(report);
     };
     const ids = blocks.map(({ ref }) => idIn(job, ref));
@@ -192,22 +264,27 @@ export class Intake {
     return done;
   }
 
-  #noteVerified(task: Task): void {
-    const arrival = getOrCreate(this.#arrivals, idOfTasks(task), () => ({ isOpen: true }));
+  #noteVerified({ announced, signal }: Job, task: Task): void {
+    if (announced?.arrival.isOpen === false)
+      announced.arrival = { isOpen: signal?.aborted !== true, isAnnounced: true };
+    const arrival = announced?.arrival ?? getOrCreate(this.#arrivals, idOfTasks(task), () => ({ isOpen: true }));
     const verified = { arrival, atMs: this.#context.clock.monotonicMs() };
     for (const block of task.blocks) this.#verified.set(idIn(task, block), verified);
   }
 
   /**
    * A block of a version that was committed is read again for the next version that needs it, because it may have been
-   * damaged or deleted since. An announcement of such a block is merely late. No block is trusted for longer
-   * than its early part is sure to last.
+   * damaged or deleted since. Announcements do not spend that time. No block is trusted for longer than its early
+   * part is sure to last, and announced parts do not outlast a lack of space.
    */
   #isHere(job: Job, { ref }: PlacedRef): boolean {
     const verified = this.#verified.get(idIn(job, ref));
     if (verified === undefined) return false;
-    const isRecent = this.#context.clock.monotonicMs() - verified.atMs < earlyPartsMs.ifSpaceIsNeeded;
-    return isRecent && (verified.arrival.isOpen || job.isAnnounced === true);
+    const { arrival, atMs } = verified;
+    if (this.#context.clock.monotonicMs() - atMs >= earlyPartsMs.ifSpaceIsNeeded) return false;
+    if (arrival.isAnnounced !== true) return arrival.isOpen || job.announced !== undefined;
+    if (this.#isSpaceNeeded()) arrival.isOpen = false;
+    return arrival.isOpen;
   }
 }
 

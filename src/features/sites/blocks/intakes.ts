@@ -8,7 +8,7 @@ import type { DifferenceMode } from './answer.ts';
 import { Carrier, maxSmallBytes, type Task, type Whole } from './carrier.ts';
 import { type CarrierCalls, CarrierPool } from './carrier-pool.ts';
 import { Downloader } from './download.ts';
-import { Intake, type Order } from './intake.ts';
+import { type AnnouncedOrder, Intake, type Order } from './intake.ts';
 import { LinkBucket, type Payment } from './limit.ts';
 import { WindowMemory } from './window.ts';
 
@@ -21,7 +21,7 @@ type IntakeSettings = {
 };
 
 /** With `mayWait`, the parts are left for their version if that is likely to come as differences. */
-type Announcement = { readonly orders: readonly Order[]; readonly mayWait: boolean };
+type Announcement = { readonly orders: readonly AnnouncedOrder[]; readonly mayWait: boolean };
 
 type Work<Q, A> = (request: Q, options: CallOptions) => Promise<A>;
 
@@ -80,7 +80,7 @@ export class Intakes {
       const { context, cluster } = this.#parts;
       const downloader = this.downloaderFor(source);
       const pool = new CarrierPool({ ...this.#calls, clock: context.clock, cluster, downloader });
-      return new Intake(context, this.#carrier, pool);
+      return new Intake(this.#parts, this.#carrier, pool);
     });
   }
 

@@ -16,7 +16,7 @@ import { CopysetError, isCopysetError, toCopysetError } from '../../../base/erro
 import type { BackgroundJob, JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import type { Log } from '../../../base/observe/log.ts';
 import { type LinkRecord, type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
-import { readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
+import { isStandby, readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
 import { Candidates } from '../blocks/bases/candidates.ts';
 import type { Peer } from '../peers.ts';
 import { reportProgress } from '../protocol/messages.ts';
@@ -39,6 +39,8 @@ export type LinkOptions = Omit<LinkParts, 'onProgress' | 'onSaved' | 'candidates
 };
 
 const retryPauseMs = 1_000;
+/** Garbage collection gets this long to make room, for example by deleting announced parts, before the link stops. */
+const waitForRoomMs = 60_000;
 /** A busy link reports at most this often, because each report is a commit in both sites. */
 const minReportPauseMs = 50;
 
@@ -50,6 +52,8 @@ export class Link {
   #run: { readonly run: LinkRun; readonly abort: LinkedAbort } | undefined;
   /** The number of runs that have failed since the last progress. */
   #failures = 0;
+  /** When the first of these runs failed, on the monotonic clock. */
+  #failsSinceMs = 0;
   /** Why the link cannot continue, for the operator. The next progress clears it. */
   #problem: Problem | undefined;
   /** The token that the link's record had when the last run failed. */
@@ -120,11 +124,17 @@ export class Link {
 
   /**
    * Reports a problem after the second failure in a row, or at once if the error says that the link cannot continue.
+   * A standby does not wait for room, because the home's writes would wait with it.
    */
   #noteFailure(error: CopysetError): void {
+    const { context, bucket } = this.#options;
+    const nowMs = context.clock.monotonicMs();
+    if (this.#failures === 0) this.#failsSinceMs = nowMs;
     this.#failures += 1;
+    const needsRoom = error.details.obstacle === 'volume.reserve' && !isStandby(bucket);
+    const mayPass = needsRoom && nowMs - this.#failsSinceMs < waitForRoomMs;
     if (error.code === 'site.refused') this.#problem = problemOf(error);
-    else if (this.#failures > 1) {
+    else if (this.#failures > 1 && !mayPass) {
       const cause = `${error.message}; ${error.hint}`;
       this.#problem = { problem: `Site ${this.#options.self.name} cannot apply the next change: ${cause}.` };
     }

@@ -6,7 +6,7 @@
  */
 import { present } from '../../../base/assert.ts';
 import { LinkedAbort } from '../../../base/async/abort.ts';
-import { InFlight } from '../../../base/async/promises.ts';
+import { allDone, InFlight } from '../../../base/async/promises.ts';
 import { Semaphore } from '../../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { KiB, MiB } from '../../../base/units.ts';
@@ -234,6 +234,7 @@ class Pipeline {
     if (this.#failure !== undefined) return;
     try {
       if (unit.failure !== undefined) throw unit.failure.error;
+      await this.#forgetAnnounced(unit);
       await this.#commitInParts(unit, unit.steps);
       for (const { change } of unit.steps) if (change.version) this.#run.parts.candidates.note(change.version);
       this.#run.parts.onProgress();
@@ -242,6 +243,16 @@ class Pipeline {
       this.#failure = { error };
       this.#abort.abort(error);
     }
+  }
+
+  /** This precedes the commit, so that a crash cannot lose an abort. The blocks of a completion are protected by now. */
+  async #forgetAnnounced({ steps }: Unit): Promise<void> {
+    const { bucket, call, parts } = this.#run;
+    const { intake } = this.#fetcher;
+    const ended = steps.flatMap(({ change }) => change.endedUpload ?? []);
+    await allDone(
+      ended.map(({ id }) => intake.forgetAnnounced({ bucketId: bucket.id, source: parts.source, upload: id }, call)),
+    );
   }
 
   async #forgetParts({ steps, ended }: Unit): Promise<void> {

@@ -73,6 +73,7 @@ export async function beginScan(run: LinkRun): Promise<void> {
   // last chance to notice a restore.
   await checkFloor(run.parts, { bucket, site: source, floor: head.floor }, run.call);
   if (!run.merges) await dropCopies(run.parts, run.bucket, run.call);
+  await run.parts.intakes.of(source).forgetBeforeScan({ bucketId: bucket.id, source }, run.call);
   const wasEmpty = await isCopyEmpty(run);
   const isFirst = wasEmpty || (earlier?.isFirst === true && !run.merges);
   const scan = { phase: 'check', isFirst, wasEmpty, seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;

@@ -1,5 +1,13 @@
 /** The calls with which a site has a replica fetch data before the version exists. data-sender.ts explains them. */
-import { blockRefField, listField, recordField, textField, uintField } from '../../../store/catalog/codec/fields.ts';
+import type { UploadId } from '../../../base/ids.ts';
+import {
+  blockRefField,
+  idField,
+  listField,
+  recordField,
+  textField,
+  uintField,
+} from '../../../store/catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
 import { bucketFields, question } from './messages.ts';
 
@@ -33,9 +41,14 @@ export const storeData = question(
   {},
 );
 
+/** A part without `upload` is ignored, because the replica could not tell when its upload ends. */
+const announcedFields = { ...dataFields, upload: optional(12, idField<UploadId>()) };
+
+export type AnnouncedPart = RecordOf<typeof announcedFields>;
+
 /** Tells a replica about parts of open uploads. It answers at once, and may ignore them. */
 export const announceParts = question(
   'announce',
-  { ...bucketFields, parts: required(3, listField(recordField(defineRecord('announced part', 1, dataFields)))) },
+  { ...bucketFields, parts: required(3, listField(recordField(defineRecord('announced part', 1, announcedFields)))) },
   {},
 );

@@ -33,6 +33,8 @@ const fields = {
   isOfVersion: optional(14, flagField),
   /** The same as in the upload. */
   isLogged: optional(15, flagField),
+  /** The early part belongs to an upload that is open in its source, and nobody waits for it. */
+  isAnnounced: optional(16, flagField),
   /** The CRC64NVME from which the default checksum of the object is computed. Clients do not see it. */
   crc64: optional(20, bytesField),
 };

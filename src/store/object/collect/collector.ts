@@ -27,7 +27,6 @@ import { allParts, type PartRecord, partCodec } from '../../catalog/records/part
 import { type RepairRecord, repairCodec } from '../../catalog/records/repair-entry.ts';
 import { allUploads, uploadCodec, uploadKey } from '../../catalog/records/upload.ts';
 import { dequeueRepair } from '../../catalog/repair-queue.ts';
-import { isReplicated } from '../../catalog/replicated.ts';
 import { Stamps } from '../../catalog/stamps.ts';
 import { absent, type Stored, scanRecords } from '../../catalog/stored.ts';
 import { type ConfirmCatalog, readTrash, type TrashEntry } from '../../catalog/trash.ts';
@@ -289,17 +288,17 @@ export class Collector {
     const confirm = await beginReads(kv, call);
     const isOlder = ({ modifiedAtMs }: PartRecord, ms: number) =>
       clock.wallMs() - modifiedAtMs >= ms || isMisdated(modifiedAtMs, clock);
-    const replicatedIds = once(
-      async () => new Set((await listBuckets(kv, call)).filter(isReplicated).map(({ id }) => id)),
-    );
+    const buckets = once(async () => new Map((await listBuckets(kv, call)).map((bucket) => [bucket.id, bucket])));
     const orphans: { readonly id: UploadId; readonly key: Uint8Array }[] = [];
     const expired: Uint8Array[] = [];
     // Parts are sorted by upload, so each upload needs to be checked only once.
     let checked: UploadId | undefined;
     for await (const { key, record } of scanRecords(kv, partCodec, allParts, call)) {
       if (record.isEarly === true) {
-        const site = { isSpaceNeeded, isReplicated: (await replicatedIds()).has(record.bucketId) };
-        if (isOlder(record, lifetimeOfEarlyPart(record, site))) expired.push(key);
+        const site = { isSpaceNeeded, bucket: (await buckets()).get(record.bucketId) };
+        const lifetimeMs = lifetimeOfEarlyPart(record, site);
+        // The clock of the node that has written the part may be ahead.
+        if (lifetimeMs === 0 || isOlder(record, lifetimeMs)) expired.push(key);
         if (expired.length === kv.limits.maxOpsPerCommit) await kv.commit({ delete: expired.splice(0) }, call);
         continue;
       }

@@ -9,7 +9,7 @@ import { partCodec, partKey } from '../../../../store/catalog/records/part.ts';
 import { isReplicated, readersOf } from '../../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';
 import type { PartInfo, UploadPath } from '../../../../store/object/store.ts';
-import { announceParts, type Data, dataOf } from '../../protocol/data-messages.ts';
+import { type AnnouncedPart, announceParts, dataOf } from '../../protocol/data-messages.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { askAbout, type Partner } from '../../roles/agree.ts';
 import { reachMs } from '../../roles/catch-up.ts';
@@ -20,7 +20,7 @@ const maxWaitingParts = 1_024;
 export class Announcer {
   readonly #parts: SiteParts;
   /** Each bucket has at most one running call to a replica. The parts that come meanwhile wait here for the next. */
-  readonly #waiting = new Map<string, Data[]>();
+  readonly #waiting = new Map<string, AnnouncedPart[]>();
   readonly #running = new InFlight();
 
   constructor(parts: SiteParts) {
@@ -47,10 +47,11 @@ export class Announcer {
     if (!isReplicated(bucket)) return;
     const part = await readRecord(parts.context.kv, partCodec, partKey(path.id, number), call);
     if (part === undefined) return;
-    await Promise.all(readersOf(bucket.sites).map((site) => this.#send({ parts, bucket, site }, dataOf(part.record))));
+    const announced = { ...dataOf(part.record), upload: path.id };
+    await Promise.all(readersOf(bucket.sites).map((site) => this.#send({ parts, bucket, site }, announced)));
   }
 
-  async #send(replica: Partner, part: Data): Promise<void> {
+  async #send(replica: Partner, part: AnnouncedPart): Promise<void> {
     const id = `${replica.bucket.id} ${replica.site}`;
     const queue = this.#waiting.get(id);
     if (queue !== undefined) return void (queue.length < maxWaitingParts && queue.push(part));

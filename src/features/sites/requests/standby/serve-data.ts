@@ -27,7 +27,9 @@ export function serveData(parts: BlockParts): PeerMethod[] {
     }),
     answering(announceParts, async (request, peer, { signal }) => {
       const bucket = await findBucket(request, peer, { signal });
-      const orders = request.parts.map((part) => ({ ...orderFor(bucket, peer.name, part), isBackground: true }));
+      const orders = request.parts.flatMap(({ upload, ...part }) =>
+        upload === undefined ? [] : { ...orderFor(bucket, peer.name, part), upload, isBackground: true },
+      );
       // A standby gets no differences, so it has no reason to wait for the version.
       await intakes.announce({ orders, mayWait: bucket.sites.standby?.site !== bucket.sites.self }, { signal });
       return {};
