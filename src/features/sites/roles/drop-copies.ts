@@ -4,6 +4,7 @@
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { locksInForce, revokeLocks } from '../../../store/catalog/app-locks.ts';
+import { findBucket } from '../../../store/catalog/buckets.ts';
 import { abortUploadsIf } from '../../../store/catalog/parts.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
@@ -18,7 +19,10 @@ import type { SiteParts } from '../protocol/parts.ts';
 export async function dropCopies({ context }: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
   const { kv, stamps } = context;
   await abortUploadsIf(kv, { bucket, stamps, isDue: isPassive }, options);
-  await revokeLocks(kv, await Array.fromAsync(locksInForce(kv, bucket, options)), options);
+  const locks = await Array.fromAsync(locksInForce(kv, bucket, options));
+  // The caller's plan is outdated if this site has become the home meanwhile, and its commit will fail.
+  if (locks.length > 0 && isPassive((await findBucket(kv, bucket.name, options)).record))
+    await revokeLocks(kv, locks, options);
 }
 
 /**
