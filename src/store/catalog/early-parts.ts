@@ -5,9 +5,9 @@
  *
  * - The part of a *task* has a few blocks that one node has fetched. It only saves fetching them again. Its id comes
  *   from the bucket and the key, so the link can delete these parts when it has committed a version of that key.
- * - An *announced* part is that of a task for an open upload. Its id comes from the link, and its key continues with the
- *   upload, so the link can delete the parts of an upload that has ended, or all of its own. It gives way to all other
- *   data.
+ * - An *announced* part is that of a task for an open upload. Its id comes from the link, and its key continues with
+ *   the upload, so the link can delete the parts of an upload that has ended, or all of its own. It gives way to all
+ *   other data.
  * - The part that has the whole content of a version gets its id from that content, so the link can find it. The link
  *   commits the version in place of the part, as the completion of an upload does, and need not look at any block.
  *   A standby gets the parts of uploads in the same way.

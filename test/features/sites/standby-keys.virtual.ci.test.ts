@@ -1,7 +1,7 @@
 /** A standby is ready only while it could serve the home's encrypted objects. */
 import { once } from 'node:events';
 import { copyFile, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
@@ -80,14 +80,15 @@ test('a rotation in two steps keeps the standby ready, and any key that differs 
 
 /** Answers like Vault's transit engine at any path. Each path is a service of its own, unless it is in `aliases`. */
 async function startKeyServices(aliases: Map<string, string>) {
-  const server = createServer(async (request, response) => {
+  const answer = async (request: IncomingMessage, response: ServerResponse) => {
     const [, , path = '', verb, ...rest] = (request.url ?? '').split('/');
     const id = `${aliases.get(path) ?? path} ${rest.at(-1)}`;
     const { ciphertext = id } = (await json(request)) as { ciphertext?: string };
     const isKnown = rest.at(-1) === 'payroll' && (verb === 'datakey' || ciphertext === id);
     const data = { ciphertext, plaintext: Buffer.alloc(32, id).toString('base64') };
     response.writeHead(isKnown ? 200 : 400).end(JSON.stringify(isKnown ? { data } : { errors: ['key not found'] }));
-  });
+  };
+  const server = createServer((request, response) => void answer(request, response));
   await once(server.listen(0, '0.0.0.0'), 'listening');
   return Object.assign(server, { port: (server.address() as AddressInfo).port });
 }

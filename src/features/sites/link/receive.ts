@@ -245,7 +245,7 @@ class Pipeline {
     }
   }
 
-  /** This precedes the commit, so that a crash cannot lose an abort. The blocks of a completion are protected by now. */
+  /** This precedes the commit, so that a crash cannot lose an abort. A completion's blocks are protected by now. */
   async #forgetAnnounced({ steps }: Unit): Promise<void> {
     const { bucket, call, parts } = this.#run;
     const { intake } = this.#fetcher;
