@@ -92,3 +92,10 @@ export function sharedSettings(bucket: BucketRecord) {
 
 /** The names of the settings that are the same in all sites. */
 export const sharedFields: readonly Field[] = fields.filter((field) => travel[field].replica);
+
+type StoredAs = Pick<BucketRecord, 'copies' | 'hasChosenCopies' | 'writeQuorum' | 'blockBytes' | 'classId'>;
+
+/** Returns the fields that say how this site stores a bucket, from an earlier record of it or from the defaults. */
+export function storedAs({ copies, hasChosenCopies, writeQuorum, blockBytes, classId }: StoredAs): StoredAs {
+  return { copies, hasChosenCopies, writeQuorum, blockBytes, classId };
+}

@@ -136,10 +136,7 @@ export class Room {
 
   /** Claims the space for a new block. Rejects with `disk.full` if its quorum needs the clients' reserve. */
   async claimBlock({ address, payloadBytes }: SealedBlock, quorum: number, call: CallOptions): Promise<Disposable> {
-    const layout = await this.#parts.layouts.current(address.classId, call);
-    const copyset = copysetOf(layout, address.name);
-    const bytes = Math.ceil(payloadBytes / slotsNeeded(address.classId));
-    const claim = await this.claim(copyset, { bytes, isRepair: false }, call);
+    const { layout, copyset, claim } = await this.#claimCopyset(address, { bytes: payloadBytes }, call);
     const dispensable = layout.coded === undefined ? Math.max(0, copyset.length - quorum) : 0;
     if (claim.refused.length <= dispensable) return claim;
     claim[Symbol.dispose]();
@@ -148,16 +145,26 @@ export class Room {
 
   /** Claims the space for a block that the site can do without. Rejects with `disk.full` if a volume would run low. */
   async claimOptional(
-    block: { name: BlockName; bytes: number },
+    { name, bytes }: { name: BlockName; bytes: number },
     classId: number,
     call: CallOptions,
   ): Promise<Disposable> {
-    const copyset = copysetOf(await this.#parts.layouts.current(classId, call), block.name);
-    const bytes = Math.ceil(block.bytes / slotsNeeded(classId));
-    const claim = await this.claim(copyset, { bytes, isRepair: false, isOptional: true }, call);
+    const { claim } = await this.#claimCopyset({ name, classId }, { bytes, isOptional: true }, call);
     if (claim.refused.length === 0) return claim;
     claim[Symbol.dispose]();
     throw new CopysetError('disk.full', `volume ${claim.refused[0]} has too little free space for optional data`);
+  }
+
+  /** Claims each volume's share of a new block. `need` has the size of the whole block. */
+  async #claimCopyset(
+    { name, classId }: { readonly name: BlockName; readonly classId: number },
+    need: Omit<Need, 'isRepair'>,
+    call: CallOptions,
+  ) {
+    const layout = await this.#parts.layouts.current(classId, call);
+    const copyset = copysetOf(layout, name);
+    const bytes = Math.ceil(need.bytes / slotsNeeded(classId));
+    return { layout, copyset, claim: await this.claim(copyset, { ...need, bytes, isRepair: false }, call) };
   }
 
   /** Rejects with `disk.full` if a volume of the class has only the clients' reserve left. */

@@ -8,7 +8,7 @@ import { counted } from '../../../base/counted.ts';
 import { CopysetError, isCopysetError, needsForce } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
 import { planNewBucket } from '../../../store/catalog/bucket-count.ts';
-import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
+import { sharedSettings, storedAs } from '../../../store/catalog/bucket-travel.ts';
 import { isEmpty } from '../../../store/catalog/buckets.ts';
 import { requireNoRules } from '../../../store/catalog/checkpoints.ts';
 import { findPredecessor } from '../../../store/catalog/deleted-buckets.ts';
@@ -205,10 +205,8 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
   if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
   // Each site chooses how it stores a bucket, so the replica keeps what an operator has set for the placeholder,
   // or for the deleted bucket that returns.
-  const { copies, hasChosenCopies, writeQuorum, blockBytes, classId }: Partial<BucketRecord> & typeof bucketDefaults =
-    placeholder ?? (await findPredecessor(kv, offered, options)) ?? bucketDefaults;
-  const storedAs = { copies, hasChosenCopies, writeQuorum, blockBytes, classId };
-  const created = { ...bucketDefaults, ...storedAs, name, id, createdAtMs };
+  const earlier = placeholder ?? (await findPredecessor(kv, offered, options));
+  const created = { ...bucketDefaults, ...storedAs(earlier ?? bucketDefaults), name, id, createdAtMs };
   const key = bucketKey(name);
   const attempt = async () => {
     const stored = await readRecord(kv, bucketCodec, key, options);

@@ -33,7 +33,7 @@ const fields = {
   isOfVersion: optional(14, flagField),
   /** The same as in the upload. */
   isLogged: optional(15, flagField),
-  /** The early part belongs to an upload that is open in its source, and nobody waits for it. */
+  /** The source has announced this early part for an upload that is still open there. */
   isAnnounced: optional(16, flagField),
   /** The CRC64NVME from which the default checksum of the object is computed. Clients do not see it. */
   crc64: optional(20, bytesField),

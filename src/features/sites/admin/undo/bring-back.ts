@@ -7,6 +7,7 @@ import type { CallOptions } from '../../../../base/async/abort.ts';
 import { CopysetError } from '../../../../base/errors.ts';
 import { type BucketId, newId } from '../../../../base/ids.ts';
 import { cmd } from '../../../../base/shell.ts';
+import { storedAs } from '../../../../store/catalog/bucket-travel.ts';
 import { addBucket } from '../../../../store/catalog/buckets.ts';
 import { flagField, recordField, textField } from '../../../../store/catalog/codec/fields.ts';
 import { defineRecord, type RecordOf, required } from '../../../../store/catalog/codec/record.ts';
@@ -107,20 +108,9 @@ async function createAgain(parts: SiteParts, { deleted, name, onlyChecks }: Requ
 async function newRecord({ context }: SiteParts, deleted: BucketRecord, name: string, options: CallOptions) {
   // Each site chooses how it stores a bucket, so only its own record counts for that.
   const own = await readKeptBucket(context.kv, deleted.id, options);
-  const {
-    copies,
-    hasChosenCopies,
-    writeQuorum,
-    blockBytes,
-    classId,
-  }: Partial<BucketRecord> & typeof context.bucketDefaults = own ?? context.bucketDefaults;
   return {
     ...settingsUnder(name, deleted),
-    copies,
-    hasChosenCopies,
-    writeQuorum,
-    blockBytes,
-    classId,
+    ...storedAs(own ?? context.bucketDefaults),
     id: newId<BucketId>(context.random),
     name,
     undoOf: name === deleted.name ? undefined : lastingIdOf(deleted),
