@@ -4,34 +4,27 @@
  */
 
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { counted } from '../../../base/counted.ts';
 import { CopysetError, isCopysetError, needsForce } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
-import { planNewBucket } from '../../../store/catalog/bucket-count.ts';
-import { sharedSettings, storedAs } from '../../../store/catalog/bucket-travel.ts';
-import { isEmpty } from '../../../store/catalog/buckets.ts';
 import { requireNoRules } from '../../../store/catalog/checkpoints.ts';
-import { findPredecessor } from '../../../store/catalog/deleted-buckets.ts';
 import { removesOnlyAtHome } from '../../../store/catalog/object-lock.ts';
-import { findPlaceholder, isPlaceholder, removePlaceholder } from '../../../store/catalog/placeholders.ts';
-import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
+import { isPlaceholder } from '../../../store/catalog/placeholders.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
-import { linkKey, linkReportKey } from '../../../store/catalog/records/link.ts';
-import { isReplica, isReplicated, requireHome, sitesOf, sourcesOf } from '../../../store/catalog/replicated.ts';
-import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
-import { checkBucketName } from '../../../store/object/names.ts';
-import { ask, type GroupView, isMember, isSiteFailure, type Peer } from '../peers.ts';
+import { isReplica, isReplicated, requireHome, sourcesOf } from '../../../store/catalog/replicated.ts';
+import { ask, type GroupView, isMember, isSiteFailure } from '../peers.ts';
 import { changedRoles, checkRoles, guaranteesLost } from '../protocol/core/change-roles.ts';
-import { hasSameSiteRole, haveSameRoles, onlyRoles, takesBack, ticketOf } from '../protocol/core/roles.ts';
+import { hasSameSiteRole, haveSameRoles, ticketOf } from '../protocol/core/roles.ts';
 import { offerBucket } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
-import { independentCopy, nameTaken, replicatedElsewhere, rolesChanged } from '../protocol/problems.ts';
-import { type ForcedOptions, needsArbiter, type RoleChange } from '../replication.ts';
+import { rolesChanged } from '../protocol/problems.ts';
+import type { ForcedOptions, RoleChange } from '../replication.ts';
+import { requireRoom } from './accept-offer.ts';
 import { withCurrentRoles } from './agree.ts';
 import { releaseStandby, standbyRisks } from './arbiter.ts';
 import { catchUpWith } from './catch-up.ts';
 import { requireSites } from './enable-object-lock.ts';
-import { adoptNewerRoles, changeSites, storeSites } from './store-roles.ts';
+import { changeSites, storeSites } from './store-roles.ts';
 
 type Request = {
   readonly group: GroupView;
@@ -119,13 +112,6 @@ export async function trySetRoles(
   await offerToAll(await storeSites(parts, record, transition, options), false);
 }
 
-async function requireRoom({ context, limits }: SiteParts, { name }: Peer, options: CallOptions): Promise<void> {
-  if ((await context.buckets.where(isReplicated, options)).length < limits.maxBuckets) return;
-  const hint = 'use prefixes of fewer buckets, or end a replication with `copyset bucket replicate BUCKET --stop`';
-  const problem = `Site ${name} has ${counted(limits.maxBuckets, 'replicated bucket')}, which is the limit`;
-  throw new CopysetError('request.too_large', problem, { details: { hint } });
-}
-
 function sentencesOfRefusal(error: unknown): string[] {
   if (!isCopysetError(error, 'precondition_failed')) throw error;
   return [`${error.message}.`];
@@ -169,75 +155,4 @@ export async function collectWrites(
       throw needsForce([`Site ${site} may have writes that this site lacks, and they would never arrive.`]);
     });
   return bucket.sites;
-}
-
-export type Offer = {
-  readonly bucket: BucketRecord;
-  readonly self: Peer;
-  readonly from: string;
-  readonly onlyChecks?: boolean;
-  readonly force?: boolean | undefined;
-};
-
-/**
- * Creates the replica, or takes back a dropped copy. An independent copy of the same bucket may be in use, so it
- * becomes a replica again only if it is empty or with `force`. Its scan stops if it has versions of its own. Rejects
- * with `already_exists` if another bucket than a placeholder has the name.
- */
-export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallOptions): Promise<void> {
-  const { bucket: offered, self, from, onlyChecks, force } = offer;
-  const { kv, bucketDefaults } = parts.context;
-  const { name, id, createdAtMs } = offered;
-  checkBucketName(name);
-  if (offered.sites?.home !== from || !offered.sites.replicas.includes(self.name))
-    throw new CopysetError('site.refused', `Site ${from} offered a bucket that it does not replicate to ${self.name}`);
-  const roles = onlyRoles(offered.sites);
-  if (roles.failsOverAutomatically === true && roles.standby?.site === self.name && parts.arbiter === undefined)
-    throw new CopysetError('request.invalid', `Site ${self.name} has no arbiter. ${needsArbiter}`);
-  // If the roles list this site as a writer, the ticket belongs to an earlier copy, whose log is gone.
-  const spentTicket = ticketOf(roles, self.name);
-  const sites = { ...roles, self: self.name, selfNumber: self.number, spentTicket, isIncomplete: true };
-  const placeholder = await findPlaceholder(kv, name, options);
-  if (placeholder !== undefined && onlyChecks === true) {
-    if (await keepsPlaceholder(parts, offer, options)) throw nameTaken(name, self.name);
-    return await requireRoom(parts, self, options);
-  }
-  if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
-  // Each site chooses how it stores a bucket, so the replica keeps what an operator has set for the placeholder,
-  // or for the deleted bucket that returns.
-  const earlier = placeholder ?? (await findPredecessor(kv, offered, options));
-  const created = { ...bucketDefaults, ...storedAs(earlier ?? bucketDefaults), name, id, createdAtMs };
-  const key = bucketKey(name);
-  const attempt = async () => {
-    const stored = await readRecord(kv, bucketCodec, key, options);
-    const own: BucketRecord = stored?.record ?? created;
-    const isKnown = own.id === id && isReplicated(own) && own.sites.lineage === roles.lineage;
-    if (!isKnown && isReplicated(own)) throw replicatedElsewhere(own);
-    if (own.id !== id) throw nameTaken(name, self.name);
-    const isWelcome = isKnown || force === true || (own.sites !== undefined && takesBack(roles, own.sites));
-    if (!isWelcome && !(await isEmpty(kv, own, options))) throw independentCopy(name, self.name);
-    if (!isKnown && onlyChecks === true) await requireRoom(parts, self, options);
-    if (isKnown || onlyChecks === true) return { commit: {}, value: own };
-    const value = { ...own, ...sharedSettings(offered), sites };
-    const stale = sitesOf(roles).flatMap((site) => [
-      linkKey(id, site),
-      linkReportKey(id, { from: site, to: self.name }),
-    ]);
-    const count = stored === undefined ? await planNewBucket(kv, id, options) : { expect: [], put: [] };
-    const put = [{ key, value: bucketCodec.encode(value) }, ...count.put];
-    return { commit: { expect: [asRead(key, stored), ...count.expect], put, delete: stale }, value };
-  };
-  const bucket = await transact(kv, attempt, options);
-  if (onlyChecks === true) return;
-  await adoptNewerRoles(parts, bucket, roles, options);
-  parts.onNewRoles();
-}
-
-/**
- * Both sites of a protected pair offer their buckets at the same time. If each gave way to the other's placeholder,
- * the name would get two homes. So the site with the lower number keeps its own.
- */
-async function keepsPlaceholder(parts: SiteParts, { bucket, self, from }: Offer, options: CallOptions) {
-  if (bucket.isFromOption !== true || self.number > (bucket.sites?.selfNumber ?? 0)) return false;
-  return (await parts.readGroup(options))?.partner === from;
 }
