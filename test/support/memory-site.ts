@@ -119,6 +119,8 @@ export class MemorySite implements AsyncDisposable {
       {
         lossesWithout: async () => [],
         survey: async () => ({ answering: new Set(), buckets: [] }),
+        activeSite: async () => undefined,
+        confirmKeys: async () => undefined,
         followGroup: async () => undefined,
       },
     );

@@ -58,7 +58,9 @@ export function accessKeyService(parts: Parts): AccessKeyService {
       const isDisabled = input.enabled === false || undefined;
       const state = { isDisabled, wasNeverEnabled: isDisabled };
       const record = { accessKeyId, name, createdAtMs, encryptedSecret, policy, parent, ...state };
-      return { ...statusOf(await addToTeam(kv, record, input, options)), secretAccessKey };
+      const added = await addToTeam(kv, record, input, options);
+      await group.confirmKeys(options);
+      return { ...statusOf(added), secretAccessKey };
     },
     listKeys: async (_, options) =>
       (await listAccessKeys(kv, options)).filter(({ accessKeyId }) => !isRoleId(accessKeyId)).map(statusOf),
@@ -144,6 +146,7 @@ export async function setKey(
   });
   const record = await changeAccessKey(group.keyCatalog, accessKeyId, change, options);
   if (policy !== undefined || enabled === false) await requireConfirmed(parts, accessKeyId, options);
+  else await group.confirmKeys(options);
   return record;
 }
 

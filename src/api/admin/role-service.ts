@@ -63,6 +63,7 @@ export function roleService(parts: Parts): RoleService {
       const limits = changedLimits(undefined, given);
       const record = { accessKeyId: id, name: id, createdAtMs, encryptedSecret: newSecret(id), policy, trust, limits };
       await addAccessKey(kv, record, options);
+      await group.confirmKeys(options);
       return statusOf(record);
     },
     listRoles: async (_, options) =>
@@ -84,6 +85,7 @@ export function roleService(parts: Parts): RoleService {
       const changesTrust = Object.keys(given).some((field) => limitFields.every((limit) => limit !== field));
       if (policy !== undefined || enabled === false || endSessions === true || changesTrust)
         await requireConfirmed(parts, accessKeyId, options);
+      else await group.confirmKeys(options);
       return statusOf(record);
     },
     removeRole: async ({ name }, options = {}) => (await removeEverywhere(parts, roleId(name), options)).map(statusOf),

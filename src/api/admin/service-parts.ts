@@ -115,4 +115,8 @@ type KeyGroup = {
   hasChanged(accessKeyId: string, options: CallOptions): Promise<boolean>;
   /** Waits up to ten seconds, and resolves with the sites that may lack what this site knows of the key. */
   findUnconfirmed(accessKeyId: string, options: CallOptions): Promise<readonly string[]>;
+  /**
+   * Resolves when the changes of keys would survive the failover of a protected pair. Rejects with `site.unreachable`.
+   */
+  confirmKeys(options: CallOptions): Promise<void>;
 };

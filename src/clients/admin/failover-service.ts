@@ -5,11 +5,12 @@ import type { RejoinReport, TakeOver } from './replication-status.ts';
 export type FailoverStep = {
   /**
    * - `bucket`, `group`, `target` and `edge` move from the site `from` to the site `to`.
+   * - `pair`: the site `to` becomes the active site of its protected pair.
    * - `standby`: the home `to` stops waiting for the standby `from`, until that site is back.
    * - `rejoin`: the replica in `to` becomes equal to the bucket in its home `from`.
    */
-  readonly what: 'bucket' | 'standby' | 'rejoin' | 'group' | 'target' | 'edge';
-  /** The name of the bucket, the target or the edge. It is empty for the group. */
+  readonly what: 'bucket' | 'standby' | 'rejoin' | 'pair' | 'group' | 'target' | 'edge';
+  /** The name of the bucket, the target or the edge. It is empty for the pair and the group. */
   readonly name: string;
   readonly from: string;
   /** The site that carries out the step. */

@@ -33,6 +33,10 @@ export type GroupStatus = {
   readonly home: string;
   /** The site from which a failover has moved the group's home, until `copyset failback` has run there. */
   readonly formerHome?: string | undefined;
+  /** If this site belongs to a protected pair: the site that decides its names and serves its clients. */
+  readonly activeSite?: string | undefined;
+  /** The site that was active before a failover, until `copyset failback` has run there. */
+  readonly formerActiveSite?: string | undefined;
   /** Whether this site has learned that it was removed from the group. */
   readonly isRemoved: boolean;
   /** All sites, including this one, in the order in which they joined. */

@@ -24,6 +24,7 @@ export function describeStep(step: FailoverStep, nowMs: number): string {
 }
 
 function subjectOf({ what, name }: FailoverStep): string {
+  if (what === 'pair') return 'The role of the active site, which decides the names of buckets';
   if (what === 'group') return "The group's home, which manages sites and access keys";
   return what === 'target' ? `Target ${name}` : what === 'edge' ? `Edge ${name}` : `s3://${name}`;
 }

@@ -22,6 +22,7 @@ export type Peer = { readonly name: string; readonly number: number };
 
 /** The group as this site knows it. */
 export type GroupView = {
+  readonly id: string;
   readonly self: Peer;
   /** The members, including this site. */
   readonly sites: readonly Peer[];

@@ -19,6 +19,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import type { Jobs } from '../../base/jobs/jobs.ts';
 import type { JobRunner } from '../../base/jobs/runner.ts';
 import type { Log } from '../../base/observe/log.ts';
+import type { GroupStatus } from '../../clients/admin/group-service.ts';
 import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../../clients/admin/replication-status.ts';
 import type { Kept, UndoService } from '../../clients/admin/undo-service.ts';
 import type { Verification } from '../../clients/admin/verification.ts';
@@ -78,6 +79,10 @@ export type ReplicationOptions = {
   readonly jobs?: Jobs | undefined;
   /** The database in a third place that automatic failover needs. Its calls may fail or hang while it is down. */
   readonly arbiter?: Pick<Kv, 'get' | 'commit'> | undefined;
+  /** Whether the site has every change of keys that this one has made. Undefined unless this is the group's home. */
+  readonly hasGivenKeys?: ((site: string, options: CallOptions) => Promise<boolean | undefined>) | undefined;
+  /** Copies the keys from the group's home if need be, and resolves with whether that site has answered. */
+  readonly refreshKeys?: ((options: CallOptions) => Promise<boolean>) | undefined;
   readonly limits?: Partial<ReplicationLimits> | undefined;
   /** How often each replica verifies itself against its home. With 0 or undefined, it does so only on request. */
   readonly verifyPeriodMs?: number | undefined;
@@ -106,6 +111,9 @@ export type TakeOverOptions = ForcedOptions & {
   /** Lets a planned move abort the open uploads that this site lacks. The default is `force`. */
   readonly abortsUploads?: boolean | undefined;
 };
+
+/** A `planned` or `forced` move waits for `copyset failback`, unless it is that return. */
+export type ActiveMove = 'planned' | 'forced' | 'for-good';
 
 /** A field that is missing stays as it is. */
 export type RoleChange = {
@@ -155,6 +163,13 @@ export type GroupSurvey = {
   readonly answering: ReadonlySet<string>;
   /** The buckets, sorted by name. */
   readonly buckets: readonly SurveyedBucket[];
+};
+
+export type PartnerState = {
+  /** Whether this site is active, and may go on without its partner. */
+  readonly isAlone: boolean;
+  /** The time for which the partner's heartbeat has stood still. */
+  readonly silentMs: number;
 };
 
 export type Replication = {
@@ -215,9 +230,26 @@ export type Replication = {
   readonly flush: (bucket: string, options?: PartnerOptions) => Promise<void>;
   /**
    * Says why this site can neither acknowledge nor forward the bucket's writes, or resolves with undefined if it can.
-   * It may wait three seconds for another site. Rejects with `not_found` if there is no such bucket.
+   * Of the two sites of a failover set, only the home passes. It may wait three seconds for another site. Rejects
+   * with `not_found` if there is no such bucket.
    */
   readonly whyUnwritable: (bucket: string, options?: CallOptions) => Promise<string | undefined>;
+  /** Says why this site is not the active site of a protected pair that can serve its clients, if so. */
+  readonly whyNotActive: (options?: CallOptions) => Promise<string | undefined>;
+  /** Reads only this site's catalog. Resolves with undefined unless this site belongs to a protected pair. */
+  activeSite(options?: CallOptions): Promise<Pick<GroupStatus, 'activeSite' | 'formerActiveSite'> | undefined>;
+  /**
+   * Makes this site the active one of its pair. It moves no bucket, except that a forced move takes the whole set if
+   * that is ready. A planned move rejects with `precondition_failed` unless the set gets ready within seconds.
+   */
+  becomeActive(move: ActiveMove, options?: CallOptions): Promise<void>;
+  /** Says what the partner in a protected pair has left to this site. */
+  partnerState(options?: CallOptions): Promise<PartnerState | undefined>;
+  /**
+   * At the group's home, resolves when the partner has the changes of keys, or when this site may go on without it.
+   * Rejects with `site.unreachable` if neither happens within seconds.
+   */
+  confirmKeys(options?: CallOptions): Promise<void>;
   /**
    * Returns a store whose calls wait for other sites as guard.ts describes. If those do not answer, a call rejects with
    * `site.unreachable`; a write may then have taken effect.

@@ -64,6 +64,7 @@ import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions
 import { Availability } from './requests/availability.ts';
 import { answerForwarded, forwardToHomes, refuseWhileStarting } from './requests/forward.ts';
 import { type GuardParts, guardStore } from './requests/guard.ts';
+import { PairKeys } from './requests/pair-keys.ts';
 import { Announcer } from './requests/standby/announcer.ts';
 import { sendDataFirst } from './requests/standby/data-first.ts';
 import { DataSender } from './requests/standby/data-sender.ts';
@@ -82,6 +83,11 @@ import { servePreviews } from './roles/lost-in-move.ts';
 import { serveMoves } from './roles/move-home.ts';
 import { protectBuckets, whyUnprotected } from './roles/protect.ts';
 import { RoleExchange } from './roles/role-exchange.ts';
+import { activeSite, becomeActive, serveActiveMoves } from './roles/sets/active-site.ts';
+import { serveSets } from './roles/sets/exchange.ts';
+import { Leases } from './roles/sets/leases.ts';
+import { readPair } from './roles/sets/records.ts';
+import { SetKeepers } from './roles/sets/set-keepers.ts';
 import { stopReplicating } from './roles/stop-replicating.ts';
 import { surveyGroup } from './roles/survey-group.ts';
 import { previewTakeOver, serveFailovers, takeOver } from './roles/take-over.ts';
@@ -249,6 +255,8 @@ export async function startSites<Others extends OtherCallers>(
     lossesWithout: (site, each) => replication.lossesWithout(site, each),
     survey: (each) => replication.survey(each),
     followGroup: (each) => replication.followGroup(each),
+    activeSite: (each) => replication.activeSite(each),
+    confirmKeys: (each) => replication.confirmKeys(each),
   });
   starting.defer(() => group.stop());
   const { peers } = group;
@@ -258,6 +266,8 @@ export async function startSites<Others extends OtherCallers>(
     ...options,
     peers,
     readGroup: (each) => group.view(each),
+    hasGivenKeys: (site, each) => group.hasGivenKeys(site, each),
+    refreshKeys: (each) => group.refreshKeys(each),
     wallMs: () => clock.wallMs(),
   });
   starting.defer(() => replication.stop());
@@ -269,8 +279,7 @@ export async function startSites<Others extends OtherCallers>(
   attachments.start();
   const watching = options.runner.group();
   starting.defer(() => watching.stop());
-  const { arbiter, log } = options;
-  if (arbiter !== undefined) watchPartner({ ...failoverParts, arbiter, random: context.random, log }, watching);
+  if (options.arbiter !== undefined) watchPartner({ ...failoverParts, log: options.log }, watching);
   // A site that has crashed just after its removal must not serve its buckets before a job notices that.
   await replication.followGroup(call).catch(throwIfBug);
   const forward = forwardToHomes({ peers, awaitForwarded: replication.awaitForwarded, flush: replication.flush });
@@ -304,7 +313,7 @@ const verifyPauseMs = { min: 1_000, max: 60_000 };
 const tombstonePauseMs = { min: 1_000, usual: 5 * 60_000, max: hourMs, perMsOfWork: 10 };
 
 type ReplicationParts = ReplicationOptions & { readonly differences: DifferenceSender; readonly memoryBytes: number };
-type Parts = GuardParts & { readonly links: Links; readonly announcer: Announcer };
+type Parts = GuardParts & { readonly links: Links; readonly sets: SetKeepers; readonly announcer: Announcer };
 
 /** Implements the contract in replication.ts. */
 export function startReplication(options: ReplicationParts): Replication {
@@ -348,6 +357,15 @@ export function startReplication(options: ReplicationParts): Replication {
     awaitForwarded: (write, call = {}) => unseenWrites.awaitOrRecord(write, call),
     flush: (name, call = {}) => flush(parts, name, call),
     whyUnwritable: (name, call = {}) => parts.availability.whyUnwritable(name, call),
+    whyNotActive: (call = {}) => parts.availability.whyNotActive(call),
+    activeSite: (call = {}) => activeSite(parts, call),
+    becomeActive: (move, call = {}) => becomeActive(parts, move, call),
+    partnerState: async (call = {}) => {
+      const pair = await readPair(parts, call);
+      const isAlone = pair?.isActive === true && pair.sets.record.state === 'released';
+      return pair && { isAlone, silentMs: parts.sets.silenceOf(pair.partner) };
+    },
+    confirmKeys: (call = {}) => parts.pairKeys.confirm(call),
     whyUnprotected: (bucket, call = {}) => whyUnprotected(parts, bucket, call),
     compareKeys: (site, call = {}) =>
       parts.keys.compare(site, call).catch((error: unknown) => throwIfBug(error) ?? parts.keys.lastWith(site)),
@@ -356,14 +374,14 @@ export function startReplication(options: ReplicationParts): Replication {
       // The pending changes should include the latest writes. If the catalog refuses commits, the status has older
       // numbers.
       await writer.catchUp(call).catch(throwIfBug);
-      return readStatus(parts, parts.links.problems(), call);
+      return readStatus(parts, parts.sets, call);
     },
     receivedBytes: () => parts.intakes.receivedBytes,
     stop: async () => {
       stopping.abort(new CopysetError('closed', 'replication is stopping'));
       await jobs.stop();
       await Promise.all([parts.links.run(undefined, []), parts.exchange.run(undefined), writer.settled()]);
-      await Promise.all([parts.announcer.settled(), parts.intakes.settled()]);
+      await Promise.all([parts.sets.run(undefined, []), parts.announcer.settled(), parts.intakes.settled()]);
     },
   };
 }
@@ -371,13 +389,18 @@ export function startReplication(options: ReplicationParts): Replication {
 function withComponents(site: SiteParts, { memoryBytes, differences }: ReplicationParts): Parts {
   const parts = { ...site, intakes: new Intakes(site, { memoryBytes, differences: differences.mode }) };
   const senders = { sender: new DataSender(site), announcer: new Announcer(site) };
+  const leases = new Leases(site);
+  const sets = new SetKeepers(site, leases);
   return {
     ...parts,
     ...senders,
-    availability: new Availability(site),
+    leases,
+    sets,
+    pairKeys: new PairKeys({ ...site, leases }),
+    availability: new Availability({ ...site, leases, sets }),
     catchUp: new CatchUp(site),
     exchange: new RoleExchange(site),
-    links: new Links(parts),
+    links: new Links(parts, sets),
   };
 }
 
@@ -404,6 +427,8 @@ function methodsOf(parts: Parts): PeerMethod[] {
     serveCopyLookups,
     serveFailovers,
     servePresence,
+    serveSets,
+    serveActiveMoves,
   ];
   return [
     ...serveLinks(parts),
@@ -447,10 +472,9 @@ function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
     await parts.exchange.run(group);
     if (group === undefined && !state.mayHaveRecords) return;
     const buckets = await context.buckets.where(isReplicated, call);
-    await parts.links.run(
-      group,
-      buckets.filter(({ sites }) => group?.self.name === sites.self),
-    );
+    const own = buckets.filter(({ sites }) => group?.self.name === sites.self);
+    await parts.sets.run(group, own);
+    await parts.links.run(group, own);
     if (!parts.isCoordinator()) return;
     await followGroup(parts, buckets, call);
     if (group === undefined) await deleteLeftovers(context, call);

@@ -36,7 +36,9 @@ export class Membership {
 
   viewOf({ name, number }: SimSite): GroupView | undefined {
     const list = this.lists.get(name);
-    return list?.sites.some((site) => site.number === number) ? { ...list, self: { name, number } } : undefined;
+    return list?.sites.some((site) => site.number === number)
+      ? { ...list, id: 'simulated', self: { name, number } }
+      : undefined;
   }
 
   /** A site that was restored from the time before it joined again is no member, although its name is listed. */

@@ -1,4 +1,4 @@
-/** Checks all states of the models in roles.pml and sets.pml with spin (https://spinroot.com). */
+/** Checks all states of the model in sets.pml with spin (https://spinroot.com). */
 import { execFile } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -9,34 +9,21 @@ import { whyNotInstalled } from '../../../tools/engines/debian.ts';
 
 const run = promisify(execFile);
 
-async function verify(model: string, macros: readonly string[], gccFlags: readonly string[] = []): Promise<string> {
+async function verify(macros: readonly string[], gccFlags: readonly string[] = []): Promise<string> {
   const cwd = await mkdtemp(join(tmpdir(), 'copyset-model-'));
   onTestFinished(() => rm(cwd, { recursive: true, force: true }));
-  await run('spin', [...macros.map((name) => `-D${name}`), '-a', join(import.meta.dirname, model)], { cwd });
+  await run('spin', [...macros.map((name) => `-D${name}`), '-a', join(import.meta.dirname, 'sets.pml')], { cwd });
   await run('gcc', ['-DSAFETY', ...gccFlags, '-w', '-o', 'pan', 'pan.c'], { cwd });
   return (await run('./pan', { cwd })).stdout;
 }
 
 const missing = whyNotInstalled('spin', 'spin') ?? whyNotInstalled('gcc', 'gcc');
 
-describe.skipIf(missing)('the model of the roles', () => {
-  test('loses no write that was acknowledged or read', async () => {
-    const report = await verify('roles.pml', []);
-    expect(report).toContain('errors: 0');
-    expect(report).not.toMatch(/not completed|too small/);
-  });
-
-  test.each(['NO_ERASING', 'NO_COUNT_IN_CLAIM', 'NO_CONFIRMED_ROLES', 'NO_CONFIRMED_READS'])(
-    'loses a write with %s',
-    async (macro) => expect(await verify('roles.pml', [macro])).toContain('assertion violated'),
-  );
-});
-
 describe.skipIf(missing)('the model of failover sets', () => {
   test.each(['NAMES', 'LEASES MOVES', 'NAMES LEASES MOVES EVENTS=2 CLAIMS=2'])(
     'answers from no stale copy with %s',
     async (macros) => {
-      const report = await verify('sets.pml', macros.split(' '), ['-O1']);
+      const report = await verify(macros.split(' '), ['-O1']);
       expect(report).toContain('errors: 0');
       expect(report).not.toMatch(/not completed|too small/);
     },
@@ -54,6 +41,6 @@ describe.skipIf(missing)('the model of failover sets', () => {
     'NO_FENCE_OF_RELEASE',
     'MOVES CLAIMS=2 NO_ENTERING',
   ])('answers from a stale copy with %s', async (macros) =>
-    expect(await verify('sets.pml', macros.split(' '), ['-DBFS'])).toContain('assertion violated'),
+    expect(await verify(macros.split(' '), ['-DBFS'])).toContain('assertion violated'),
   );
 });

@@ -1,5 +1,5 @@
 /*
- * A model of failover sets, for the model checker spin. The code does not follow it yet; roles.pml models the code.
+ * A model of failover sets, for the model checker spin. Change it before src/features/sites/roles/sets.
  * It has two sites, the arbiter, two buckets and an access key, but no clocks. Every step may happen at any time, so
  * partitions, pauses and crashes are included. model.ci.test.ts runs it.
  *

@@ -108,6 +108,7 @@ export class World {
   #groupOf({ name, number }: SimSite): GroupView | undefined {
     if (!this.members.has(name)) return undefined;
     return {
+      id: 'simulated',
       self: { name, number },
       sites: [...this.members].map((each) => this.site(each)),
       forcedOut: this.forcedOut,

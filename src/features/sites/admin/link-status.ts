@@ -2,7 +2,6 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
-import type { BucketId } from '../../../base/ids.ts';
 import { sh } from '../../../base/shell.ts';
 import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
 import type { BucketReplicationStatus, LinkState, LinkStatus } from '../../../clients/admin/replication-status.ts';
@@ -25,30 +24,32 @@ import { isInLog, type SourceState } from '../protocol/log/trim-log.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { remedyOf } from '../protocol/problems.ts';
 import { isSilent } from '../roles/link-reports.ts';
+import type { SetKeepers } from '../roles/sets/set-keepers.ts';
+import { judgeSets } from './set-status.ts';
 import { readResults } from './verify/results.ts';
 
 const bucketsAtOnce = 16;
 
 export async function readStatus(
   parts: SiteParts,
-  arbiterProblems: ReadonlyMap<BucketId, Issue | undefined>,
+  keepers: SetKeepers,
   options: CallOptions,
 ): Promise<BucketReplicationStatus[]> {
   const buckets = await parts.context.buckets.where(isReplicated, options);
   const sources = await mapBounded(buckets, bucketsAtOnce, (bucket) => readSource(parts, bucket, options));
   const withLogs = sources.filter((source): source is SourceState => source.head !== undefined);
   const warnings = warnAboutBacklogs(parts, withLogs);
+  const judge = await judgeSets(parts, keepers, buckets, options);
   return mapBounded(sources, bucketsAtOnce, async (source) => {
     const { bucket } = source;
     const { sites } = bucket;
-    const { home, self, epoch, hold, standby } = sites;
+    const { home, self, epoch, hold } = sites;
     const links = [...(await linksTo(parts, bucket, options)), ...linksFrom(parts, source)];
     const writers = sites.writers?.map(({ site }) => site).filter((site) => site !== self || isWriter(sites));
     const verifications = await readResults(parts, bucket, options);
-    const ofArbiter = arbiterProblems.get(bucket.id) ?? problemOfStandby(source, links);
-    const issues = [problemOf(parts, bucket, links), ofArbiter].filter((each) => each !== undefined);
-    // A standby that is cut off hears of its release only from the arbiter.
-    const isReleased = ofArbiter?.code === 'replication.standby_not_ready';
+    const { standby, problem } = judge(bucket, links);
+    const ofSet = problem ?? problemOfStandby(source, links);
+    const issues = [problemOf(parts, bucket, links), ofSet].filter((each) => each !== undefined);
     return {
       bucket: bucket.name,
       home,
@@ -58,7 +59,7 @@ export async function readStatus(
       writers,
       hold,
       formerHome: sites.former?.home,
-      standby: standby && { site: standby.site, state: isReleased ? 'behind' : standby.state },
+      standby,
       ...(verifications.length > 0 && { verifications }),
       readsLatest: sites.readsLatest === true,
       failsOverAutomatically: sites.failsOverAutomatically === true,

@@ -4,6 +4,7 @@ import { CopysetError, needsForce } from '../../../base/errors.ts';
 import { cmd } from '../../../base/shell.ts';
 import { KiB } from '../../../base/units.ts';
 import type { PairChange } from '../../../clients/admin/group-service.ts';
+import { allSets, setsCodec } from '../../../store/catalog/records/failover-sets.ts';
 import {
   type GroupRecord,
   greetersCodec,
@@ -102,7 +103,8 @@ export async function forgetGroup(kv: Kv, stored: Stored<GroupRecord>, options: 
   const history = await Array.fromAsync(scanRecords(kv, groupChangeCodec, groupChangeRange(stored.record.id), options));
   const listeners = await Array.fromAsync(scanRecords(kv, siteListenerCodec, siteListenerRange, options));
   const greeters = await Array.fromAsync(scanRecords(kv, greetersCodec, greetersRange, options));
-  const deletions = [...history, ...listeners, ...greeters].map(({ key }) => ({ delete: [key] }));
+  const sets = await Array.fromAsync(scanRecords(kv, setsCodec, allSets, options));
+  const deletions = [...history, ...listeners, ...greeters, ...sets].map(({ key }) => ({ delete: [key] }));
   await commitEach(kv, deletions, options);
   return true;
 }

@@ -18,6 +18,7 @@ import { forgetGroup, refuseToAbandon, withLimit, withoutName, withPair } from '
 import { type Departures, refuseLeaving, refuseRemoval, refuseReplacement } from './departures.ts';
 import { readDuplicates } from './duplicates.ts';
 import { finishReplacement } from './finish-replacement.ts';
+import { hasGivenKeys } from './given-keys.ts';
 import { Greetings } from './greetings.ts';
 import { GroupRecords, noGroup } from './group-records.ts';
 import { describeGroup } from './group-status.ts';
@@ -173,6 +174,7 @@ export class Group {
     const peerOf = ({ name, number }: GroupRecord['sites'][number]) => ({ name, number });
     if (group === undefined || selfOf(group).isRemoved === true) return undefined;
     return {
+      id: group.id,
       self: peerOf(selfOf(group)),
       sites: membersOf(group).map(peerOf),
       forcedOut: forcedOutOf(group),
@@ -200,7 +202,8 @@ export class Group {
     if (group === undefined) return undefined;
     const duplicates = await readDuplicates(this.#records.parts, options);
     const facts = { nowMs: this.#records.parts.clock.wallMs(), ownFailure: this.#failure, duplicates };
-    return describeGroup(group, { ...facts, contactWith: (site) => this.#greetings.judge(site) });
+    const described = describeGroup(group, { ...facts, contactWith: (site) => this.#greetings.judge(site) });
+    return { ...described, ...(await this.#dependents.activeSite(options)) };
   }
 
   /** Greets the other sites, so that `status` shows a site that has just stopped. It does not wait for slow answers. */
@@ -219,7 +222,7 @@ export class Group {
     return move;
   }
 
-  /** This and the next three methods are described in `KeyGroup`. */
+  /** This and the next four methods are described in `KeyGroup`. */
   revokeHere(revocation: Pick<Revocation, 'accessKeyId' | 'isRemoval'>, options: CallOptions): Promise<void> {
     return revokeHere(this.#records, revocation, options);
   }
@@ -238,6 +241,23 @@ export class Group {
     if ((await this.#records.read(options)) === undefined) return [];
     const askPosition = (site: SiteEntry, call: CallOptions) => this.#greetings.askPosition(site, call);
     return findUnconfirmed(this.#records, { accessKeyId, askPosition }, options);
+  }
+
+  confirmKeys(options: CallOptions): Promise<void> {
+    return this.#dependents.confirmKeys(options);
+  }
+
+  /** See `ReplicationOptions.hasGivenKeys`. */
+  hasGivenKeys(name: string, options: CallOptions): Promise<boolean | undefined> {
+    return hasGivenKeys({ records: this.#records, greetings: this.#greetings }, name, options);
+  }
+
+  /** Whether this site has just compared its keys with those of the group's home, and has copied them if need be. */
+  async refreshKeys(options: CallOptions): Promise<boolean> {
+    const { group } = await this.#records.require(options);
+    const theirs = isHome(group) ? undefined : await this.#greetings.askPosition(homeOf(group), options);
+    const { copied } = (await this.#records.require(options)).position.record;
+    return theirs !== undefined && copied !== undefined && copied.counter >= theirs.latest.counter;
   }
 
   /** Makes the group's home stay in this site, instead of waiting for `copyset failback`. */

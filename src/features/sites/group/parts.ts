@@ -37,7 +37,7 @@ export type OtherCallers = {
 };
 
 /** The replicated buckets of this site, which depend on the list of sites. */
-export type Dependents = Pick<Replication, 'lossesWithout' | 'survey' | 'followGroup'>;
+export type Dependents = Pick<Replication, 'lossesWithout' | 'survey' | 'followGroup' | 'activeSite' | 'confirmKeys'>;
 
 export type GroupParts = {
   readonly kv: Kv;

@@ -5,15 +5,14 @@
 
 import type { Semaphore } from '../../../base/async/semaphore.ts';
 import { hex } from '../../../base/bytes.ts';
-import type { BucketId } from '../../../base/ids.ts';
 import type { BackgroundJob, JobRules } from '../../../base/jobs/runner.ts';
 import { getOrCreate } from '../../../base/memoize.ts';
-import type { Issue } from '../../../clients/admin/issues.ts';
 import { rolesCodec } from '../../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, sourcesOf } from '../../../store/catalog/replicated.ts';
 import type { BlockParts } from '../blocks/intakes.ts';
 import type { GroupView } from '../peers.ts';
 import { RoleKeeper } from '../roles/role-keeper.ts';
+import type { SetKeepers } from '../roles/sets/set-keepers.ts';
 import { Link } from './link.ts';
 import { newSmallMemory } from './link-run.ts';
 import { LogWatch } from './log-watch.ts';
@@ -37,17 +36,19 @@ function inWaves(): () => Pick<JobRules, 'firstPauseMs'> {
   };
 }
 
-type Job = { readonly bucket?: BucketId; readonly job: LogWatch | Link | RoleKeeper | BackgroundJob };
+type Job = LogWatch | Link | RoleKeeper | BackgroundJob;
 
 export class Links {
   readonly #parts: BlockParts;
+  readonly #sets: SetKeepers;
   /** The running jobs. Each key contains everything that its job depends on, so a change of that restarts the job. */
   readonly #running = new Map<string, Job>();
   readonly #smallMemory = new Map<string, Semaphore>();
   #linkCount = 0;
 
-  constructor(parts: BlockParts) {
+  constructor(parts: BlockParts, sets: SetKeepers) {
     this.#parts = parts;
+    this.#sets = sets;
   }
 
   /** Starts what is missing and stops everything else. Without a group, nothing runs. Calls must not overlap. */
@@ -55,16 +56,8 @@ export class Links {
     const wanted = group === undefined ? new Map<string, never>() : this.#plan(group, buckets);
     const unwanted = [...this.#running].filter(([name]) => !wanted.has(name));
     for (const [name] of unwanted) this.#running.delete(name);
-    await Promise.all(unwanted.map(([, { job }]) => job.stop()));
+    await Promise.all(unwanted.map(([, job]) => job.stop()));
     for (const [name, start] of wanted) getOrCreate(this.#running, name, start);
-  }
-
-  /** Returns the problems with the arbiter, by bucket. */
-  problems(): ReadonlyMap<BucketId, Issue | undefined> {
-    const jobs = [...this.#running.values()];
-    return new Map(
-      jobs.flatMap(({ bucket, job }) => (bucket && job instanceof RoleKeeper ? [[bucket, job.problem]] : [])),
-    );
   }
 
   #plan({ self }: GroupView, buckets: readonly ReplicatedBucket[]): Map<string, () => Job> {
@@ -78,27 +71,20 @@ export class Links {
     for (const bucket of buckets.toSorted((left, right) => rankOf(left) - rankOf(right))) {
       const { id, sites } = bucket;
       const part = [self.number, id, hex(rolesCodec.encode(sites)), sites.ticket, sites.hold === 'restored'].join(' ');
-      const keeper = `roles ${part} ${sites.hold}`;
-      const arbiterProblem = () => (this.#running.get(keeper)?.job as RoleKeeper | undefined)?.problem?.message;
-      wanted.set(keeper, () => ({
-        bucket: id,
-        job: new RoleKeeper(parts, bucket, nextKeeper()),
-      }));
+      const arbiterProblem = () => this.#sets.problemOf(bucket)?.message;
+      wanted.set(`roles ${part} ${sites.hold}`, () => new RoleKeeper(parts, bucket, nextKeeper()));
       for (const { site } of parts.isCoordinator() ? (bucket.unseenWrites ?? []) : [])
-        wanted.set(`unseen ${id} ${site}`, () => ({ bucket: id, job: watchUnseenWrites(parts, bucket.name, site) }));
+        wanted.set(`unseen ${id} ${site}`, () => watchUnseenWrites(parts, bucket.name, site));
       for (const source of parts.isCoordinator() ? sourcesOf(sites) : []) {
         const smallMemory = getOrCreate(this.#smallMemory, source, newSmallMemory);
-        const findWatch = () => this.#running.get(`watch ${source}`)?.job as LogWatch | undefined;
+        const findWatch = () => this.#running.get(`watch ${source}`) as LogWatch | undefined;
         const link = { self, periodMs, arbiterProblem, findWatch, smallMemory, source, bucket };
-        wanted.set(`link ${part} ${source}`, () => ({
-          bucket: id,
-          job: new Link({ ...parts, ...link, start: nextLink() }),
-        }));
+        wanted.set(`link ${part} ${source}`, () => new Link({ ...parts, ...link, start: nextLink() }));
         linkCounts.set(source, (linkCounts.get(source) ?? 0) + 1);
       }
     }
     for (const [source, count] of linkCounts)
-      if (count > maxPollingLinks) wanted.set(`watch ${source}`, () => ({ job: new LogWatch(parts, source) }));
+      if (count > maxPollingLinks) wanted.set(`watch ${source}`, () => new LogWatch(parts, source));
     this.#linkCount = linkCounts.values().reduce((sum, count) => sum + count, 0);
     return wanted;
   }

@@ -70,7 +70,6 @@ export const readCopies = question(
     source: optional(3, textField),
     listsUnshared: optional(4, flagField),
     isForFailover: optional(5, flagField),
-    needsAllBuckets: optional(6, flagField),
   },
   { copies: required(1, listField(recordField(defineRecord('copy of a bucket', 1, copyFields)))) },
 );

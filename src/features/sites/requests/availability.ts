@@ -16,13 +16,18 @@ import { getOrCreate } from '../../../base/memoize.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import { acceptsWrites, isReplica, isReplicated, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import { haveSameEpoch } from '../protocol/core/roles.ts';
+import { setOf, targetSetOf } from '../protocol/core/sets.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import type { Partner } from '../roles/agree.ts';
-import { couldReleaseStandby } from '../roles/arbiter.ts';
 import { reachMs } from '../roles/catch-up.ts';
 import { askForCopies } from '../roles/copies.ts';
 import { whyUnfitFor } from '../roles/fitness.ts';
+import { whyNotServing } from '../roles/sets/exchange.ts';
+import type { Leases, Proof } from '../roles/sets/leases.ts';
+import { readPair, sidesWith } from '../roles/sets/records.ts';
+import type { SetKeepers } from '../roles/sets/set-keepers.ts';
 import { adoptNewerRoles } from '../roles/store-roles.ts';
 
 /** An automatic failover takes 9 to 12 seconds. */
@@ -37,18 +42,20 @@ const pauseMs = 250;
 /** What the probes of one bucket have found. */
 type Contact = { last?: { readonly isGood: boolean; readonly atMs: number }; running?: Promise<void> | undefined };
 
-type Asking = { readonly site: string; readonly waitMs: number; readonly isForBalancer?: boolean };
+type Asking = { readonly site: string; readonly waitMs: number };
+
+type Parts = SiteParts & { readonly leases: Leases; readonly sets: SetKeepers };
 
 /** The requests that wait for one bucket. They share one loop, which ends when `count` is 0. */
 type Waiters = { count: number; readonly ended: Promise<void> };
 
 export class Availability {
-  readonly #parts: SiteParts;
+  readonly #parts: Parts;
   readonly #contacts: BoundedMap<string, Contact>;
   readonly #waiters = new Map<string, Waiters>();
   readonly #places = new TeamPlaces('requests that wait for a failover', maxWaiters);
 
-  constructor(parts: SiteParts) {
+  constructor(parts: Parts) {
     this.#parts = parts;
     this.#contacts = new BoundedMap(2 * parts.limits.maxBuckets);
   }
@@ -61,17 +68,39 @@ export class Availability {
     if (!isReplicated(bucket)) return undefined;
     const unfit = isReplica(bucket) ? undefined : await whyUnfitFor(this.#parts, bucket, options);
     if (unfit !== undefined) return unfit;
+    const { home, self } = bucket.sites;
+    if (targetSetOf(bucket.sites)?.standby === self) return `site ${home} is the home of bucket ${name}`;
+    const set = setOf(bucket.sites);
+    const ofSet = set?.home === self ? await this.#whyNotLeading(set.standby, 'home', options) : undefined;
+    if (ofSet !== undefined) return ofSet;
     const site = neededSite(bucket);
     if (site === undefined) return undefined;
     // A load balancer asks often and waits briefly, so while a probe hangs, it gets the result of the previous one.
-    const contact = this.#contactOf(bucket, site, true);
+    const contact = this.#contactOf(bucket, site);
     const isRecent = () => this.#ageMs(contact) < 2 * reachMs;
-    await this.#reaches(bucket, { site, waitMs: isRecent() ? 2 * pauseMs : reachMs, isForBalancer: true }, options);
+    await this.#reaches(bucket, { site, waitMs: isRecent() ? 2 * pauseMs : reachMs }, options);
     if (isRecent() && contact.last?.isGood === true) return undefined;
-    const isOfHome = site === bucket.sites.home;
-    const role = isOfHome ? 'home' : 'standby';
-    const problem = `writes to bucket ${name} need its ${role} site ${site}, which cannot serve them`;
-    return isOfHome ? `${problem}, or has buckets with which this site has yet to catch up` : problem;
+    return `writes to bucket ${name} need its ${site === home ? 'home' : 'standby'} site ${site}, which cannot serve them`;
+  }
+
+  /** See `Replication.whyNotActive`. */
+  async whyNotActive(options: CallOptions): Promise<string | undefined> {
+    const pair = await readPair(this.#parts, options);
+    if (pair === undefined) return 'this site belongs to no protected pair';
+    if (!pair.isActive) return `site ${pair.partner} is the active site`;
+    if (pair.sets.record.isTakingOver === true) return `this site is still taking over from site ${pair.partner}`;
+    const problem = await this.#whyNotLeading(pair.partner, 'names', options);
+    // The answer of the partner may have named another active site.
+    return (await readPair(this.#parts, options))?.isActive === true
+      ? problem
+      : `site ${pair.partner} is the active site`;
+  }
+
+  async #whyNotLeading(standby: string, proof: Proof, options: CallOptions): Promise<string | undefined> {
+    const problem = await whyNotServing(await sidesWith(this.#parts, standby, options), options);
+    if (problem !== undefined) return problem;
+    const isCurrent = await this.#parts.leases.holds(standby, proof, { ...options, waitMs: trustMs });
+    return isCurrent ? undefined : `site ${standby} may have taken over`;
   }
 
   /**
@@ -83,7 +112,7 @@ export class Availability {
     const { kv, clock } = this.#parts.context;
     const { signal, hasFailed } = options;
     const { record: bucket } = await findBucket(kv, name, { signal });
-    if (!mayFailOver(bucket)) return;
+    if (!this.#mayFailOver(bucket)) return;
     const { home } = bucket.sites;
     if (hasFailed === true) this.#contactOf(bucket, home).last = { isGood: false, atMs: clock.monotonicMs() };
     if (await this.#reaches(bucket, { site: home, waitMs: 0 }, { signal })) return;
@@ -108,7 +137,7 @@ export class Availability {
     try {
       do {
         const { record: bucket } = await findBucket(context.kv, name, { signal });
-        if (!mayFailOver(bucket)) return;
+        if (!this.#mayFailOver(bucket)) return;
         const pauseEndMs = context.clock.monotonicMs() + pauseMs;
         if (await this.#reaches(bucket, { site: bucket.sites.home, waitMs: pauseMs }, { signal })) return;
         await context.clock.sleep(Math.max(0, pauseEndMs - context.clock.monotonicMs()), { signal });
@@ -119,14 +148,14 @@ export class Availability {
   }
 
   /** Whether a recent probe was good. If none was, it waits up to `waitMs` for the next one. */
-  async #reaches(bucket: ReplicatedBucket, { site, waitMs, isForBalancer = false }: Asking, options: CallOptions) {
+  async #reaches(bucket: ReplicatedBucket, { site, waitMs }: Asking, options: CallOptions) {
     const { clock } = this.#parts.context;
-    const contact = this.#contactOf(bucket, site, isForBalancer);
+    const contact = this.#contactOf(bucket, site);
     const isGood = () => contact.last?.isGood === true && this.#ageMs(contact) < trustMs;
     // The probe begins before the last one is outdated, so that a steady stream of requests never waits for one.
     if (this.#ageMs(contact) >= pauseMs)
       contact.running ??= runForTeam(serverTeam, async () => {
-        const outcome = await probe({ parts: this.#parts, bucket, site }, isForBalancer).catch((error: unknown) => {
+        const outcome = await probe({ parts: this.#parts, bucket, site }).catch((error: unknown) => {
           if (toCopysetError(error).code === 'bug') this.#parts.log.error('A probe of a site failed.', { site, error });
           return false;
         });
@@ -142,41 +171,31 @@ export class Availability {
     return this.#parts.context.clock.monotonicMs() - (last?.atMs ?? Number.NEGATIVE_INFINITY);
   }
 
-  #contactOf({ id, sites }: ReplicatedBucket, site: string, isForBalancer = false): Contact {
-    const key = [id, sites.epoch, sites.home, site, isForBalancer].join(' ');
+  #contactOf({ id, sites }: ReplicatedBucket, site: string): Contact {
+    const key = [id, sites.epoch, sites.home, site].join(' ');
     return getOrCreate(this.#contacts, key, (): Contact => ({}));
+  }
+
+  #mayFailOver(bucket: BucketRecord): bucket is ReplicatedBucket {
+    if (!isReplicated(bucket) || !isReplica(bucket) || this.#parts.sets.isReleasedBy(bucket.sites.home)) return false;
+    return bucket.sites.failsOverAutomatically === true && bucket.sites.standby?.state === 'ready';
   }
 }
 
-function mayFailOver(bucket: BucketRecord): bucket is ReplicatedBucket {
-  if (!isReplicated(bucket) || !isReplica(bucket)) return false;
-  return bucket.sites.failsOverAutomatically === true && bucket.sites.standby?.state === 'ready';
-}
-
-/** Returns the site without which this one cannot acknowledge an ordinary write. */
+/**
+ * Returns the site without which this one cannot acknowledge an ordinary write. A home that can release its standby
+ * does not depend on it. Its writes only wait, and a load balancer that took its clients away would end them.
+ */
 function neededSite({ sites }: ReplicatedBucket): string | undefined {
   if (sites.home !== sites.self) return acceptsWrites(sites) ? undefined : sites.home;
-  return sites.standby?.state === 'behind' ? undefined : sites.standby?.site;
+  return sites.standby?.state === 'behind' || releasesLostStandby(sites) ? undefined : sites.standby?.site;
 }
 
-/**
- * Resolves with whether the site can do its part. A home that could release its standby does not depend on it. Its
- * writes only wait, and a load balancer that took its clients away would end them.
- *
- * A load balancer sends the requests for all buckets to a site that passes. So in a protected pair, a site that only
- * forwards must also have the home's other buckets. After an outage, it would not even know the new ones.
- */
-async function probe({ parts, bucket, site }: Partner, isForBalancer: boolean): Promise<boolean> {
+/** Resolves with whether the site can do its part. */
+async function probe({ parts, bucket, site }: Partner): Promise<boolean> {
   const call = { signal: parts.stopping };
-  const isOfHome = site === bucket.sites.home;
-  const askSite = async () => {
-    const query = { site, buckets: [bucket], isForFailover: true, needsAllBuckets: isForBalancer && isOfHome };
-    const [copy] = (await askForCopies(parts, query, call)) ?? [];
-    if (copy === undefined) return false;
-    await adoptNewerRoles(parts, bucket, copy.roles, call).catch(throwIfBug);
-    return isOfHome ? copy.state === 'writing' : haveSameEpoch(copy.roles, bucket.sites);
-  };
-  // The first good answer counts, because either the standby or the arbiter may be down.
-  const answers = [askSite(), ...(isOfHome ? [] : [couldReleaseStandby(parts, bucket, call)])];
-  return (await Promise.race(answers)) || (await Promise.all(answers)).includes(true);
+  const [copy] = (await askForCopies(parts, { site, buckets: [bucket], isForFailover: true }, call)) ?? [];
+  if (copy === undefined) return false;
+  await adoptNewerRoles(parts, bucket, copy.roles, call).catch(throwIfBug);
+  return site === bucket.sites.home ? copy.state === 'writing' : haveSameEpoch(copy.roles, bucket.sites);
 }

@@ -9,6 +9,7 @@
  *   because its answer reveals a state that the standby may lack.
  * - A standby that keeps failing must also confirm before an upload. The log keeps the data of failed writes for it, so
  *   clients that retry would otherwise fill the home's disks. A delete goes ahead, because it can mend a stopped link.
+ * - With automatic failover, neither the home nor the standby answers without proof of being current (proof.ts).
  * - With automatic failover, the home shows only what would survive it. So a read waits if the standby may lack what
  *   it has found.
  * - With `readsLatest`, a replica catches up before a read, and a home has the standby confirm after it.
@@ -53,14 +54,19 @@ import type { CatchUp } from '../roles/catch-up.ts';
 import { enableObjectLock } from '../roles/enable-object-lock.ts';
 import { mayAnswer } from '../roles/link-reports.ts';
 import type { RoleExchange } from '../roles/role-exchange.ts';
+import type { Leases } from '../roles/sets/leases.ts';
 import type { Availability } from './availability.ts';
 import { pairBuckets } from './pair-buckets.ts';
+import type { PairKeys } from './pair-keys.ts';
+import { mayAnswerFor } from './proof.ts';
 import type { DataSender } from './standby/data-sender.ts';
 
 export type GuardParts = BlockParts & {
   readonly availability: Availability;
   readonly catchUp: CatchUp;
   readonly exchange: RoleExchange;
+  readonly leases: Leases;
+  readonly pairKeys: PairKeys;
   readonly sender: DataSender;
 };
 
@@ -91,11 +97,15 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     // Requests begin with this call, so they are guarded even on a node that has not read its new group yet.
     headBucket: async (bucket, options) => {
       if (options?.awaitsHome === true) await parts.availability.awaitHome(bucket, options);
+      const call = { signal: options?.signal };
+      const found = parts.exchange.isAlone ? undefined : await findReplicated(parts, bucket, call);
+      const isCurrent = found === undefined || (await mayAnswerFor(parts, found, call));
       const info = await store.headBucket(bucket, options);
       if (info.sites !== undefined) parts.exchange.noteReplicatedBucket();
       const { replicaOf } = info;
-      if (replicaOf === undefined || options?.isForStranger !== true) return info;
-      const isOld = await isTooOldForStrangers(parts, bucket, { signal: options.signal });
+      if (replicaOf === undefined) return info;
+      const isOld =
+        !isCurrent || (options?.isForStranger === true && (await isTooOldForStrangers(parts, bucket, call)));
       return isOld ? { ...info, replicaOf: { ...replicaOf, isIncomplete: true } } : info;
     },
     get: (bucket, key, options) => read({ bucket, key }, options, () => store.get(bucket, key, options)),
@@ -142,11 +152,11 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     listUploads: store.listUploads,
     createBucket: pair.createBucket,
     deleteBucket: pair.deleteBucket,
-    // As with `headBucket`, a site reads settings and keys from its own copy, even while it is cut off.
+    findKeyChain: (id, options = {}) =>
+      parts.exchange.isAlone ? store.findKeyChain(id, options) : parts.pairKeys.findChain(store, id, options),
     listBuckets: store.listBuckets,
     listCheckpointRules: store.listCheckpointRules,
     freeQuota: store.freeQuota,
-    findKeyChain: store.findKeyChain,
     // The other site and the mirror use guarded stores themselves.
     forward: store.forward,
     askMirror: store.askMirror,
@@ -285,13 +295,22 @@ function sitesWithVersion(result: unknown): readonly string[] {
   return (found?.info ?? found)?.replication?.durableIn ?? [];
 }
 
-/** Resolves with the bucket if it is replicated. A home or writer that has just started first hears from the others. */
+/**
+ * Resolves with the bucket if it is replicated. A home or writer that has just started first hears from the others. A
+ * standby without proof throws the error that makes the S3 API forward the read.
+ */
 async function findForRead(parts: GuardParts, name: string, options: CallOptions) {
   const { contacts } = parts.exchange;
-  const bucket = await findReplicated(parts, name, options);
-  if (bucket === undefined || onlyFollows(bucket)) return bucket;
-  const hasWaited = await parts.exchange.waitForSites(bucket, { needsAnswers: false }, options);
-  return hasWaited || contacts !== parts.exchange.contacts ? await findReplicated(parts, name, options) : bucket;
+  const found = await findReplicated(parts, name, options);
+  if (found === undefined) return undefined;
+  const { readsLatest, failsOverAutomatically } = found.sites;
+  const hasWaited = !onlyFollows(found) && (await parts.exchange.waitForSites(found, { needsAnswers: false }, options));
+  const needsProof = failsOverAutomatically === true && !(readsLatest === true && onlyFollows(found));
+  const isCurrent = !needsProof || (await mayAnswerFor(parts, found, options));
+  const mayHaveChanged = hasWaited || needsProof || contacts !== parts.exchange.contacts;
+  const bucket = mayHaveChanged ? await findReplicated(parts, name, options) : found;
+  if (!isCurrent && bucket !== undefined) requireHome(bucket);
+  return bucket;
 }
 
 function onlyFollows(bucket: ReplicatedBucket): boolean {
@@ -351,6 +370,8 @@ async function admit(parts: GuardParts, { bucket: name, key, decides }: Write, o
   if (bucket === undefined) return undefined;
   const hasWaited = await parts.exchange.waitForSites(bucket, { needsAnswers: decides }, options);
   if (hasWaited || contacts !== parts.exchange.contacts) bucket = await findReplicated(parts, name, options);
+  // A standby for which writes wait fences them itself.
+  if (bucket?.sites.standby?.state === 'behind' && !isReplica(bucket)) await mayAnswerFor(parts, bucket, options);
   const endMs = clock.monotonicMs() + maxHoldMs;
   while (bucket?.sites.hold !== undefined && bucket.sites.hold !== 'restored' && clock.monotonicMs() < endMs) {
     await clock.sleep(holdPollMs, options);

@@ -3,7 +3,6 @@
  * A change that weakens a guarantee needs `force`. No change of the sites ever deletes an object.
  */
 
-import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError, needsForce } from '../../../base/errors.ts';
 import { newId } from '../../../base/ids.ts';
 import { requireNoRules } from '../../../store/catalog/checkpoints.ts';
@@ -21,9 +20,9 @@ import { rolesChanged } from '../protocol/problems.ts';
 import type { ForcedOptions, RoleChange } from '../replication.ts';
 import { requireRoom } from './accept-offer.ts';
 import { withCurrentRoles } from './agree.ts';
-import { releaseStandby, standbyRisks } from './arbiter.ts';
 import { catchUpWith } from './catch-up.ts';
 import { requireSites } from './enable-object-lock.ts';
+import { releaseStandby, standbyRisks } from './sets/release.ts';
 import { changeSites, storeSites } from './store-roles.ts';
 
 type Request = {
@@ -106,8 +105,8 @@ export async function trySetRoles(
     if (force !== true && (hasUncollected || lossesOf(bucket, sites).length > 0)) throw rolesChanged(bucket.name);
     // A suspension is one step of many in a failover, so its `force` does not extend to the arbiter.
     const overrulesArbiter = force === true && change.suspendsStandby !== true;
-    if (isReplicated(bucket)) await releaseStandby(parts, bucket, sites, { ...options, force: overrulesArbiter });
-    return { sites };
+    if (!isReplicated(bucket)) return { sites };
+    return { sites, also: await releaseStandby(parts, bucket, sites, { ...options, force: overrulesArbiter }) };
   };
   await offerToAll(await storeSites(parts, record, transition, options), false);
 }

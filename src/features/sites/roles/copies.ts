@@ -13,7 +13,6 @@ import {
   sitesOf,
 } from '../../../store/catalog/replicated.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
-import { pairStateOf } from '../protocol/core/change-roles.ts';
 import { haveSameRoles } from '../protocol/core/roles.ts';
 import { type Copy, readCopies } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
@@ -33,18 +32,16 @@ type CopyQuery = {
   readonly source?: string;
   /** The answer then leaves out the buckets for which the site is unfit, so that it counts as silent for them. */
   readonly isForFailover?: boolean;
-  /** The partner in a protected pair then answers with no copy, unless this site is ready for all its buckets. */
-  readonly needsAllBuckets?: boolean;
 };
 
 /**
  * Sends this site's roles to another site, and resolves with that site's copies, or undefined if it does not answer.
  */
 export async function askForCopies({ peers, context }: SiteParts, query: CopyQuery, options: CallOptions) {
-  const { site, listsAll = false, listsUnshared, source, isForFailover, needsAllBuckets } = query;
+  const { site, listsAll = false, listsUnshared, source, isForFailover } = query;
   const buckets = query.buckets.map(({ name, id, sites }) => ({ name, id, roles: sites }));
   using limit = deadline(context.clock, maxCallMs, `the answer of site ${site}`, options);
-  const request = { buckets, listsAll, listsUnshared, source, isForFailover, needsAllBuckets };
+  const request = { buckets, listsAll, listsUnshared, source, isForFailover };
   const answer = ask({ peers, site }, readCopies, request, { signal: limit.signal, reachMs });
   const ignore = (error: unknown) => (isCopysetError(error, 'read_only') ? undefined : ignorePassing(error));
   return (await answer.catch(ignore))?.copies;
@@ -53,7 +50,7 @@ export async function askForCopies({ peers, context }: SiteParts, query: CopyQue
 export function serveCopies(parts: SiteParts): PeerMethod {
   const { kv } = parts.context;
   return answering(readCopies, async (query, peer, options) => {
-    const { buckets, listsAll, listsUnshared, source, isForFailover, needsAllBuckets } = query;
+    const { buckets, listsAll, listsUnshared, source, isForFailover } = query;
     // A site whose catalog is read-only could not even adopt the caller's roles.
     if (isForFailover === true && parts.isCatalogReadOnly?.() === true)
       throw new CopysetError('read_only', 'the catalog is read-only');
@@ -68,7 +65,6 @@ export function serveCopies(parts: SiteParts): PeerMethod {
       if (stored !== undefined)
         found.set(request.name, await adoptNewerRoles(parts, stored.record, request.roles, options));
     }
-    if (needsAllBuckets === true && (await isPartnerBehind(parts, peer.name, options))) return { copies: [] };
     const shared = [...found.values()].flatMap(({ sites, ...bucket }) => (sites ? { ...bucket, sites } : []));
     const describe = async (bucket: ReplicatedBucket) =>
       isForFailover === true && !(await isFit(parts, bucket, options))
@@ -76,14 +72,6 @@ export function serveCopies(parts: SiteParts): PeerMethod {
         : await describeCopy(parts, bucket, source ?? peer.name, options);
     return { copies: (await mapBounded(shared, copiesAtOnce, describe)).filter((copy) => copy !== undefined) };
   });
-}
-
-/** Whether the site is this one's partner in a protected pair, and is not yet the ready standby of all its buckets. */
-async function isPartnerBehind({ readGroup, context }: SiteParts, site: string, options: CallOptions) {
-  if ((await readGroup(options))?.partner !== site) return false;
-  const isBehind = (bucket: BucketRecord) =>
-    ['missing', 'set'].includes(pairStateOf(bucket, site)) && bucket.sites?.standby?.state !== 'ready';
-  return (await context.buckets.all(options)).some(isBehind);
 }
 
 /** Describes this site's copy. The position and the floor are those of its link from `source`. */

@@ -23,7 +23,6 @@ import { answering, isSiteFailure, type PeerMethod } from '../peers.ts';
 import { deleteCopy } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { askAbout, findAgreed } from './agree.ts';
-import { forgetAtArbiter } from './arbiter.ts';
 import { catchUpWith } from './catch-up.ts';
 import { changeSites, findSame } from './store-roles.ts';
 
@@ -51,7 +50,6 @@ export async function deleteInPair(parts: SiteParts, bucket: ReplicatedBucket, o
 export async function finishDeletion(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   await askReplicas(parts, bucket, { onlyChecks: false }, options);
   await removeCopy(parts, bucket, options);
-  await forgetAtArbiter(parts, bucket);
 }
 
 /**

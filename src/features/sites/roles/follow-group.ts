@@ -17,7 +17,7 @@ import { type GroupView, isMember } from '../peers.ts';
 import { changedRoles } from '../protocol/core/change-roles.ts';
 import { dropped } from '../protocol/core/roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
-import { releaseStandby } from './arbiter.ts';
+import { releaseStandby } from './sets/release.ts';
 import { storeSites } from './store-roles.ts';
 import { surveyGroup } from './survey-group.ts';
 
@@ -60,8 +60,7 @@ function dropSites(parts: SiteParts, found: ReplicatedBucket, group: GroupView, 
     if (losesStandby) parts.log.warn('A bucket has no standby, because that site was removed.', { bucket: found.name });
     const change = { sites: replicas.filter((site) => !gone.includes(site)), ...(losesStandby && { standby: null }) };
     const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(parts.context.random) });
-    await releaseStandby(parts, bucket, sites, { ...options, force: true, isGone: true });
-    return { sites };
+    return { sites, also: await releaseStandby(parts, bucket, sites, { ...options, force: true, isGone: true }) };
   };
   return storeSites(parts, found, plan, options);
 }

@@ -13,8 +13,9 @@ import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts
 import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import { haveRolesChanged, rolesChanged } from '../protocol/problems.ts';
 import type { Partner } from './agree.ts';
-import { maxSilenceMs, releaseStandby } from './arbiter.ts';
 import { requireFit } from './fitness.ts';
+import { maxSilenceMs } from './sets/arbiter.ts';
+import { releaseStandby } from './sets/release.ts';
 import { changeSites, findUnchanged } from './store-roles.ts';
 
 type Call = (options: CallOptions) => Promise<unknown>;
@@ -63,21 +64,25 @@ async function whileRolesLast({ parts, bucket }: Partner, call: Call, options: C
 }
 
 /** Releases the standby, and resolves with the error that ends the caller's wait. */
-async function release({ parts, bucket, site }: Partner, failure: CopysetError, options: CallOptions) {
-  const plan = async (own: BucketSites) => {
-    if (own.hold !== undefined) throw new CopysetError('conflict', 'This site accepts no writes at the moment');
-    await requireFit(parts, bucket, options);
-    const sites = { ...own, standby: { site, state: 'behind' as const }, changeCount: own.changeCount + 1 };
-    await releaseStandby(parts, bucket, sites, options);
-    return { sites };
-  };
+async function release(standby: Partner, failure: CopysetError, options: CallOptions): Promise<unknown> {
   try {
-    await changeSites(parts, bucket, plan, options);
+    await releaseBucket(standby, options, failure);
+    return rolesChanged(standby.bucket.name);
   } catch (error) {
     throwIfBug(error);
     // `status` shows what prevents the release, and the client needs to hear only of the standby.
     return haveRolesChanged(error) ? error : failure;
   }
-  parts.log.warn('A bucket is unprotected, because its standby has failed.', { bucket: bucket.name, error: failure });
-  return rolesChanged(bucket.name);
+}
+
+/** Makes the writes to the bucket stop waiting for the standby. That needs the release of the bucket's whole set. */
+export async function releaseBucket({ parts, bucket, site }: Partner, options: CallOptions, error?: CopysetError) {
+  const plan = async (own: BucketSites) => {
+    if (own.hold !== undefined) throw new CopysetError('conflict', 'This site accepts no writes at the moment');
+    await requireFit(parts, bucket, options);
+    const sites = { ...own, standby: { site, state: 'behind' as const }, changeCount: own.changeCount + 1 };
+    return { sites, also: await releaseStandby(parts, bucket, sites, options) };
+  };
+  await changeSites(parts, bucket, plan, options);
+  parts.log.warn('A bucket is unprotected, because its standby has failed.', { bucket: bucket.name, error });
 }

@@ -26,6 +26,7 @@ import { becomeWriter } from './become-writer.ts';
 import { catchUpWith, confirmAt } from './catch-up.ts';
 import { missingKeys, resendMissing } from './complete-standby.ts';
 import { endLost, inheritsAll } from './lost-in-move.ts';
+import { releaseStandby } from './sets/release.ts';
 import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
 /** Writes are held back for at most this long. */
@@ -74,6 +75,8 @@ export function serveMoves(parts: SiteParts): PeerMethod {
     const target = { parts, bucket: found, site: peer.name };
     await requireKeys(target, options);
     if (inheritsAll(target)) await resendMissing(target, options);
+    // A move to a third site takes the bucket out of its set. Writes need not be held back while that is released.
+    await releaseStandby(parts, found, { ...found.sites, home: peer.name }, options);
     const holdUntilMs = Math.floor(parts.wallMs()) + 2 * maxMoveMs;
     const hold = (sites: BucketSites) => {
       requireHome({ ...found, sites });
@@ -128,7 +131,11 @@ async function handOver(
       if (head?.record.end.nonce !== end.nonce) return undefined;
       // The old home becomes a replica at the position where the new home's log begins, so it needs no scan.
       const value = linkCodec.encode({ token: newId<string>(random), applied: end, appliedOfNext: 0 });
-      return { sites, also: { expect: [unchanged(head)], put: [{ key: linkKey(bucket.id, target), value }] } };
+      const { expect: released = [] } = await releaseStandby(parts, bucket, sites, options);
+      return {
+        sites,
+        also: { expect: [unchanged(head), ...released], put: [{ key: linkKey(bucket.id, target), value }] },
+      };
     };
     const { sites } = await changeSites(parts, bucket, plan, options);
     if (sites.home === target) return sites;

@@ -8,14 +8,11 @@ import { deadline } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import { dayMs } from '../../../base/units.ts';
-import type { Issue } from '../../../clients/admin/issues.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, readLinkReports, waitsToWrite } from '../../../store/catalog/replicated.ts';
 import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { ignorePassing, type Partner } from './agree.ts';
-import { heartbeatMs, maxSilenceMs } from './arbiter.ts';
-import { ArbiterWatch } from './arbiter-watch.ts';
 import { becomeWriter } from './become-writer.ts';
 import { confirmAt, explainNeed } from './catch-up.ts';
 import { completeStandby } from './complete-standby.ts';
@@ -23,6 +20,7 @@ import { askForCopies } from './copies.ts';
 import { finishDeletion } from './delete-bucket.ts';
 import { untilDoneOrReleased } from './lost-standby.ts';
 import { cancelMove, maxMoveMs } from './move-home.ts';
+import { heartbeatMs, maxSilenceMs } from './sets/arbiter.ts';
 import { changeSites, findUnchanged } from './store-roles.ts';
 import { finishTakeOver } from './take-over.ts';
 
@@ -32,11 +30,10 @@ const maxStandbyLagMs = 2_000;
 
 export class RoleKeeper {
   readonly #jobs: JobRunner;
-  readonly #watch: ArbiterWatch | undefined;
 
   /** `news` can delay only the call that tells the other sites of the roles. */
   constructor(parts: SiteParts, bucket: ReplicatedBucket, news: Pick<JobRules, 'firstPauseMs'>) {
-    const { home, self, standby, replicas, failsOverAutomatically, hold } = bucket.sites;
+    const { home, self, standby, replicas, hold } = bucket.sites;
     this.#jobs = parts.runner.group({ subject: { bucket: bucket.name } });
     const start = (
       name: string,
@@ -58,19 +55,12 @@ export class RoleKeeper {
         Promise.all(replicas.map((site) => tell(site, options))),
       );
     }
-    if (failsOverAutomatically !== true || hold === 'restored' || (home !== self && standby?.site !== self)) return;
-    const watch = new ArbiterWatch(parts, bucket);
-    this.#watch = watch;
-    start('heartbeat at the arbiter', { on: 'every-node', pauseMs: heartbeatMs }, (options) => watch.round(options));
+    if (hold === 'restored') return;
     if (home !== self || standby === undefined || standby.state === 'behind' || !releasesLostStandby(bucket.sites))
       return;
     start('check of the standby', { on: 'coordinator', pauseMs: () => reports.periodMs }, (options) =>
       checkStandby({ parts, bucket, site: standby.site }, reports, options),
     );
-  }
-
-  get problem(): Issue | undefined {
-    return this.#watch?.problem;
   }
 
   async stop(): Promise<void> {
@@ -117,7 +107,7 @@ function hasWork(sites: BucketSites): boolean {
   if (sites.home !== sites.self) return waitsToWrite(sites);
   if (sites.hold !== undefined) return sites.hold !== 'restored';
   if (sites.isDeleting === true) return true;
-  return sites.standby !== undefined && sites.standby.state !== 'ready';
+  return sites.isEntering === true || (sites.standby !== undefined && sites.standby.state !== 'ready');
 }
 
 async function advance(
@@ -140,7 +130,8 @@ async function advance(
 
 /**
  * Moves the standby from `behind` to `arming`, or from `arming` to `ready`. In the state `arming`, every new write
- * waits for the standby. It is ready once it also has everything from before (complete-standby.ts).
+ * waits for the standby. It is ready once it also has everything from before (complete-standby.ts), and the bucket then
+ * enters its set.
  */
 async function armStandby(
   parts: SiteParts,
@@ -150,18 +141,19 @@ async function armStandby(
 ): Promise<void> {
   const { clock } = parts.context;
   const { standby } = bucket.sites;
-  if (standby === undefined || standby.state === 'ready') return;
+  if (standby === undefined) return;
   const { site } = standby;
   if (standby.state === 'behind') {
     const { report, isOverdue } = await reports.read({ parts, bucket, site }, options);
     if (report?.isScanning !== false || isOverdue) return;
     using limit = deadline(clock, maxStandbyLagMs, 'catching up', options);
     await confirmAt({ parts, bucket, site }, { signal: limit.signal });
-  } else if (!(await completeStandby({ parts, bucket, site }, options))) return;
+  } else if (standby.state === 'arming' && !(await completeStandby({ parts, bucket, site }, options))) return;
   const state = standby.state === 'behind' ? 'arming' : 'ready';
+  const isEntering = state === 'ready' ? undefined : bucket.sites.isEntering;
   const plan = (own: BucketSites) =>
     own.hold === undefined
-      ? { sites: { ...own, standby: { site, state } as const, changeCount: own.changeCount + 1 } }
+      ? { sites: { ...own, standby: { site, state } as const, isEntering, changeCount: own.changeCount + 1 } }
       : undefined;
   await changeSites(parts, bucket, plan, options);
 }

@@ -16,9 +16,9 @@ import type { SiteParts } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import type { ForcedOptions } from '../replication.ts';
 import { withCurrentRoles } from './agree.ts';
-import { releaseStandby, standbyRisks } from './arbiter.ts';
 import { collectWrites } from './bucket-sites.ts';
 import { askForCopies } from './copies.ts';
+import { releaseStandby, standbyRisks } from './sets/release.ts';
 import { adoptNewerRoles, storeSites } from './store-roles.ts';
 
 /** See `Replication.stopReplicating`. */
@@ -35,8 +35,8 @@ export function stopReplicating(parts: SiteParts, name: string, { force, ...opti
         throw rolesChanged(name);
       // The home keeps its lineage, so that its replicas accept the new roles and drop their copies.
       const sites = independent(now.sites, (leads(now) && now.sites.lineage) || newId(parts.context.random));
-      if (leads(now)) await releaseStandby(parts, now, sites, { ...options, force });
-      return { sites: { ...sites, hasOptedOut: true } };
+      const also = leads(now) ? await releaseStandby(parts, now, sites, { ...options, force }) : {};
+      return { sites: { ...sites, hasOptedOut: true }, also };
     };
     await storeSites(parts, bucket, plan, options);
   };

@@ -13,35 +13,34 @@
 
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError } from '../../../base/errors.ts';
-import { newId } from '../../../base/ids.ts';
 import { cmd } from '../../../base/shell.ts';
 import type { TakeOver } from '../../../clients/admin/replication-status.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
-import { linkCodec, linkKey } from '../../../store/catalog/records/link.ts';
 import {
   isReplicated,
-  isWriter,
   type ReplicatedBucket,
   readOwnReport,
   sitesOf,
   sourcesOf,
 } from '../../../store/catalog/replicated.ts';
-import { asRead, readRecord } from '../../../store/catalog/stored.ts';
 import { answering, isSiteFailure, type PeerMethod } from '../peers.ts';
-import { forcedRoles, isReadyStandby, returningStandby } from '../protocol/core/change-roles.ts';
+import { returningStandby } from '../protocol/core/change-roles.ts';
 import { haveSameRoles } from '../protocol/core/roles.ts';
+import { setOf } from '../protocol/core/sets.ts';
 import { type Copy, readLostInMove, requestFailover } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { remedyOf, rolesChanged } from '../protocol/problems.ts';
 import type { TakeOverOptions } from '../replication.ts';
 import { askAbout, findAgreed, type Partner, withCurrentRoles } from './agree.ts';
-import { findSuccessor, mayBeOutdated } from './arbiter.ts';
 import { catchUpWith } from './catch-up.ts';
 import { askForCopies, describeCopy } from './copies.ts';
 import { requireFit } from './fitness.ts';
 import { type MoveOptions, moveHere } from './move-home.ts';
+import { incomplete, raiseEpoch } from './raise-epoch.ts';
+import { findSuccessor, mayBeOutdated, overruleSet, seizeSet } from './sets/force.ts';
+import { sidesWith } from './sets/records.ts';
 import { adoptNewerRoles, changeSites, findUnchanged } from './store-roles.ts';
 
 /** The copies of this site and of the sites that answer and have the same roles, by the name of the site. */
@@ -184,7 +183,7 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
   return {
     ...ends,
     kind: 'forced',
-    isLossless: await hasEveryWrite(parts, found, { site: successor, claims: false }, options),
+    isLossless: await hasEveryWrite(parts, found, successor, options),
     via: successor === self ? undefined : successor,
     watermarkMs: report?.watermarkMs,
     // A home that has lost the bucket still answers, but no longer says what this site lacks.
@@ -219,23 +218,15 @@ function requireReturningStandby({ bucket: { name, sites }, copies }: Survey): v
   );
 }
 
-/**
- * Whether `site` is the ready standby, and neither the arbiter nor another replica knows of a write that it lacks. With
- * `claims`, this site also claims the bucket at the arbiter, so that the answer stays true.
- */
-async function hasEveryWrite(
-  parts: SiteParts,
-  { bucket, copies }: Survey,
-  { site, claims }: { readonly site: string; readonly claims: boolean },
-  options: CallOptions,
-) {
+/** Whether `site` is the ready standby, and neither the arbiter nor another replica knows of a write that it lacks. */
+async function hasEveryWrite(parts: SiteParts, { bucket, copies }: Survey, site: string, options: CallOptions) {
   const { standby } = bucket.sites;
   if (standby?.site !== site || standby.state !== 'ready') return false;
   const applied = copies.get(site)?.applied;
   // No replica gets a change before the standby has it, not even in a scan. So if a replica is ahead, the standby was
   // restored or dismissed.
   if (copies.values().some((copy) => (copy.applied?.sequence ?? 0) > (applied?.sequence ?? 0))) return false;
-  return !(await mayBeOutdated(parts, { bucket, applied, claims }, options));
+  return !(await mayBeOutdated(parts, bucket, options));
 }
 
 /**
@@ -259,21 +250,6 @@ function chooseSuccessor({ bucket, copies }: Survey): string {
   return best;
 }
 
-/**
- * Returns the error for a failover that finds no complete copy. With `isRestored`, the message advises a failover to
- * the restored home, whose copy may be complete although other sites cannot see that.
- */
-function incomplete({ name, sites: { home, self } }: ReplicatedBucket, isRestored: boolean): CopysetError {
-  const keep = `keep what this site has with ${cmd`copyset bucket replicate ${name} --stop --force`}`;
-  const problem = isRestored
-    ? `This site's copy of bucket ${name} is in the middle of a scan, which cannot end because site ${home} was ` +
-      `restored from an old copy. Run ${cmd`copyset failover ${name} --force`} in ` +
-      `${home === self ? 'another site' : `site ${home}`}. If that site has no complete copy either, ${keep}`
-    : `No site that answers has a complete copy of bucket ${name}, because each is in the middle of a scan. Bring ` +
-      `site ${home} back, or ${keep}`;
-  return new CopysetError('precondition_failed', problem);
-}
-
 /** Runs steps 2 and 3, and resolves with the new roles. */
 async function forceHere(parts: SiteParts, found: Survey, options: CallOptions): Promise<BucketSites> {
   const { bucket, copies } = found;
@@ -283,44 +259,22 @@ async function forceHere(parts: SiteParts, found: Survey, options: CallOptions):
   // An operator who forces a failover in a restored home wants its old copy to win. The other writers have the changes
   // that it has forgotten, so they must start over instead of sending them.
   const survivors = hold === 'restored' ? [] : [...copies.keys()].filter(isSurvivor);
-  const isLossless = await hasEveryWrite(parts, found, { site: self, claims: true }, options);
-  const lastEpoch = (await findSuccessor(parts, bucket, options))?.epoch;
-  const forced = await raiseEpoch(parts, bucket, { survivors, isLossless, lastEpoch }, options);
-  await withCurrentRoles(parts, bucket.name, (now) => finishTakeOver(parts, now, options), options);
-  return forced.sites;
-}
-
-type Conditions = {
-  readonly survivors: readonly string[];
-  readonly isLossless: boolean;
-  /** The epoch that the arbiter knows. The new epoch must be higher, even if this site has never had those roles. */
-  readonly lastEpoch?: number | undefined;
-  /** The failover is refused unless this site is the ready standby and has reached this position. */
-  readonly minSequence?: number;
-};
-
-/** Runs step 2, and resolves with the bucket's new record. */
-export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, conditions: Conditions, options: CallOptions) {
-  const { kv, random } = parts.context;
-  const { survivors, isLossless, lastEpoch = 0, minSequence } = conditions;
-  const plan = async (own: BucketSites) => {
-    if (own.isIncomplete === true) throw incomplete(bucket, own.hold === 'restored');
-    const key = linkKey(bucket.id, own.home);
-    const link = await readRecord(kv, linkCodec, key, options);
-    const { applied, appliedOfNext } = link?.record ?? {};
-    if (minSequence !== undefined && (!isReadyStandby(own) || (applied?.sequence ?? -1) < minSequence))
-      throw new CopysetError('precondition_failed', `This site lacks acknowledged writes of bucket ${bucket.name}`);
-    const ticket = (isWriter(own) && own.ticket) || newId<string>(random);
-    // In the middle of a batch, this copy matches no position of the old log, so no replica can continue without a
-    // scan.
-    const inherited = appliedOfNext === 0 ? applied : undefined;
-    const sites = forcedRoles(
-      { ...own, epoch: Math.max(own.epoch, lastEpoch) },
-      { inherited, survivors, ticket, isLossless },
-    );
-    return { sites, startsOver: own.hold === 'restored', also: { expect: [asRead(key, link)] } };
+  const isSeized = setOf(bucket.sites)?.standby === self;
+  if (isSeized) await seizeSet(await sidesWith(parts, home, options), options);
+  // A bucket whose set was ready has failed over with it.
+  const { record } = await findBucket(parts.context.kv, bucket.name, options);
+  const isTaken = isSeized && record.id === bucket.id && record.sites?.home === self;
+  const raise = async () => {
+    const isLossless = await hasEveryWrite(parts, found, self, options);
+    const lastEpoch = (await findSuccessor(parts, bucket, options))?.epoch;
+    return await raiseEpoch(parts, bucket, { survivors, isLossless, lastEpoch }, options);
   };
-  return changeSites(parts, bucket, plan, options);
+  const { sites } = isTaken && isReplicated(record) ? record : await raise();
+  const standby = setOf(sites)?.standby;
+  if (standby !== undefined && !copies.has(standby))
+    await overruleSet(await sidesWith(parts, standby, options), options);
+  await withCurrentRoles(parts, bucket.name, (now) => finishTakeOver(parts, now, options), options);
+  return sites;
 }
 
 /** Runs step 3, and then ends the hold. It does nothing unless the bucket has the hold `taking-over`. */

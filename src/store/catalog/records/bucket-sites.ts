@@ -83,6 +83,11 @@ const roleFields = {
   former: optional(17, recordField(defineRecord('former roles', 1, formerFields))),
   /** An operator has ended the replication, the standby or the automatic failover, so a protected pair adds none. */
   hasOptedOut: optional(30, flagField),
+  /**
+   * The bucket stays outside its failover set until its standby is ready, so that it does not leave the others
+   * unprotected. Invariant: the field is set only with automatic failover.
+   */
+  isEntering: optional(32, flagField),
   /** The home is deleting the bucket, and accepts no writes. See features/sites/roles/delete-bucket.ts. */
   isDeleting: optional(31, flagField),
 };

@@ -9,7 +9,7 @@ import { releasesLostStandby } from '../../protocol/core/change-roles.ts';
 import type { GroupSurvey, SurveyedBucket } from '../../replication.ts';
 
 export type Situation = GroupSurvey & {
-  readonly group: Pick<GroupStatus, 'self' | 'home' | 'formerHome' | 'sites'>;
+  readonly group: Pick<GroupStatus, 'self' | 'home' | 'formerHome' | 'sites' | 'activeSite' | 'formerActiveSite'>;
   readonly attachments: readonly Attachment[];
   /** The buckets whose replica in this site has stopped, and needs a rejoin. */
   readonly diverged: readonly string[];
@@ -31,6 +31,7 @@ export function planFailover(situation: Situation, from: string): FailoverStep[]
   return [
     ...buckets.flatMap((bucket) => stepsWithout(from, bucket, situation)),
     ...interrupted.map((name): FailoverStep => ({ ...here, what: 'bucket', name })),
+    ...(group.activeSite === from ? [{ ...here, what: 'pair', name: '', kind } as const] : []),
     ...(group.home === from ? [{ ...here, what: 'group', name: '' } as const] : []),
     ...owned.map(({ kind: what, name }): FailoverStep => ({ ...here, what, name, kind })),
   ];
@@ -110,6 +111,7 @@ export function planFailback(situation: Situation, { stay }: { readonly stay: bo
       .map(({ name, to }): FailoverStep => ({ ...planned, what: 'rejoin', name, from: to, to: self })),
     ...buckets.filter(wasHome).map(({ name, roles }) => move('bucket', name, roles.home)),
     ...rescues.map(({ name, to }) => move('bucket', name, to)),
+    ...(group.formerActiveSite === self ? [move('pair', '', group.activeSite ?? '')] : []),
     ...(group.formerHome === self ? [move('group', '', group.home)] : []),
     ...attachments
       .filter(({ formerSite }) => formerSite === self)

@@ -30,6 +30,7 @@ const stages: readonly ((step: FailoverStep) => boolean)[] = [
   ({ what, kind }) => what === 'standby' || (what === 'bucket' && kind === 'forced'),
   ({ what }) => what === 'rejoin',
   ({ what, kind }) => what === 'bucket' && kind !== 'forced',
+  ({ what }) => what === 'pair',
   ({ what }) => what === 'group',
   ({ what }) => what === 'target' || what === 'edge',
 ];
@@ -61,7 +62,7 @@ export function failoverService(parts: FailoverParts): FailoverService {
 }
 
 /**
- * Forces those steps of a failover that move no bucket, unless the site answers after all. An edge or a target stays
+ * Forces the edges and targets away from the site, unless the site answers after all. An edge or a target stays
  * while one of its buckets has not failed over, because this site's copy may lack acknowledged writes.
  */
 export async function* failOverUnattended(parts: FailoverParts, from: string, options: CallOptions) {
@@ -71,7 +72,7 @@ export async function* failOverUnattended(parts: FailoverParts, from: string, op
     found.buckets.some(({ name, roles }) => name === bucket && roles.home === from && roles.writers === undefined);
   const attachments = found.attachments.filter(({ buckets }) => !buckets.some(hasStayed));
   const situation = { ...found, attachments, buckets: [], interrupted: [] };
-  const drafted = planFailover(situation, from);
+  const drafted = planFailover(situation, from).filter(({ what }) => what === 'target' || what === 'edge');
   const steps = await mapBounded(drafted, maxParallel, (step) => preview(parts, step, situation, options));
   yield* carryOut(parts, steps, { force: true }, options);
 }

@@ -94,15 +94,22 @@ async function run(parts: FailoverParts, task: Task, options: CallOptions): Prom
     case 'bucket': {
       await waitForCopy(parts, name, ({ sites }) => sites?.dropped === undefined, options);
       const takeOver = await parts.replication.takeOver(name, { ...options, force, abortsUploads, isTemporary: true });
-      return { kind: takeOver.kind, takeOver };
+      // The bucket may have failed over with its set, in the step of another one.
+      return force && takeOver.kind === 'none' ? {} : { kind: takeOver.kind, takeOver };
     }
+    case 'pair':
+      await parts.replication.becomeActive(force ? 'forced' : 'planned', options);
+      return {};
     case 'standby':
       await parts.replication.replicate(name, { suspendsStandby: true }, { ...options, force }).catch(explain(step));
       return {};
     case 'rejoin':
       return { rejoin: await rejoin(parts, name, options) };
-    case 'group':
-      return { kind: (await parts.group.takeOver({ force, isTemporary: true }, options)).kind };
+    case 'group': {
+      const { kind } = await parts.group.takeOver({ force, isTemporary: true }, options);
+      // The group's home may have followed the active site by now.
+      return kind === 'none' ? {} : { kind };
+    }
     case 'target':
     case 'edge':
       await parts.attachments.take(await findAttachment(parts, step, options), { ...options, force });
@@ -129,6 +136,7 @@ function explain({ name, from, to }: FailoverStep) {
 
 async function stay(parts: FailoverParts, step: FailoverStep, options: CallOptions): Promise<Partial<FailoverStep>> {
   if (step.what === 'bucket') await parts.replication.replicate(step.name, { forgetsFormer: true }, options);
+  else if (step.what === 'pair') await parts.replication.becomeActive('for-good', options);
   else if (step.what === 'group') await parts.group.forgetFormerHome(options);
   else await parts.attachments.keep(await findAttachment(parts, { ...step, from: step.to }, options), options);
   return {};

@@ -8,6 +8,7 @@ import { isReplica, sitesOf } from '../../../../store/catalog/replicated.ts';
 import type { GroupView, Peer } from '../../peers.ts';
 import { needsArbiter, type RoleChange } from '../../replication.ts';
 import { haveSameRoles, independent } from './roles.ts';
+import { entering } from './sets.ts';
 
 const maxReplicas = 7;
 
@@ -48,7 +49,7 @@ export function changedRoles(own: BucketSites | undefined, change: RoleChange, {
   const inherited = mustScan
     ? { sequence: 0, nonce: newId(), changes: 0, removals: 0, bytes: 0, recordBytes: 0 }
     : before.inherited;
-  return { ...after, inherited, changeCount: before.changeCount + 1 };
+  return entering(before, { ...after, inherited, changeCount: before.changeCount + 1 });
 }
 
 /**
@@ -148,7 +149,8 @@ type Move = { readonly home: string; readonly inherited: LogPosition; readonly i
 /** Returns the old home's record after a planned move. The new home has confirmed the position `inherited`. */
 export function movedRoles(own: BucketSites, { home, inherited, isTemporary }: Move): BucketSites {
   const sites = { ...withHome(own, home, isTemporary), inherited };
-  return { ...sites, standby: changedStandby(sites, { standby: returningStandby(own, home) }) };
+  // Until the new home has heard of the move, each of the two sites could otherwise take the bucket from the other.
+  return entering(own, { ...sites, standby: changedStandby(sites, { standby: returningStandby(own, home) }) });
 }
 
 /** A home that returns gets its former standby back, unless an operator has chosen another standby meanwhile. */
@@ -197,8 +199,4 @@ export function pairStateOf(bucket: BucketRecord, partner: string): 'foreign' | 
 /** Whether the home stops waiting for a standby that keeps failing; see roles/lost-standby.ts. */
 export function releasesLostStandby({ failsOverAutomatically, keepsLostStandby }: SiteRoles): boolean {
   return failsOverAutomatically === true && keepsLostStandby !== true;
-}
-
-export function isReadyStandby({ standby, self }: BucketSites): boolean {
-  return standby?.site === self && standby.state === 'ready';
 }

@@ -27,6 +27,7 @@ function assertRecord(sites: BucketSites): void {
   assert(standby === undefined || replicas.includes(standby.site), 'the standby is a replica');
   assert(standby === undefined || writers === undefined, 'a multi-primary bucket has no standby');
   assert(sites.failsOverAutomatically !== true || standby !== undefined, 'automatic failover has a standby');
+  assert(sites.isEntering !== true || sites.failsOverAutomatically === true, 'only automatic failover has sets');
   assert(writers?.every(({ site }) => all.includes(site)) ?? true, 'every writer is a site of the bucket');
   assert(writers?.some(({ site }) => site === home) ?? true, 'the home of a multi-primary bucket is a writer');
   assert(hold === undefined || home === self, 'only the home has a hold');

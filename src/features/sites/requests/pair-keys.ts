@@ -1,0 +1,97 @@
+/**
+ * In a protected pair, a change of keys is a write like any other. The group's home neither acknowledges nor shows it
+ * before the partner has it, unless it is the active site and has released its set.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { shareNextCall } from '../../../base/async/shared-call.ts';
+import { BoundedMap } from '../../../base/bounded-map.ts';
+import { deadline } from '../../../base/clock.ts';
+import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import type { AccessKeyRecord } from '../../../store/catalog/records/access-key.ts';
+import type { ObjectStore } from '../../../store/object/store.ts';
+import type { SiteParts } from '../protocol/parts.ts';
+import { type Leases, maxProofWaitMs, withoutProof } from '../roles/sets/leases.ts';
+import { readPair } from '../roles/sets/records.ts';
+
+type Parts = SiteParts & { readonly leases: Leases };
+
+/** A greeting of a site that has lost power hangs for long, so the wait for it ends to look at the set again. */
+const maxAskMs = 1_000;
+const pollMs = 50;
+const maxKnownChanges = 10_000;
+
+const changeOf = ({ changed }: AccessKeyRecord) => `${changed?.home} ${changed?.atMs}`;
+
+export class PairKeys {
+  readonly #parts: Parts;
+  /** The changes of keys that need no further confirmation. */
+  readonly #settled = new BoundedMap<string, true>(maxKnownChanges);
+  /** Anybody can send an unknown key, so all such requests share their calls. */
+  readonly #check = shareNextCall((options) => this.#checkLookups(options));
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  /** See `Replication.confirmKeys`. */
+  async confirm(options: CallOptions): Promise<void> {
+    const { clock } = this.#parts.context;
+    const endMs = clock.monotonicMs() + maxProofWaitMs;
+    for (let partner = await this.#findLacking(options); partner !== undefined;) {
+      if (clock.monotonicMs() >= endMs) {
+        const message = `Site ${partner} has not confirmed the change, so a failover may undo it`;
+        const hint = 'see `copyset status`, and check with `copyset key ls` in the active site whether it has arrived';
+        throw new CopysetError('site.unreachable', message, { details: { hint } });
+      }
+      await clock.sleep(pollMs, options);
+      partner = await this.#findLacking(options);
+    }
+  }
+
+  /** Works like `store.findKeyChain`. It rejects with `site.unreachable` if it cannot tell whether a key is missing. */
+  async findChain(store: ObjectStore, id: string, options: CallOptions): Promise<readonly AccessKeyRecord[]> {
+    const chain = await store.findKeyChain(id, options);
+    if (chain.length > 0 && chain.every((key) => this.#settled.has(changeOf(key)))) return chain;
+    const outcome = await this.#check(options);
+    if (outcome !== 'unconfirmed') for (const key of chain) this.#settled.set(changeOf(key), true);
+    return outcome === 'copied' && chain.length === 0 ? await this.#findMissing(store, id, options) : chain;
+  }
+
+  /** The partner decides the keys, and may have created this one without this site. */
+  async #findMissing(store: ObjectStore, id: string, options: CallOptions): Promise<readonly AccessKeyRecord[]> {
+    const { leases, refreshKeys, context } = this.#parts;
+    const pair = await readPair(this.#parts, options);
+    if (pair === undefined) return [];
+    if (!(await leases.holds(pair.partner, 'names', { ...options, waitMs: maxAskMs, untilRefused: true }))) {
+      using limit = deadline(context.clock, maxAskMs, `the answer of site ${pair.partner}`, options);
+      if ((await refreshKeys?.(limit).catch(throwIfBug)) !== true) throw withoutProof(pair.partner);
+    }
+    return await store.findKeyChain(id, options);
+  }
+
+  async #checkLookups(options: CallOptions): Promise<'confirmed' | 'unconfirmed' | 'copied'> {
+    const { leases, context } = this.#parts;
+    const group = await this.#parts.readGroup(options);
+    if (group?.partner === undefined) return 'confirmed';
+    if (group.home === group.partner) return 'copied';
+    if (group.home !== group.self.name) return 'confirmed';
+    const endMs = context.clock.monotonicMs() + maxProofWaitMs;
+    while ((await this.#findLacking(options)) !== undefined) {
+      // A site without proof serves only buckets that do not fail over, and does so with the keys that it has.
+      const hasProof = await leases.holds(group.partner, 'names', { ...options, waitMs: 0 });
+      if (!hasProof || context.clock.monotonicMs() >= endMs) return 'unconfirmed';
+      await context.clock.sleep(pollMs, options);
+    }
+    return 'confirmed';
+  }
+
+  /** Resolves with the partner's name unless the changes that this site has made would survive a failover. */
+  async #findLacking(options: CallOptions): Promise<string | undefined> {
+    const { hasGivenKeys, context } = this.#parts;
+    const pair = await readPair(this.#parts, options);
+    if (pair === undefined || hasGivenKeys === undefined) return undefined;
+    if (pair.isActive && pair.sets.record.state === 'released') return undefined;
+    using limit = deadline(context.clock, maxAskMs, `the answer of site ${pair.partner}`, options);
+    return (await hasGivenKeys(pair.partner, limit).catch(throwIfBug)) === true ? undefined : pair.partner;
+  }
+}

@@ -1,0 +1,77 @@
+/** The two steps in which the home compares its set with the standby's: before it is ready, and after a claim. */
+import type { CallOptions } from '../../../../base/async/abort.ts';
+import { mapBounded } from '../../../../base/async/promises.ts';
+import { CopysetError, throwIfBug } from '../../../../base/errors.ts';
+import type { SetsRecord } from '../../../../store/catalog/records/failover-sets.ts';
+import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
+import { haveSameRoles } from '../../protocol/core/roles.ts';
+import { haveSameTerm, isSameSet, setOf } from '../../protocol/core/sets.ts';
+import type { Copy } from '../../protocol/messages.ts';
+import { askForCopies, copiesAtOnce } from '../copies.ts';
+import { syncNames } from '../names/sync.ts';
+import { adoptNewerRoles } from '../store-roles.ts';
+import { isForeign, readEntry } from './arbiter.ts';
+import { exchangeSets } from './exchange.ts';
+import { changeSets, isReady, membersOf, ownSet, readSets, type Sides } from './records.ts';
+
+/**
+ * Makes a set that is `arming` ready, if the standby has everything. Nothing can go on without the standby in that
+ * state, so what it has once, it keeps. Resolves with the name of a bucket that only the standby has, if there is one.
+ */
+export async function getReady(sides: Sides, { count }: SetsRecord, options: CallOptions): Promise<string | undefined> {
+  const { parts, group, site } = sides;
+  if (!(await syncNames(parts, site, options))) return undefined;
+  const before = await membersOf(parts, ownSet(sides), options);
+  if (!before.every(isReady)) return undefined;
+  if (group.partner === site && (await parts.hasGivenKeys?.(site, options)) === false) return undefined;
+  const copies = await copiesIn(sides, before, options);
+  const after = new Map((await membersOf(parts, ownSet(sides), options)).map((bucket) => [bucket.id, bucket]));
+  // A bucket that is created or deleted meanwhile waits for the standby by itself.
+  const isSettled = ({ id, sites }: ReplicatedBucket) => after.has(id) && sites.isDeleting !== true;
+  const isThere = ({ id, sites }: ReplicatedBucket) => {
+    const copy = copies.get(id);
+    return copy?.state === 'following' && haveSameRoles(copy.roles, sites);
+  };
+  const known = new Set([...before.map(({ id }) => id), ...after.keys()]);
+  const stale = copies.values().find(({ id, roles }) => !known.has(id) && isSameSet(setOf(roles), ownSet(sides)));
+  if (stale !== undefined || !before.filter(isSettled).every(isThere)) return stale?.name;
+
+  const { theirs, own } = await exchangeSets(sides, { count }, options);
+  if (theirs.heardCount !== count || theirs.isTakingOver === true || !haveSameTerm(own, theirs)) return undefined;
+  const isUnchanged = (now: SetsRecord) => now.state === 'arming' && now.count === count && haveSameTerm(now, own);
+  const { record, replace } = await readEntry(sides, ownSet(sides), options);
+  const now = (await readSets(parts.context.kv, site, options)).record;
+  if (isUnchanged(now) && !isForeign(record, now) && (await replace({ state: 'ready', count })))
+    await changeSets(sides, (latest) => isUnchanged(latest) && { state: 'ready' }, options);
+  return undefined;
+}
+
+/**
+ * Lets a home go on whose standby has claimed the set, or which was restored. The standby first stores a higher count,
+ * after which it cannot use its claim. The home then learns of all that the standby has taken, and erases the claim.
+ */
+export async function meet(sides: Sides, options: CallOptions): Promise<void> {
+  const { parts } = sides;
+  // Without the arbiter, the set stays `releasing`, and the home gets its leases from the standby.
+  const entry = await readEntry(sides, ownSet(sides), options).catch(throwIfBug);
+  const first = await exchangeSets(sides, { isForFailover: true }, options);
+  const isRestored = entry?.record?.state === 'ready' && entry.record.count > first.own.count;
+  // The standby has the writes that this site has forgotten.
+  if (isRestored && first.wouldTakeOver === true && first.theirs.heardCount >= entry.record.count) return;
+  const count = Math.max(first.own.count, first.theirs.heardCount, entry?.record?.count ?? 0) + 1;
+  const { theirs } = await exchangeSets(sides, { count }, options);
+  if (theirs.heardCount !== count || theirs.isTakingOver === true) return;
+  const members = await membersOf(parts, ownSet(sides), options);
+  const copies = await copiesIn(sides, members, options);
+  const adopt = (bucket: ReplicatedBucket) =>
+    adoptNewerRoles(parts, bucket, copies.get(bucket.id)?.roles ?? bucket.sites, options);
+  await mapBounded(members, copiesAtOnce, adopt);
+  const { isChanged } = await changeSets(sides, (now) => now.count < count && { state: 'releasing', count }, options);
+  if (isChanged && entry?.record !== undefined) await entry.replace({ state: 'released', count });
+}
+
+async function copiesIn({ parts, site }: Sides, buckets: readonly ReplicatedBucket[], options: CallOptions) {
+  const copies = await askForCopies(parts, { site, buckets, listsAll: true }, options);
+  if (copies === undefined) throw new CopysetError('site.unreachable', `Site ${site} does not list its buckets`);
+  return new Map(copies.map((copy): [Copy['id'], Copy] => [copy.id, copy]));
+}

@@ -1,0 +1,133 @@
+/** Runs the jobs of the sets that this site takes part in, and says what they mean for each bucket. */
+import type { CallOptions } from '../../../../base/async/abort.ts';
+import { throwIfBug } from '../../../../base/errors.ts';
+import type { JobRunner } from '../../../../base/jobs/runner.ts';
+import { getOrCreate } from '../../../../base/memoize.ts';
+import { hourMs } from '../../../../base/units.ts';
+import { type Issue, issue } from '../../../../clients/admin/issues.ts';
+import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
+import type { GroupView } from '../../peers.ts';
+import { setOf, targetSetOf } from '../../protocol/core/sets.ts';
+import type { SiteParts } from '../../protocol/parts.ts';
+import { heartbeatMs, isClaim, maxSilenceMs, Silence } from './arbiter.ts';
+import { HomeKeeper } from './home-keeper.ts';
+import type { Leases } from './leases.ts';
+import { type Sides, sidesWith } from './records.ts';
+import { takenOverBy } from './release.ts';
+import { StandbyWatch } from './standby-watch.ts';
+
+type Running<T> = Map<string, { readonly keeper: T; readonly jobs: JobRunner }>;
+
+const rules = { withOldCatalog: 'run', pauseMs: heartbeatMs, isUrgent: true, stalledAfterMs: hourMs } as const;
+
+export class SetKeepers {
+  readonly #parts: SiteParts;
+  readonly #leases: Leases;
+  /** Both maps are keyed by the name of the other site. */
+  readonly #homes: Running<HomeKeeper> = new Map();
+  readonly #standbys: Running<StandbyWatch> = new Map();
+
+  constructor(parts: SiteParts, leases: Leases) {
+    this.#parts = parts;
+    this.#leases = leases;
+  }
+
+  /** Starts what is missing and stops everything else. A pair has both sets, even without buckets. */
+  async run(group: GroupView | undefined, buckets: readonly ReplicatedBucket[]): Promise<void> {
+    const self = group?.self.name;
+    const sets = buckets.flatMap(({ sites }) => targetSetOf(sites) ?? []);
+    const partner = group?.partner === undefined ? [] : [group.partner];
+    const standbys = [...partner, ...sets.flatMap(({ home, standby }) => (home === self ? standby : []))];
+    const homes = [...partner, ...sets.flatMap(({ home, standby }) => (standby === self ? home : []))];
+    await this.#follow(this.#homes, new Set(standbys), (every) => {
+      const keeper = new HomeKeeper();
+      every('heartbeat at the arbiter', 'every-node', (sides, call) => keeper.heartbeat(sides, call));
+      every('failover set', 'coordinator', (sides, call) => keeper.round(sides, call));
+      return keeper;
+    });
+    await this.#follow(this.#standbys, new Set(homes), (every) => {
+      const watch = new StandbyWatch(new Silence(this.#parts.context.clock));
+      every('watch of the home', 'every-node', (sides, call) => watch.round(sides, call));
+      return watch;
+    });
+    for (const site of new Set([...standbys, ...homes])) this.#leases.renew(site);
+  }
+
+  async #follow<T>(running: Running<T>, sites: ReadonlySet<string>, start: (every: Every) => T): Promise<void> {
+    for (const [site, { jobs }] of running) if (!sites.has(site) && running.delete(site)) await jobs.stop();
+    for (const site of sites)
+      getOrCreate(running, site, () => {
+        const jobs = this.#parts.runner.group({ subject: { site } });
+        // The status of the buckets and of the arbiter shows why a round fails.
+        const every: Every = (name, on, work) =>
+          void jobs.every(name, { ...rules, on }, (call) =>
+            sidesWith(this.#parts, site, call)
+              .then((sides) => work(sides, call))
+              .catch(throwIfBug),
+          );
+        return { jobs, keeper: start(every) };
+      });
+  }
+
+  /** The time for which the heartbeat of `site` has stood still, as far as this node can see it now. */
+  silenceOf(site: string): number {
+    const watch = this.#standbys.get(site)?.keeper;
+    return watch?.failure === undefined && watch?.seen?.record !== undefined ? watch.silence.ms : 0;
+  }
+
+  /** Whether the arbiter would let this site take over the set of `site`. Without the arbiter, it assumes so. */
+  isReadyFor(site: string): boolean {
+    const watch = this.#standbys.get(site)?.keeper;
+    return watch?.seen?.isReady ?? watch?.failure !== undefined;
+  }
+
+  /** Says why the bucket's automatic failover does not work at the moment. */
+  problemOf(bucket: ReplicatedBucket): Issue | undefined {
+    const { name, sites } = bucket;
+    const set = targetSetOf(sites);
+    const home = set?.home === sites.self ? this.#homes.get(set.standby)?.keeper : undefined;
+    const watch = set?.standby === sites.self ? this.#standbys.get(set.home)?.keeper : undefined;
+    const { failure } = home ?? watch ?? {};
+    if (failure !== undefined)
+      return issue(
+        'arbiter.failed',
+        { buckets: [name] },
+        `Bucket ${name} cannot fail over automatically at the moment: ${failure}.`,
+      );
+    if (set === undefined || setOf(sites) === undefined) return undefined;
+    if (isClaim(home?.foreign)) return takenOverBy(name, set.standby);
+    if (home?.staleBucket !== undefined) return onlyInStandby(bucket, home.staleBucket);
+    if (watch?.seen?.isReady !== false || sites.standby?.state !== 'ready') return undefined;
+    const isSilent = watch.silence.ms >= maxSilenceMs && watch.seen.record?.state !== 'released';
+    return isSilent ? unknownToArbiter(bucket) : undefined;
+  }
+
+  /** Whether the arbiter says that `site` may go on without this one. */
+  isReleasedBy(site: string): boolean {
+    return this.#standbys.get(site)?.keeper.seen?.record?.state === 'released';
+  }
+}
+
+type Every = (
+  name: string,
+  on: 'coordinator' | 'every-node',
+  work: (sides: Sides, options: CallOptions) => Promise<void>,
+) => void;
+
+function onlyInStandby({ name, sites: { self, standby } }: ReplicatedBucket, stale: string): Issue {
+  return issue(
+    'replication.standby_not_ready',
+    { site: standby?.site, buckets: [name] },
+    `Bucket ${name} does not fail over, because site ${standby?.site} has a copy of s3://${stale} that site ${self} ` +
+      `no longer replicates. \`copyset status\` in site ${standby?.site} says how to keep that copy.`,
+  );
+}
+
+function unknownToArbiter({ name, sites: { home, self } }: ReplicatedBucket): Issue {
+  return issue(
+    'arbiter.disagrees',
+    { site: home, buckets: [name] },
+    `Site ${self} will not take over bucket ${name} by itself, because the arbiter does not name it as a standby ` +
+      `that has every write. Check that sites ${home} and ${self} use the same arbiter.`,
+  );
+}
