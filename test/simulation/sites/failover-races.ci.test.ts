@@ -33,13 +33,13 @@ test('a dismissed standby does not call its failover lossless', () =>
     expect((await sites.status('a')).links[0]?.state).toBe('stopped');
   }));
 
-test('a late heartbeat under older roles does not keep a ready standby from taking over', () =>
+test('a late heartbeat does not keep a ready standby from taking over', () =>
   tellRoles({ replicas: ['b'], roles: automatic }, async (sites) => {
     await sites.replication('a').replicate(bucket, { standby: null, failsOverAutomatically: false }, force);
     const arbiter = present(sites.home.arbiter, 'the arbiter');
     const { commit } = arbiter;
     const late: Parameters<typeof commit>[0][] = [];
-    // The earlier heartbeats arrive between the read and the write of the first one that names the standby.
+    // The earlier heartbeats arrive between the read and the write of the first one that finds the standby ready.
     arbiter.commit = async (change) => {
       if (rolesIn(sites, 'a')?.standby?.state !== 'ready') {
         late.push(change);
@@ -49,7 +49,7 @@ test('a late heartbeat under older roles does not keep a ready standby from taki
       return await commit(change);
     };
     await sites.replication('a').replicate(bucket, automatic);
-    await sites.until('the standby is ready', () => rolesIn(sites, 'b')?.standby?.state === 'ready');
+    await sites.until('the standby is ready', async () => (await sites.status('a')).standby?.state === 'ready');
     await sites.clock.sleep(300);
     sites.cutOff('a');
     await sites.until('failover', async () => (await sites.status('b')).home === 'b');

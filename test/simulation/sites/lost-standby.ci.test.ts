@@ -241,10 +241,10 @@ describe('a home that is cut off', () => {
   };
 
   test.each(Object.entries(reads))('does not show %s that its standby lacks', (_, read) =>
-    tellRoles(automatic, async (sites) => {
+    tellRoles({ ...automatic, roles: { ...automatic.roles, keepsLostStandby: true } }, async (sites) => {
       for (const key of ['old', 'deleted']) await sites.write('a', key);
       await sites.clock.sleep(2_000);
-      sites.cutOff('a');
+      sites.network.isolated.add('a');
       await expect(sites.write('a', 'commit', 'a', create)).rejects.toMatchObject(unreachable);
       await expect(sites.client('a').delete(bucket, 'deleted')).rejects.toMatchObject(unreachable);
       await expect(read(sites)).rejects.toMatchObject(unreachable);
@@ -252,12 +252,14 @@ describe('a home that is cut off', () => {
     }),
   );
 
-  test('serves all reads while its standby has every write', () =>
+  test('serves reads only until its lease ends, unless it reaches the arbiter', () =>
     tellRoles(automatic, async (sites) => {
       await sites.write('a', 'key');
       sites.cutOff('a');
       expect(await sites.text('a', 'key')).toBe('key');
       await expect(sites.text('a', 'missing')).rejects.toMatchObject({ code: 'not_found' });
       expect((await sites.client('a').list(bucket, query)).objects).toHaveLength(1);
+      await sites.clock.sleep(2_000);
+      await expect(sites.text('a', 'key')).rejects.toMatchObject(unreachable);
     }));
 });

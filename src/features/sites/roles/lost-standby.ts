@@ -14,13 +14,15 @@ import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import { haveRolesChanged, rolesChanged } from '../protocol/problems.ts';
 import type { Partner } from './agree.ts';
 import { requireFit } from './fitness.ts';
-import { maxSilenceMs } from './sets/arbiter.ts';
+import { leaseMs, maxSilenceMs } from './sets/arbiter.ts';
 import { releaseStandby } from './sets/release.ts';
 import { changeSites, findUnchanged } from './store-roles.ts';
 
 type Call = (options: CallOptions) => Promise<unknown>;
 
 const pauseMs = 500;
+/** The release itself waits for the end of the standby's lease. */
+const maxFailingMs = maxSilenceMs - leaseMs;
 /** A call may have worked for most of its time, so only its end counts towards the standby's failure. */
 const maxCountedMs = maxSilenceMs / 2;
 
@@ -42,7 +44,7 @@ export async function untilDoneOrReleased(standby: Partner, call: Call, options:
     } catch (error) {
       if (!isCopysetError(error, 'site.unreachable')) throw error;
       failingSinceMs ??= Math.max(beganMs, clock.monotonicMs() - maxCountedMs);
-      if (clock.monotonicMs() - failingSinceMs >= maxSilenceMs) throw await release(standby, error, options);
+      if (clock.monotonicMs() - failingSinceMs >= maxFailingMs) throw await release(standby, error, options);
     }
     await clock.sleep(pauseMs, options);
     await findUnchanged(kv, bucket, options);
