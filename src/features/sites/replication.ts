@@ -243,6 +243,8 @@ export type Replication = {
    * that is ready. A planned move rejects with `precondition_failed` unless the set gets ready within seconds.
    */
   becomeActive(move: ActiveMove, options?: CallOptions): Promise<void>;
+  /** Waits a few seconds until both sets of this site's pair are ready, so that new buckets are protected at once. */
+  awaitPair(options?: CallOptions): Promise<void>;
   /** Says what the partner in a protected pair has left to this site. */
   partnerState(options?: CallOptions): Promise<PartnerState | undefined>;
   /**

@@ -83,7 +83,7 @@ import { servePreviews } from './roles/lost-in-move.ts';
 import { serveMoves } from './roles/move-home.ts';
 import { protectBuckets, whyUnprotected } from './roles/protect.ts';
 import { RoleExchange } from './roles/role-exchange.ts';
-import { activeSite, becomeActive, serveActiveMoves } from './roles/sets/active-site.ts';
+import { activeSite, awaitPair, becomeActive, serveActiveMoves } from './roles/sets/active-site.ts';
 import { serveSets } from './roles/sets/exchange.ts';
 import { Leases } from './roles/sets/leases.ts';
 import { readPair } from './roles/sets/records.ts';
@@ -152,8 +152,11 @@ export async function startSitesFeature<Others extends OtherCallers>(
       ...conflictService(parts),
       ...replicationService(parts),
       ...sites.group.service,
-      protectSites: async (change, each = {}) =>
-        withKeyProblems(parts, await sites.group.service.protectSites(change, each), each),
+      protectSites: async (change, each = {}) => {
+        const group = await withKeyProblems(parts, await sites.group.service.protectSites(change, each), each);
+        if (group.problems.length === 0) await sites.replication.awaitPair(each);
+        return group;
+      },
     },
     report: (buckets, each) => groupHealth(parts, conflicts, buckets, each),
     ownReport: (each) => ownHealth(parts, each),
@@ -359,6 +362,7 @@ export function startReplication(options: ReplicationParts): Replication {
     whyUnwritable: (name, call = {}) => parts.availability.whyUnwritable(name, call),
     whyNotActive: (call = {}) => parts.availability.whyNotActive(call),
     activeSite: (call = {}) => activeSite(parts, call),
+    awaitPair: (call = {}) => awaitPair(parts, call),
     becomeActive: (move, call = {}) => becomeActive(parts, move, call),
     partnerState: async (call = {}) => {
       const pair = await readPair(parts, call);

@@ -21,8 +21,6 @@ async function startPair(network: VirtualNetwork, { reads = 'local' } = {}) {
   const roles = ['--sites', 'west', '--standby', 'west', '--failover', 'automatic', '--reads', reads];
   await command(sites[0], 'bucket', 'replicate', bucket, ...roles);
   await expect.poll(async () => (await west.replication())[0]?.standby?.state, patiently).toBe('ready');
-  // The standby can take over only after a heartbeat has named it.
-  await wait(2_000);
   return { arbiter, east, west };
 }
 
@@ -89,7 +87,7 @@ test('the check of a bucket leads away from a home that is cut off, and the plai
   const statusesOf = (query?: string) => Promise.all([east, west].map((node) => statusOf(node, query)));
   const statuses = () => statusesOf();
   await east.client.createBucket('local');
-  expect(await statuses()).toEqual([200, 200]);
+  expect(await statuses()).toEqual([200, 503]);
   expect(await statusesOf('?bucket=local')).toEqual([200, 503]);
 
   await network.cut([east.machine], [west.machine, arbiter]);
@@ -97,7 +95,8 @@ test('the check of a bucket leads away from a home that is cut off, and the plai
   expect(await statusesOf('')).toEqual([200, 200]);
   await expect.poll(statuses, patiently).toEqual([503, 200]);
   await network.heal();
-  await expect.poll(statuses, patiently).toEqual([200, 200]);
+  await expect.poll(async () => (await west.replication())[0]?.standby?.state, patiently).toBe('ready');
+  expect(await statuses()).toEqual([503, 200]);
 });
 
 test.each(['standby', 'arbiter'])('a home keeps its clients while it loses only the %s', async (lost) => {
@@ -106,5 +105,5 @@ test.each(['standby', 'arbiter'])('a home keeps its clients while it loses only 
   await network.cut([east.machine], [lost === 'standby' ? west.machine : arbiter]);
   for (const endMs = performance.now() + 12_000; performance.now() < endMs; await wait(500))
     expect(await statusOf(east)).toBe(200);
-  expect(await statusOf(west)).toBe(lost === 'standby' ? 503 : 200);
+  expect(await statusOf(west)).toBe(503);
 });

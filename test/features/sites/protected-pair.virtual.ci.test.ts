@@ -23,7 +23,8 @@ test('after the loss of a site, a bucket that a job has created works, and a key
 
   await expect.poll(() => rolesAt(west, 'made-by-job'), patiently).toMatch(/^home west/);
   expect((await west.client.get('made-by-job', 'key'))?.body.toString()).toBe('data');
-  await expect(west.admin.setKey({ accessKeyId, policy })).rejects.toThrow('Run the command at site east');
+  await expect.poll(() => west.admin.listSites({}), { ...patiently, timeout: 10_000 }).toMatchObject({ home: 'west' });
+  await west.admin.createKey({ name: 'later', policy });
   const edges = async () => (await west.admin.status({})).edges?.map(({ name }) => name);
   await expect.poll(edges, { ...patiently, timeout: 90_000 }).toEqual(['gpu']);
   await expect(west.admin.removeKey({ accessKeyId })).rejects.toThrow('site east may still honor');
@@ -31,5 +32,5 @@ test('after the loss of a site, a bucket that a job has created works, and a key
   await east.start();
   await expect.poll(() => rolesAt(east, 'made-by-job'), patiently).toBe('home west, standby east ready, automatic');
   expect(await east.admin.listSites({})).toMatchObject({ home: 'west', formerHome: 'east' });
-  expect(await east.admin.listKeys({})).toEqual([]);
+  expect(await east.admin.listKeys({})).toMatchObject([{ name: 'later' }]);
 });

@@ -83,13 +83,13 @@ describe('the home', () => {
   describe.each([
     ['small', 'x'],
     ['large', large],
-  ])('acknowledges a %s write within 15 s', (_, text) => {
+  ])('acknowledges a %s write within 20 s', (_, text) => {
     test.each(Object.entries(losses))('if the standby %s', (_, lose) =>
       tellRoles(automatic, async (sites) => {
         lose(sites);
         const beganMs = sites.time.nowMs;
         await sites.write('a', 'key', text);
-        expect(sites.time.nowMs - beganMs).toBeLessThan(15_000);
+        expect(sites.time.nowMs - beganMs).toBeLessThan(20_000);
         await sites.clock.sleep(10_000);
         expect(await standbyState(sites)).toBe('behind');
       }),

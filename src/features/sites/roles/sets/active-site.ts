@@ -17,6 +17,7 @@ import { changeSets, readPair, sidesWith } from './records.ts';
 export const requestActive = question('hand-over-pair', { isTemporary: required(1, flagField) }, {});
 
 const maxWaitMs = 20_000;
+const maxSetupMs = 8_000;
 const pollMs = 250;
 
 /** See `Replication.activeSite`. */
@@ -26,6 +27,19 @@ export async function activeSite(parts: SiteParts, options: CallOptions) {
   const self = (await sidesWith(parts, pair.partner, options)).group.self.name;
   const [active, other] = pair.isActive ? [self, pair.partner] : [pair.partner, self];
   return { activeSite: active, formerActiveSite: pair.sets.record.isTemporary === true ? other : undefined };
+}
+
+/** See `Replication.awaitPair`. */
+export async function awaitPair(parts: SiteParts, options: CallOptions): Promise<void> {
+  const { clock } = parts.context;
+  parts.onNewRoles();
+  for (const endMs = clock.monotonicMs() + maxSetupMs; clock.monotonicMs() < endMs;) {
+    const pair = await readPair(parts, options);
+    if (pair === undefined) return;
+    const answer = await exchangeSets(await sidesWith(parts, pair.partner, options), {}, options).catch(throwIfBug);
+    if (answer === undefined || (answer.own.state === 'ready' && answer.theirs.state === 'ready')) return;
+    await clock.sleep(pollMs, options);
+  }
 }
 
 /** See `Replication.becomeActive`. */

@@ -23,6 +23,7 @@ export async function getReady(sides: Sides, { count }: SetsRecord, options: Cal
   if (!(await syncNames(parts, site, options))) return undefined;
   const before = await membersOf(parts, ownSet(sides), options);
   if (!before.every(isReady)) return undefined;
+  if ((await parts.keys.missingIn(site, options)) !== undefined) return undefined;
   if (group.partner === site && (await parts.hasGivenKeys?.(site, options)) === false) return undefined;
   const copies = await copiesIn(sides, before, options);
   const after = new Map((await membersOf(parts, ownSet(sides), options)).map((bucket) => [bucket.id, bucket]));

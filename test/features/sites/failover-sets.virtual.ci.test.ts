@@ -1,0 +1,172 @@
+/** A protected pair fails over as a whole, and no site answers without proof of being current. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { S3Client } from '../../support/client.ts';
+import type { SiteNode } from '../../support/machine-sites.ts';
+import { runWithText } from '../../support/run-command.ts';
+import { VirtualNetwork } from '../../virtual/stories/network.ts';
+import { ofEast, ofWest, patiently, rolesAt, startPair, statusOf } from './protected-pair.ts';
+
+const allowing = (fields: object) =>
+  JSON.stringify({ Version: '2012-10-17', Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*', ...fields }] });
+const policy = allowing({});
+const [old, current] = [Buffer.from('old'), Buffer.from('current')];
+
+async function startWith(network: VirtualNetwork, buckets: readonly string[]) {
+  const pair = await startPair(network);
+  await pair.protect();
+  for (const bucket of buckets) {
+    await pair.east.client.createBucket(bucket);
+    await pair.east.client.put(bucket, 'key', old);
+  }
+  const rolesIn = async (node: SiteNode) => [...new Set(await Promise.all(buckets.map((name) => rolesAt(node, name))))];
+  const textsIn = async ({ client }: SiteNode) =>
+    new Set(await Promise.all(buckets.map(async (name) => String((await client.get(name, 'key'))?.body))));
+  return { ...pair, rolesIn, textsIn };
+}
+
+const copyset = ({ dir }: SiteNode, line: string) => runWithText(line.split(' '), { COPYSET_DIR: dir });
+const activeAt = async ({ admin }: SiteNode) => (await admin.listSites({})).activeSite;
+
+async function readWith({ target: { endpoint } }: SiteNode, key: { accessKeyId: string; secretAccessKey: string }) {
+  using client = new S3Client({ endpoint, ...key });
+  return (await client.ask({ method: 'GET', target: '/runs/key' })).status;
+}
+
+test('a standby answers nothing from the moment at which the home acknowledges alone', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west } = await startWith(network, ['runs']);
+  const publicPolicy = allowing({ Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::runs/*' });
+  await east.client.ask({ method: 'DELETE', target: '/runs?publicAccessBlock' });
+  await east.client.ask({ method: 'PUT', target: '/runs?policy', body: Buffer.from(publicPolicy) });
+  const revoked = await east.admin.createKey({ name: 'revoked', policy });
+  const anonymous = async () => (await fetch(`${west.target.endpoint}/runs/key`)).status;
+  expect([await readWith(west, revoked), await anonymous()]).toEqual([200, 200]);
+
+  await network.cut([east.machine], [west.machine]);
+  const writing = east.client.put('runs', 'key', current);
+  await sleep(3_000);
+  const beganMs = Date.now();
+  expect(await statusOf(east, 'HEAD', 'runs')).toBe(200);
+  expect(Date.now() - beganMs, 'the home has its proof from the arbiter').toBeLessThan(1_000);
+  await writing;
+  expect(await statusOf(west, 'GET', 'runs/key')).toBe(503);
+  await east.client.ask({ method: 'DELETE', target: '/runs?policy' });
+  await expect(east.admin.removeKey(revoked)).rejects.toThrow('site west may still honor');
+  const later = await east.admin.createKey({ name: 'later', policy });
+  const answers = () => Promise.all([readWith(west, revoked), readWith(west, later), anonymous()]);
+  expect(await answers()).toEqual([503, 503, 503]);
+
+  await network.heal();
+  const seen = new Set<string>();
+  for (const endMs = Date.now() + 15_000; Date.now() < endMs; await sleep(50))
+    for (const [at, status] of (await answers()).entries()) if (status !== 503) seen.add(`${at}: ${status}`);
+  expect([...seen].sort()).toEqual(['0: 403', '1: 200', '2: 403']);
+});
+
+test('a key that was created or revoked just before the loss of the active site stays so', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west } = await startWith(network, ['runs']);
+  const revoked = await east.admin.createKey({ name: 'revoked', policy });
+  await east.admin.removeKey(revoked);
+  const created = await east.admin.createKey({ name: 'created', policy });
+  await network.cut([east.machine], [west.machine]);
+  await east.machine.killPrograms();
+  await expect.poll(() => readWith(west, created), patiently).toBe(200);
+  await expect.poll(() => readWith(west, revoked), patiently).toBe(403);
+});
+
+test('an active site that is cut off acknowledges no key, and serves no read once it is replaced', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, arbiter } = await startWith(network, ['runs']);
+  await network.cut([east.machine], [west.machine, arbiter]);
+  const creating = expect(east.admin.createKey({ name: 'lost', policy })).rejects.toThrow('has not confirmed');
+  await west.client.put('runs', 'key', current);
+  expect(await statusOf(east, 'GET', 'runs/key')).toBe(503);
+  await creating;
+});
+
+test('a takeover that is interrupted ends for all buckets, and the old home acknowledges nothing', async () => {
+  await using network = new VirtualNetwork();
+  const buckets = Array.from({ length: 40 }, (_, at) => `run-${at}`);
+  const { east, west, arbiter, rolesIn, textsIn } = await startWith(network, buckets);
+  await network.cut([east.machine], [west.machine, arbiter]);
+  await expect.poll(() => activeAt(west), { ...patiently, interval: 50 }).toBe('west');
+  await west.machine.killPrograms();
+  await network.heal();
+  await sleep(20_000);
+  expect((await east.client.ask({ method: 'PUT', target: '/run-0/key', body: current })).status).toBe(503);
+  await west.start();
+  await expect.poll(() => rolesIn(west), patiently).toEqual([ofWest]);
+  expect([await activeAt(east), await textsIn(east)]).toEqual(['west', new Set(['old'])]);
+});
+
+test('a bucket that is not ready keeps its whole set from failing over, and is named', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, rolesIn } = await startWith(network, ['runs', 'large']);
+  await network.cut([east.machine], [west.machine]);
+  await east.client.put('large', 'key', Buffer.alloc(3_000_000, 'large'));
+  await west.admin.limitSite({ name: 'east', bytesPerSecond: 1024 });
+  await network.heal();
+  await sleep(30_000);
+  const { out } = await copyset(east, 'status');
+  expect(out.replaceAll(/\s+/g, ' ')).toContain('site west is not ready for s3://large.');
+  expect(String((await west.client.get('runs', 'key'))?.body), 'the read is forwarded').toBe('old');
+  await east.machine.killPrograms();
+  await sleep(30_000);
+  expect((await rolesIn(west)).join()).not.toContain('home west');
+  expect([await activeAt(west), await statusOf(west, 'GET', 'large/key')]).toEqual(['east', 503]);
+});
+
+test('a pair fails over twice in a row, and returns by command', async () => {
+  await using network = new VirtualNetwork();
+  const buckets = ['one', 'two'];
+  const { east, west, rolesIn, textsIn } = await startWith(network, buckets);
+  for (const [lost, survivor, name, roles] of [
+    [east, west, 'west', ofWest],
+    [west, east, 'east', ofEast],
+    [east, west, 'west', ofWest],
+  ] as const) {
+    await lost.machine.killPrograms();
+    await sleep(2_000);
+    for (const bucket of buckets) await survivor.client.put(bucket, 'key', Buffer.from(name));
+    await lost.start();
+    await expect.poll(() => rolesIn(survivor), patiently).toEqual([roles]);
+    expect([await activeAt(lost), await textsIn(lost)]).toEqual([name, new Set([name])]);
+  }
+  expect(await copyset(east, 'failback')).toMatchObject({ code: 0 });
+  expect(await west.admin.listSites({})).toMatchObject({ home: 'east', activeSite: 'east' });
+  expect((await west.admin.listSites({})).formerActiveSite).toBeUndefined();
+  await expect.poll(() => rolesIn(east), patiently).toEqual([ofEast]);
+
+  expect(await copyset(west, 'failover --from east')).toMatchObject({ code: 0 });
+  expect(await copyset(east, 'failback --stay')).toMatchObject({ code: 0 });
+  expect((await copyset(east, 'failback --dry-run')).out).not.toContain('active site');
+  expect(await east.admin.listSites({})).toMatchObject({ home: 'west', activeSite: 'west' });
+});
+
+test('an operator can fail over without the arbiter, and the survivor then decides names and keys', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, arbiter, rolesIn, textsIn } = await startWith(network, ['one', 'two']);
+  await network.cut([arbiter], [east.machine, west.machine]);
+  await east.machine.killPrograms();
+  await sleep(10_000);
+  expect(await copyset(west, 'failover --from east --force')).toMatchObject({ code: 0 });
+  for (const bucket of ['one', 'two']) await west.client.put(bucket, 'key', current);
+  await west.client.createBucket('later');
+  await west.admin.createKey({ name: 'later', policy });
+  await network.heal();
+  await east.start();
+  await expect.poll(() => rolesIn(west), patiently).toEqual([ofWest]);
+  expect([await activeAt(east), await textsIn(east)]).toEqual(['west', new Set(['current'])]);
+});
+
+test('a home whose released standby is forced to take over stops serving the whole set', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west } = await startWith(network, ['one', 'two']);
+  await network.cut([east.machine], [west.machine]);
+  await east.client.put('one', 'key', current);
+  expect(await copyset(west, 'failover one --force')).toMatchObject({ code: 0 });
+  await sleep(4_000);
+  expect([await statusOf(east, 'GET', 'one/key'), await statusOf(east, 'GET', 'two/key')]).toEqual([503, 503]);
+});
