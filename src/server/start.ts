@@ -186,10 +186,10 @@ async function startInto(
   const { sites, others: edges, ...replication } = await startSitesFeature(sitesHost, edgesAt, call);
   stack.use(startLifecycle({ storage, runner, date, log, metrics }));
   startHubCleanup(host, storeOf({ storage, sites }));
-  const backups = await startBackups(host, call);
+  const backups = await startBackups({ ...host, addBucket: sites.replication.addBucket }, call);
   const events = await startEvents(host);
   const { mirror, ...hub } = await startHub(host, storeOf({ storage, sites }));
-  await createBuckets(host);
+  await createBuckets(host, sites.replication);
   const console = consoleAddressOf(options);
   const s3 = await serveS3({
     account: account.current,

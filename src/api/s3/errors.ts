@@ -23,6 +23,7 @@ export const s3Codes = {
   AuthorizationQueryParametersError: { status: 400, text: 'The signature in the query is malformed' },
   BadDigest: { status: 400, text: 'The body does not match the checksum that was sent' },
   BadRequest: { status: 400, text: 'The request is not valid' },
+  BucketAlreadyExists: { status: 409, text: 'Another site has a bucket of this name' },
   BucketAlreadyOwnedByYou: { status: 409, text: 'The bucket already exists and belongs to you' },
   BucketNotEmpty: { status: 409, text: 'The bucket is not empty' },
   CheckpointTooSmall: { status: 400, text: 'The Copyset checkpoint is smaller than the previous one' },

@@ -54,7 +54,10 @@ type Request = {
   readonly needsHome?: boolean | undefined;
 };
 
-/** These operations tell a client that the bucket exists and in which region, so each site answers for itself. */
+/**
+ * These operations tell a client that the bucket exists and in which region, so each site answers for itself. The
+ * exception is a standby that is not current, because the home may have deleted the bucket without it.
+ */
 const localOperations: ReadonlySet<string> = new Set(['CreateBucket', 'HeadBucket', 'GetBucketLocation']);
 
 /** Every writer serves these operations, unless they are conditional. */
@@ -99,7 +102,9 @@ export function chooseDestination(request: Request): Destination | CopysetError 
   }
   // A grant counts as a change, so that the new holder of a lock reads here what the one before has written.
   const isInvisible =
-    isRead(operation) || uploadOperations.has(operation.name) || operation.name === 'RenewCopysetLock';
+    isRead(operation) ||
+    uploadOperations.has(operation.name) ||
+    ['RenewCopysetLock', 'CreateBucket'].includes(operation.name);
   if (isInvisible) return { site, isHome, changes: undefined };
   // The name of a lock is no object.
   return {
@@ -123,8 +128,9 @@ function isRead({ method }: AnyOperation): boolean {
 /** Returns the home if this site is a replica that cannot serve the request. */
 function chooseHome({ operation, head, bucket, policies, needsHome }: Request): string | undefined {
   const { replicaOf } = policies.get(bucket);
-  if (replicaOf === undefined || localOperations.has(operation.name)) return undefined;
-  const { home, isIncomplete, isWriter } = replicaOf;
+  if (replicaOf === undefined) return undefined;
+  const { home, isIncomplete, isWriter, failsOver } = replicaOf;
+  if (localOperations.has(operation.name)) return isIncomplete && failsOver === true ? home : undefined;
   if (isIncomplete || needsHome === true || isFromSite(head)) return home;
   if (operation.name === 'ListCopysetLocks') return home;
   if (writerOperations.has(operation.name))

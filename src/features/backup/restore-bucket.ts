@@ -38,6 +38,9 @@ export type BucketTask = {
   readonly prefix: string;
 };
 
+/** Creates a bucket in a store whose names another site may decide. */
+export type AddBucket = (bucket: BucketRecord, options: CallOptions & { readonly staysHere: true }) => Promise<void>;
+
 /** An earlier attempt has created a bucket that is `resumed`. Only a whole store can have `finished` ones. */
 export type OpenedBucket = {
   readonly bucket: Stored<BucketRecord>;
@@ -102,7 +105,7 @@ async function findOriginal(kv: Kv, saved: BucketRecord, options: CallOptions): 
 /** Rejects with `precondition_failed` if a bucket that is not part of this restore has the name. */
 export async function openBucket(
   context: ObjectContext,
-  task: BucketTask & { readonly isWholeStore: boolean },
+  task: BucketTask & { readonly isWholeStore: boolean; readonly addBucket?: AddBucket | undefined },
   options: CallOptions,
 ): Promise<OpenedBucket> {
   const { kv } = context;
@@ -136,7 +139,8 @@ export async function openBucket(
         };
   const placeholder = await findPlaceholder(kv, name, options);
   if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
-  await addBucket(kv, { ...newBucket(context, task), ...placement, restore }, options);
+  const bucket = { ...newBucket(context, task), ...placement, restore };
+  await (task.addBucket?.(bucket, { ...options, staysHere: true }) ?? addBucket(kv, bucket, options));
   return open('created');
 }
 

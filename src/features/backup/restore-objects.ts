@@ -7,7 +7,7 @@ import { withRetriedReads } from '../../store/kv/retried-reads.ts';
 import type { ObjectContext } from '../../store/object/context.ts';
 import { Records } from './records.ts';
 import type { Repository, WorkOptions } from './repository.ts';
-import { closeBucket, isResumed, openBucket } from './restore-bucket.ts';
+import { type AddBucket, closeBucket, isResumed, openBucket } from './restore-bucket.ts';
 import { Restore, type Saved } from './restore-versions.ts';
 import type { Damage, Snapshot } from './snapshot.ts';
 
@@ -17,6 +17,7 @@ export type RestoreOptions = WorkOptions & {
   readonly prefix?: string | undefined;
   /** Another name for `bucket`. The objects then lose their ACLs, and the bucket's policy only denies. */
   readonly into?: string | undefined;
+  readonly addBucket?: AddBucket | undefined;
 };
 
 /** The lists name at most 10,000 versions each. */
@@ -81,7 +82,7 @@ export async function restoreObjects(
   const pairs: BucketPair[] = [];
   for (const saved of buckets) {
     const task = { ...source, saved, name: into ?? saved.name, isWholeStore: chosen === undefined };
-    const opened = await openBucket(context, task, call);
+    const opened = await openBucket(context, { ...task, addBucket: options.addBucket }, call);
     const pair = { saved, restored: opened.bucket.record };
     pairs.push(pair);
     const versions = () => savedVersions(records, saved, options);

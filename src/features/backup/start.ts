@@ -27,13 +27,17 @@ export function comparedBackupKey({ backupSecret }: BackupSettings): Readonly<Re
   return backupSecret === undefined ? {} : { 'backup-key-file': `key ${hex(new Keys(backupSecret).id)}` };
 }
 
-export async function startBackups(host: Host<Settings>, call: CallOptions): Promise<Feature<BackupService>> {
+export async function startBackups(
+  host: Host<Settings> & Pick<BackupParts, 'addBucket'>,
+  call: CallOptions,
+): Promise<Feature<BackupService>> {
   const { options, stack, account, dataKey, jobs, cluster, log } = host;
   // Each node of a site stores the root key itself, and a restore could replace it on only one of them.
   const isAlone = options.catalog === undefined;
   const parts: BackupParts = {
     settings: options,
     context: host.storage.context,
+    addBucket: host.addBucket,
     storeId: host.store.id,
     clock: systemClock,
     account,

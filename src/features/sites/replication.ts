@@ -257,6 +257,12 @@ export type Replication = {
    * `site.unreachable`; a write may then have taken effect.
    */
   guard(store: ObjectStore): ObjectStore;
+  /**
+   * Creates a bucket from its record. In a protected pair, the active site does so, and gives it another id. A bucket
+   * that `staysHere` gets no standby until it is filled, and only the active site may create one. Rejects with
+   * `already_exists` if this site serves a bucket of that name, and with `request.invalid` if only its partner does.
+   */
+  readonly addBucket: (bucket: BucketRecord, options?: CallOptions & { readonly staysHere?: boolean }) => Promise<void>;
   /** Says in a sentence why a bucket that needs the partner as its standby cannot get it. It changes nothing. */
   whyUnprotected(bucket: BucketRecord, options?: CallOptions): Promise<string | undefined>;
   /**

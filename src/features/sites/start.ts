@@ -32,7 +32,6 @@ import { withKeyProblems } from './admin/key-problems.ts';
 import { readStatus } from './admin/link-status.ts';
 import type { Sites } from './admin/parts.ts';
 import { replicationService } from './admin/replication-service.ts';
-import { serveReturns } from './admin/undo/bring-back.ts';
 import { KeptVersionsMonitor } from './admin/undo/kept-monitor.ts';
 import { readKept } from './admin/undo/kept-status.ts';
 import { Restorer } from './admin/undo/restore-versions.ts';
@@ -81,6 +80,10 @@ import { servePresence } from './roles/enable-object-lock.ts';
 import { followGroup, lossesWithout } from './roles/follow-group.ts';
 import { servePreviews } from './roles/lost-in-move.ts';
 import { serveMoves } from './roles/move-home.ts';
+import { serveAnnouncements } from './roles/names/confirm-bucket.ts';
+import { createBucket, serveCreations } from './roles/names/create-bucket.ts';
+import { serveNameReads } from './roles/names/read-names.ts';
+import { serveNameExchange } from './roles/names/sync.ts';
 import { protectBuckets, whyUnprotected } from './roles/protect.ts';
 import { RoleExchange } from './roles/role-exchange.ts';
 import { activeSite, awaitPair, becomeActive, serveActiveMoves } from './roles/sets/active-site.ts';
@@ -341,7 +344,7 @@ export function startReplication(options: ReplicationParts): Replication {
   const restorer = new Restorer(parts);
   const unseenWrites = new UnseenWrites(parts);
   return {
-    methods: [...methodsOf(parts), ...restorer.methods, serveReturns(parts)],
+    methods: [...methodsOf(parts), ...restorer.methods],
     blockMethods: [serveBlocks(context.blocks, options.differences)],
     undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService(parts.context) },
     kept: (call = {}) => readKept(parts, call),
@@ -370,6 +373,9 @@ export function startReplication(options: ReplicationParts): Replication {
       return pair && { isAlone, silentMs: parts.sets.silenceOf(pair.partner) };
     },
     confirmKeys: (call = {}) => parts.pairKeys.confirm(call),
+    addBucket: async (bucket, { staysHere, ...call } = {}) => {
+      await createBucket(parts, { bucket, staysHere }, call);
+    },
     whyUnprotected: (bucket, call = {}) => whyUnprotected(parts, bucket, call),
     compareKeys: (site, call = {}) =>
       parts.keys.compare(site, call).catch((error: unknown) => throwIfBug(error) ?? parts.keys.lastWith(site)),
@@ -441,6 +447,10 @@ function methodsOf(parts: Parts): PeerMethod[] {
     accept,
     parts.keys.method,
     serveDeletions(parts),
+    ...serveNameReads(parts),
+    serveCreations(parts),
+    serveAnnouncements(parts),
+    serveNameExchange(parts),
     ...roles.map((serve) => serve(parts)),
     ...verificationMethods(parts),
   ];

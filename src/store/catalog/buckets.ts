@@ -9,7 +9,7 @@ import { systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import type { BucketId, BucketIds } from '../../base/ids.ts';
 import { cmd } from '../../base/shell.ts';
-import type { Expectation, Kv } from '../kv/kv.ts';
+import type { Commit, Expectation, Kv } from '../kv/kv.ts';
 import { planNewBucket, planRemovedBucket } from './bucket-count.ts';
 import { planKeptBucket } from './deleted-buckets.ts';
 import { appLocksIn } from './records/app-lock.ts';
@@ -37,22 +37,31 @@ import {
 import { removeUploadsOf } from './uploads.ts';
 import { classesOfBucket } from './used-classes.ts';
 
-/** With `isLimited`, it rejects with `request.too_large` if the site has too many buckets. */
-export async function addBucket(
-  kv: Kv,
-  bucket: BucketRecord,
-  options: CallOptions & { readonly isLimited?: boolean } = {},
-): Promise<void> {
+export function bucketExists(name: string): CopysetError {
+  return new CopysetError('already_exists', `bucket ${name} already exists`);
+}
+
+type Adding = CallOptions & {
+  /** The call then rejects with `request.too_large` if the site has too many buckets. */
+  readonly isLimited?: boolean;
+  /** Further parts of the commit. If one of these expectations fails, the call rejects with `conflict`. */
+  readonly also?: Pick<Commit, 'expect' | 'put'>;
+};
+
+export async function addBucket(kv: Kv, bucket: BucketRecord, { also = {}, ...options }: Adding = {}): Promise<void> {
   const key = bucketKey(bucket.name);
-  const exists = () => new CopysetError('already_exists', `bucket ${bucket.name} already exists`);
+  const exists = () => bucketExists(bucket.name);
+  const expect = [absent(key), ...(also.expect ?? [])];
   for (let tries = 0; tries < maxAttempts; tries++) {
     const count = await planNewBucket(kv, bucket.id, options).catch(async (error: unknown) => {
       throw isCopysetError(error, 'request.too_large') && (await kv.get(key, options)) ? exists() : error;
     });
-    const put = [{ key, value: bucketCodec.encode(bucket) }, ...count.put];
-    const result = await kv.commit({ expect: [absent(key), ...count.expect], put }, options);
+    const put = [{ key, value: bucketCodec.encode(bucket) }, ...count.put, ...(also.put ?? [])];
+    const result = await kv.commit({ expect: [...expect, ...count.expect], put }, options);
     if (result.committed) return;
     if (result.failed === 0) throw exists();
+    if (result.failed < expect.length)
+      throw new CopysetError('conflict', `the sites changed while bucket ${bucket.name} was being created`);
   }
   throw new CopysetError('busy', 'too many buckets are being created at once; try again');
 }
@@ -73,7 +82,7 @@ export async function changeBucket(
   kv: Kv,
   name: string,
   change: (bucket: BucketRecord) => BucketRecord,
-  options: CallOptions = {},
+  options: BucketCall = {},
 ): Promise<BucketRecord> {
   return transact(
     kv,
@@ -104,7 +113,7 @@ export async function placeBucket(
   kv: Kv,
   name: string,
   { placement, stamp, expected }: PlacementChange,
-  options: CallOptions = {},
+  options: BucketCall = {},
 ): Promise<BucketRecord> {
   return transact(
     kv,
@@ -123,16 +132,23 @@ export async function placeBucket(
 
 const maxRemovedUploads = 20;
 
+export type Deleting = {
+  readonly id: BucketId;
+  readonly atMs: number;
+  /** Plans further parts of the commit, again for each attempt. */
+  readonly also?: ((bucket: BucketRecord) => Promise<Pick<Commit, 'expect' | 'put'>>) | undefined;
+};
+
 /**
  * Removes a bucket that has no objects. As in S3, unfinished uploads do not prevent this; they are aborted. A bucket
  * with a quota stays, because a tenant could otherwise create it again without one. A replicated bucket stays, unless
- * its roles say that it is being deleted. Only features/sites/roles/delete-bucket.ts may then remove a copy, so it must
+ * its roles say that it is being deleted. Only features/sites/roles may then remove a copy, so it must
  * name the bucket's id and the time as `deleting`. The site then keeps the bucket's record for an undo.
  */
 export async function removeBucket(
   kv: Kv,
   name: string,
-  { deleting, ...options }: BucketCall & { readonly deleting?: { readonly id: BucketId; readonly atMs: number } } = {},
+  { deleting, ...options }: BucketCall & { readonly deleting?: Deleting } = {},
 ): Promise<void> {
   const { id } = await transact(
     kv,
@@ -148,14 +164,15 @@ export async function removeBucket(
             'If its objects were deleted by mistake, `copyset undo` in a replica brings them back',
           { details: { what: 'replicated' } },
         );
-      await requireRemovable(kv, bucket.record, options);
-      // The home has checked the locks before it agreed, and a standby's copies of locks never expire.
+      // The home has checked the quota and the locks before it agreed, and a standby's copies of locks never expire.
+      await (isAgreed ? requireEmpty : requireRemovable)(kv, bucket.record, options);
       const locks = isAgreed ? [] : [await requireNoLocks(kv, bucket.record, options)];
       const versions = versionsIn(bucket.record.id);
       const count = await planRemovedBucket(kv, bucket.record.id, options);
       const kept = deleting && (await planKeptBucket(kv, bucket.record, { ...options, atMs: deleting.atMs }));
-      const expect = [unchanged(bucket), emptyRange(versions), ...locks, ...count.expect, ...(kept?.expect ?? [])];
-      const put = [...count.put, ...(kept?.put ?? [])];
+      const further = [count, kept, await deleting?.also?.(bucket.record)];
+      const expect = [unchanged(bucket), emptyRange(versions), ...locks, ...further.flatMap((it) => it?.expect ?? [])];
+      const put = further.flatMap((it) => it?.put ?? []);
       // A record that is kept only moves, so a full catalog must not refuse that.
       const commit = { expect, put, delete: [bucket.key, ...count.delete], isEssential: kept !== undefined };
       return { commit, value: bucket.record };
@@ -175,6 +192,11 @@ export async function requireRemovable(kv: Kv, bucket: BucketRecord, options: Ca
       `bucket ${name} has a quota; an operator must run ${cmd`copyset bucket quota ${name} none`} before it is deleted`,
       { details: { what: 'bucket_state' } },
     );
+  await requireEmpty(kv, bucket, options);
+}
+
+async function requireEmpty(kv: Kv, bucket: BucketRecord, options: CallOptions): Promise<void> {
+  const { name } = bucket;
   if (!(await isEmpty(kv, bucket, options)))
     throw new CopysetError(
       'not_empty',
@@ -225,7 +247,7 @@ export type BucketPage = {
   readonly hidesRootOnly: boolean;
 };
 
-const allBuckets: BucketPage = { prefix: '', after: '', limit: Number.POSITIVE_INFINITY, hidesRootOnly: false };
+export const allBuckets: BucketPage = { prefix: '', after: '', limit: Number.POSITIVE_INFINITY, hidesRootOnly: false };
 
 /** The records lack their rules, documents and tags. */
 export async function* scanBucketPage(kv: Kv, page = allBuckets, options: CallOptions = {}) {

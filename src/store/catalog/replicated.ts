@@ -94,15 +94,20 @@ export function requireHome(bucket: BucketRecord): void {
     const problem = `Bucket ${name} is read-only in site ${self}, because its other sites go on without this copy`;
     throw new CopysetError('site.not_home', `${problem}. Use site ${dropped.home}, or see \`copyset status\``);
   }
-  if (home === self && sites.isDeleting === true) throw beingDeleted(name);
+  if (home === self && isUnsettled(bucket)) throw unsettled(name);
   if (home === self && hold === undefined) return;
   const problem = hold === undefined ? `is a replica here; change it in its home site ${home}` : holds[hold];
   throw new CopysetError('site.not_home', `Bucket ${name} ${problem}`, { details: { home } });
 }
 
-/** The bucket does not count as missing yet, because a failover would cancel its deletion. */
-export function beingDeleted(name: string): CopysetError {
-  return new CopysetError('site.not_home', `Bucket ${name} is being deleted, which needs its standby; try again`);
+/** Whether the bucket is being created or deleted. A failover could cancel either, so no client may learn of it. */
+export function isUnsettled({ sites }: BucketRecord): boolean {
+  return sites?.isUnconfirmed === true || sites?.isDeleting === true;
+}
+
+export function unsettled(name: string): CopysetError {
+  const problem = `Bucket ${name} is being created or deleted, which needs its standby`;
+  return new CopysetError('site.not_home', `${problem}; try again`);
 }
 
 const holds = {

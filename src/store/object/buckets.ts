@@ -46,11 +46,16 @@ import type {
   VersionQuery,
 } from './store.ts';
 
-export async function createBucket(
-  context: ObjectContext,
-  name: string,
-  request: CallOptions & NewBucket & Pick<BucketRecord, 'isFromOption'>,
-): Promise<BucketInfo> {
+type Creation = CallOptions & NewBucket & Pick<BucketRecord, 'isFromOption'>;
+
+export async function createBucket(context: ObjectContext, name: string, request: Creation): Promise<BucketInfo> {
+  const record = await newBucketRecord(context, name, request);
+  await addBucket(context.kv, record, { signal: request.signal, isLimited: true });
+  return bucketInfo(record);
+}
+
+/** Checks the request, and returns the record that it asks for. */
+export async function newBucketRecord(context: ObjectContext, name: string, request: Creation): Promise<BucketRecord> {
   checkBucketName(name);
   // Some clients create a bucket before each upload, and expect to hear that it exists.
   if ((await context.kv.get(bucketKey(name), request)) === undefined) refuseReservedName(name);
@@ -73,10 +78,7 @@ export async function createBucket(
     ...(request.set?.copies !== undefined && { hasChosenCopies: true }),
     ...options,
   };
-  const record =
-    request.hasObjectLock === true ? { ...bucket, versioning: 'enabled' as const, objectLock: {} } : bucket;
-  await addBucket(context.kv, record, { ...request, isLimited: true });
-  return bucketInfo(record);
+  return request.hasObjectLock === true ? { ...bucket, versioning: 'enabled', objectLock: {} } : bucket;
 }
 
 /**

@@ -7,6 +7,7 @@ import {
   acceptsWrites,
   isReplica,
   isReplicated,
+  isUnsettled,
   isWriter,
   type ReplicatedBucket,
   readLinkReports,
@@ -22,6 +23,8 @@ export type ReplicaOf = {
   readonly isIncomplete: boolean;
   /** Whether this site accepts ordinary writes, because the bucket is multi-primary. */
   readonly isWriter: boolean;
+  /** Set if the bucket fails over by itself. Only a copy that is current can then say that the bucket exists. */
+  readonly failsOver?: boolean | undefined;
 };
 
 /** The part of a bucket's description that is about its sites. No field is set unless the bucket is replicated. */
@@ -36,6 +39,8 @@ export type BucketSitesInfo = {
   readonly writers?: readonly string[] | undefined;
   /** Whether writes may have to wait for a synchronous standby. */
   readonly hasStandby?: boolean | undefined;
+  /** Set while the bucket is being created or deleted, unless this copy is incomplete and answers nothing anyway. */
+  readonly isUnsettled?: boolean | undefined;
 };
 
 /** Where a version of a replicated bucket is durable. */
@@ -89,18 +94,20 @@ export function sitesWith(
 
 export function bucketSitesInfo(bucket: BucketRecord): BucketSitesInfo {
   if (!isReplicated(bucket)) return {};
-  const { self, writers, standby } = bucket.sites;
+  const { self, writers, standby, isIncomplete } = bucket.sites;
   return {
     replicaOf: replicaOf(bucket),
     sites: sitesOf(bucket.sites),
     ownSite: self,
     writers: writers?.map(({ site }) => site),
     hasStandby: standby !== undefined,
+    isUnsettled: (isUnsettled(bucket) && isIncomplete !== true) || undefined,
   };
 }
 
 function replicaOf(bucket: BucketRecord): ReplicaOf | undefined {
   if (!isReplica(bucket)) return undefined;
   const { sites } = bucket;
-  return { home: sites.home, isIncomplete: sites.isIncomplete === true, isWriter: acceptsWrites(sites) };
+  const { home, failsOverAutomatically: failsOver } = sites;
+  return { home, isIncomplete: sites.isIncomplete === true, isWriter: acceptsWrites(sites), failsOver };
 }

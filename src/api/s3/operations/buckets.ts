@@ -58,7 +58,11 @@ const createBucket = {
       await store.createBucket(target.bucket, { signal, ...settings, acl: storedAcl });
     } catch (error) {
       if (!isCopysetError(error, 'already_exists')) throw error;
-      requireSameSettings(await store.headBucket(target.bucket, { signal }), settings);
+      const existing = await store.headBucket(target.bucket, { signal }).catch((cause: unknown) => {
+        // Another client has deleted the bucket since, which counts as having happened after this request.
+        if (!isCopysetError(cause, 'not_found')) throw cause;
+      });
+      if (existing !== undefined) requireSameSettings(existing, settings);
     }
     return emptyReply(200, { location: `/${target.bucket}` });
   },

@@ -8,6 +8,7 @@ import type { Log } from '../../../base/observe/log.ts';
 import type { JobProgress } from '../../../clients/admin/contract.ts';
 import type { AccessKey, Account } from '../../../store/access/credentials.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
+import type { AddBucket } from '../restore-bucket.ts';
 import type { Retention } from '../retention.ts';
 import type { Repositories } from './repositories.ts';
 
@@ -33,6 +34,7 @@ export function retentionOf(settings: BackupSettings): Retention {
 export type BackupParts = {
   readonly settings: BackupSettings;
   readonly context: ObjectContext;
+  readonly addBucket?: AddBucket | undefined;
   readonly storeId: StoreId;
   readonly account: { readonly current: Account; switchTo(account: Account): void };
   /**

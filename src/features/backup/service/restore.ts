@@ -33,7 +33,7 @@ export function restore(parts: BackupParts, request: RestoreRequest & Location, 
       await checkDestination(parts, snapshot, job);
       await beginRestore(parts, { repository, snapshot }, job);
     }
-    const options = { bucket, prefix, into, ...progressOf(job) };
+    const options = { bucket, prefix, into, addBucket: parts.addBucket, ...progressOf(job) };
     const report = await restoreObjects(repository, snapshot, parts.context, options).catch((error: unknown) =>
       mentionOtherSeries(repository, snapshot, error, job),
     );

@@ -5,8 +5,8 @@ import { greeting, handingOver, joining } from '../group/messages.ts';
 import type { Auditing } from '../group/wire/answer.ts';
 import { decodeMessage, type Question } from '../peers.ts';
 import { deleteCopy, enlistWriter, offerBucket, requestFailover, requestHome } from '../protocol/messages.ts';
+import { announceBucket, exchangeNames, requestBucket } from '../roles/names/messages.ts';
 import { runTask } from './failover/steps.ts';
-import { bringBackAtHome } from './undo/bring-back.ts';
 import { restoreAtHome } from './undo/restore-versions.ts';
 import { runVerification } from './verify/messages.ts';
 
@@ -31,12 +31,14 @@ const changes = new Map([
   row(handingOver, ({ epoch }) => ({ epoch })),
   row(handingOverAttachment, ({ id }) => ({ id })),
   row(offerBucket, ({ onlyChecks, bucket, force }) => !onlyChecks && { bucket: bucket.name, force }),
-  row(deleteCopy, ({ onlyChecks, name }) => !onlyChecks && { bucket: name }),
+  row(requestBucket, ({ bucket }) => ofBucket(bucket)),
+  row(announceBucket, ({ bucket }) => ofBucket(bucket)),
+  row(deleteCopy, ofBucket),
+  row(exchangeNames, ({ deleted }) => deleted.length > 0 && { deletedBuckets: deleted.map(({ name }) => name) }),
   row(enlistWriter, ofBucket),
   row(requestFailover, ofBucket),
   row(requestHome, ofBucket),
   row(runTask, ({ task }) => JSON.parse(task).action !== 'preview' && { task }),
-  row(bringBackAtHome, ({ onlyChecks, deleted, name }) => !onlyChecks && { bucket: deleted.name, into: name }),
   row(restoreAtHome, ({ name, restorations }) => ({ bucket: name, versions: restorations.length })),
   row(runVerification, ({ name, repair }) => repair && { bucket: name, repair }),
 ]);

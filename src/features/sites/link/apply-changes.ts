@@ -21,9 +21,9 @@ import { readRecord, type Stored } from '../../../store/catalog/stored.ts';
 import { recordKeyUse } from '../../../store/catalog/used-keys.ts';
 import { mayShareContent } from '../../../store/object/content/content-id.ts';
 import { idOf, merge, type VersionState } from '../protocol/core/merge.ts';
+import { type Effect, planKeeping } from '../protocol/keep-removed.ts';
 import { wouldBreakRetention } from '../protocol/problems.ts';
 import { planUploads, type UploadPlan } from './apply-uploads.ts';
-import { type Effect, planKeeping } from './keep-removed.ts';
 import type { LinkCommit, LinkRun } from './link-run.ts';
 
 /**

@@ -72,7 +72,10 @@ export class Links {
       const { id, sites } = bucket;
       const part = [self.number, id, hex(rolesCodec.encode(sites)), sites.ticket, sites.hold === 'restored'].join(' ');
       const arbiterProblem = () => this.#sets.problemOf(bucket)?.message;
-      wanted.set(`roles ${part} ${sites.hold}`, () => new RoleKeeper(parts, bucket, nextKeeper()));
+      wanted.set(
+        `roles ${part} ${sites.hold} ${sites.isUnconfirmed}`,
+        () => new RoleKeeper(parts, bucket, nextKeeper()),
+      );
       for (const { site } of parts.isCoordinator() ? (bucket.unseenWrites ?? []) : [])
         wanted.set(`unseen ${id} ${site}`, () => watchUnseenWrites(parts, bucket.name, site));
       for (const source of parts.isCoordinator() ? sourcesOf(sites) : []) {

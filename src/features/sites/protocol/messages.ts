@@ -127,8 +127,8 @@ export const offerBucket = question(
   {},
 );
 
-/** The home asks a replica to catch up and delete its empty copy. With `onlyChecks`, the copy stays. */
-export const deleteCopy = question('delete-copy', { ...bucketFields, onlyChecks: required(3, flagField) }, {});
+/** The home asks a replica to catch up and delete its empty copy. */
+export const deleteCopy = question('delete-copy', bucketFields, {});
 
 /** Proves that the site answers. */
 export const presence = question('presence', {}, {});

@@ -56,7 +56,7 @@ import { mayAnswer } from '../roles/link-reports.ts';
 import type { RoleExchange } from '../roles/role-exchange.ts';
 import type { Leases } from '../roles/sets/leases.ts';
 import type { Availability } from './availability.ts';
-import { pairBuckets } from './pair-buckets.ts';
+import { headInPair, pairBuckets } from './pair-buckets.ts';
 import type { PairKeys } from './pair-keys.ts';
 import { mayAnswerFor } from './proof.ts';
 import type { DataSender } from './standby/data-sender.ts';
@@ -95,7 +95,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
   const pair = pairBuckets(parts, store);
   return {
     // Requests begin with this call, so they are guarded even on a node that has not read its new group yet.
-    headBucket: async (bucket, options) => {
+    headBucket: headInPair(parts, async (bucket, options) => {
       if (options?.awaitsHome === true) await parts.availability.awaitHome(bucket, options);
       const call = { signal: options?.signal };
       const found = parts.exchange.isAlone ? undefined : await findReplicated(parts, bucket, call);
@@ -107,7 +107,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
       const isOld =
         !isCurrent || (options?.isForStranger === true && (await isTooOldForStrangers(parts, bucket, call)));
       return isOld ? { ...info, replicaOf: { ...replicaOf, isIncomplete: true } } : info;
-    },
+    }),
     get: (bucket, key, options) => read({ bucket, key }, options, () => store.get(bucket, key, options)),
     head: (bucket, key, options) => read({ bucket, key }, options, () => store.head(bucket, key, options)),
     list: (bucket, query, options) =>
@@ -154,7 +154,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): Wrapper<Objec
     deleteBucket: pair.deleteBucket,
     findKeyChain: (id, options = {}) =>
       parts.exchange.isAlone ? store.findKeyChain(id, options) : parts.pairKeys.findChain(store, id, options),
-    listBuckets: store.listBuckets,
+    listBuckets: pair.listBuckets,
     listCheckpointRules: store.listCheckpointRules,
     freeQuota: store.freeQuota,
     // The other site and the mirror use guarded stores themselves.

@@ -1,51 +1,108 @@
-/** Creates and deletes buckets in a site that may belong to a protected pair. */
+/** Creates, deletes, finds and lists buckets in a site that may belong to a protected pair; see roles/names. */
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
-import { type BucketCall, findBucket } from '../../../store/catalog/buckets.ts';
+import { isCopysetError } from '../../../base/errors.ts';
+import { storedAs } from '../../../store/catalog/bucket-travel.ts';
+import { allBuckets, type BucketCall, changeBucket, findBucket, placeBucket } from '../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
-import { beingDeleted, isReplicated } from '../../../store/catalog/replicated.ts';
-import type { ObjectStore } from '../../../store/object/store.ts';
-import type { SiteParts } from '../protocol/parts.ts';
+import { isReplicated, isUnsettled } from '../../../store/catalog/replicated.ts';
+import { newBucketRecord } from '../../../store/object/buckets.ts';
+import { bucketInfo } from '../../../store/object/info.ts';
+import type { NewBucket, ObjectStore } from '../../../store/object/store.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { withCurrentRoles } from '../roles/agree.ts';
 import { deleteInPair } from '../roles/delete-bucket.ts';
-import { belongsToPair, protectNewBucket } from '../roles/protect.ts';
+import { createBucket } from '../roles/names/create-bucket.ts';
+import { lookUpName } from '../roles/names/messages.ts';
+import { type NameParts, proveOrAsk } from '../roles/names/partner.ts';
+import { fetchCopy, listInPair, settling } from '../roles/names/read-names.ts';
+import { belongsToPair } from '../roles/protect.ts';
+import type { RoleExchange } from '../roles/role-exchange.ts';
+import { withoutProof } from '../roles/sets/leases.ts';
 
-export function pairBuckets(parts: SiteParts, store: ObjectStore): Pick<ObjectStore, 'createBucket' | 'deleteBucket'> {
-  const awaitStandby = async (name: string, { signal }: CallOptions = {}) => {
-    // The bucket exists by now, so a failing read must not fail the request.
-    const group = await parts.readGroup({ signal }).catch(throwIfBug);
-    if (!group) return;
-    const bucket = (await findBucket(parts.context.kv, name, { signal }).catch(throwIfBug))?.record;
-    if (bucket?.sites?.isDeleting === true) throw beingDeleted(name);
-    if (bucket !== undefined) await protectNewBucket(parts, bucket, group, { signal });
-  };
+type Parts = NameParts & { readonly exchange: RoleExchange };
+
+export function pairBuckets(parts: Parts, store: ObjectStore) {
   return {
-    createBucket: async (name, options) => {
-      // The workers of a job often create their bucket together, and each goes on to write when it has its answer.
-      const info = await store.createBucket(name, options).catch(async (error: unknown) => {
-        if (isCopysetError(error, 'already_exists')) await awaitStandby(name, options);
-        throw error;
-      });
-      await awaitStandby(name, options);
-      return info;
-    },
-    deleteBucket: async (name, options: BucketCall = {}) => {
+    createBucket: async (name, options = {}) => {
       const call = { signal: options.signal };
-      const group = await parts.readGroup(call);
-      if (group === undefined) return await store.deleteBucket(name, options);
-      // The id is fixed now, so that a repeated attempt cannot delete a bucket that has taken the name meanwhile.
-      const { id } = (await findBucket(parts.context.kv, name, options)).record;
-      const attempt = async (bucket: BucketRecord) => {
-        if (bucket.id !== id) return;
-        if (isReplicated(bucket) && belongsToPair(bucket, group)) return await deleteInPair(parts, bucket, call);
-        await store.deleteBucket(name, options).catch((error: unknown) => {
-          const wasJustProtected =
-            !isReplicated(bucket) && isCopysetError(error) && error.details.what === 'replicated';
-          throw wasJustProtected ? rolesChanged(name) : error;
-        });
-      };
-      await withCurrentRoles(parts, name, attempt, call);
+      if ((await parts.readGroup(call))?.partner === undefined) return await store.createBucket(name, options);
+      const bucket = await newBucketRecord(parts.context, name, options);
+      const created = await createBucket(parts, { bucket }, call);
+      const isCreatedHere =
+        created.sites === undefined || created.sites.self === (await parts.readGroup(call))?.self.name;
+      if (!isCreatedHere && choosesStorage(options)) await storeCopyAs(parts, { ...bucket, id: created.id }, call);
+      return bucketInfo(created);
     },
+    deleteBucket: (name, options = {}) => deleteBucket(parts, store, name, options),
+    listBuckets: async (options = {}) => {
+      const { page = allBuckets, signal } = options;
+      const listed = parts.exchange.isAlone ? undefined : await listInPair(parts, page, { signal });
+      return listed ?? (await store.listBuckets(options));
+    },
+  } satisfies Partial<ObjectStore>;
+}
+
+/** Wraps `headBucket`, so that it shows no bucket that a failover could take back, and misses none of the pair. */
+export function headInPair(parts: Parts, head: ObjectStore['headBucket']): ObjectStore['headBucket'] {
+  return async (name, options) => {
+    const call = { signal: options?.signal };
+    let pause: ReturnType<typeof settling> | undefined;
+    for (let isProven = false; ;) {
+      try {
+        const info = await head(name, options);
+        if (info.isUnsettled !== true) return info;
+      } catch (error) {
+        if (isProven || parts.exchange.isAlone || !isCopysetError(error, 'not_found')) throw error;
+        const { pair, answer } = await proveOrAsk(parts, { question: lookUpName, request: { name } }, call);
+        if (pair === undefined) throw error;
+        if (answer !== undefined) {
+          if (answer.bucket === undefined) throw error;
+          if (!(await fetchCopy(parts, answer.bucket, pair.partner, call))) throw withoutProof(pair.partner);
+        }
+        isProven = true;
+        continue;
+      }
+      pause ??= settling(parts, call);
+      await pause(name);
+      isProven = false;
+    }
   };
+}
+
+function choosesStorage({ set = {}, classId }: NewBucket): boolean {
+  return (classId ?? set.copies ?? set.writeQuorum ?? set.blockBytes) !== undefined;
+}
+
+/** Each site stores a bucket in its own way, so the options of a command apply in the site where it runs. */
+async function storeCopyAs({ context }: Parts, wanted: BucketRecord, options: CallOptions): Promise<void> {
+  const { kv, stamps } = context;
+  const { name, id } = wanted;
+  const { blockBytes, ...placement } = storedAs(wanted);
+  const call: BucketCall = { ...options, bucketIds: new Map([[name, id]]) };
+  await changeBucket(kv, name, (bucket) => ({ ...bucket, blockBytes }), call);
+  await placeBucket(kv, name, { placement, stamp: stamps.next().stamp }, call);
+}
+
+async function deleteBucket(parts: Parts, store: ObjectStore, name: string, options: BucketCall): Promise<void> {
+  const call = { signal: options.signal };
+  const group = await parts.readGroup(call);
+  if (group === undefined) return await store.deleteBucket(name, options);
+  // The id is fixed now, so that a repeated attempt cannot delete a bucket that has taken the name meanwhile.
+  const { id } = (await findBucket(parts.context.kv, name, options)).record;
+  const same = { ...call, bucketIds: new Map([[name, id]]) };
+  const pause = settling(parts, call);
+  const attempt = async () => {
+    let { record: bucket } = await findBucket(parts.context.kv, name, same);
+    // Of two requests, only the one that has marked the bucket deletes it.
+    while (isUnsettled(bucket)) {
+      await pause(name);
+      bucket = (await findBucket(parts.context.kv, name, same)).record;
+    }
+    if (isReplicated(bucket) && belongsToPair(bucket, group)) return await deleteInPair(parts, bucket, call);
+    await store.deleteBucket(name, same).catch((error: unknown) => {
+      const wasJustProtected = !isReplicated(bucket) && isCopysetError(error) && error.details.what === 'replicated';
+      throw wasJustProtected ? rolesChanged(name) : error;
+    });
+  };
+  await withCurrentRoles(parts, name, attempt, call);
 }

@@ -34,8 +34,8 @@ export type Offer = {
  */
 export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallOptions): Promise<void> {
   const { bucket: offered, self, from, onlyChecks, force } = offer;
-  const { kv, bucketDefaults } = parts.context;
-  const { name, id, createdAtMs } = offered;
+  const { kv } = parts.context;
+  const { name, id } = offered;
   checkBucketName(name);
   if (offered.sites?.home !== from || !offered.sites.replicas.includes(self.name))
     throw new CopysetError('site.refused', `Site ${from} offered a bucket that it does not replicate to ${self.name}`);
@@ -51,10 +51,7 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
     return await requireRoom(parts, self, options);
   }
   if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
-  // Each site chooses how it stores a bucket, so the replica keeps what an operator has set for the placeholder,
-  // or for the deleted bucket that returns.
-  const earlier = placeholder ?? (await findPredecessor(kv, offered, options));
-  const created = { ...bucketDefaults, ...storedAs(earlier ?? bucketDefaults), name, id, createdAtMs };
+  const created = await copyOf(parts, offered, placeholder, options);
   const key = bucketKey(name);
   const attempt = async () => {
     const stored = await readRecord(kv, bucketCodec, key, options);
@@ -79,6 +76,28 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
   if (onlyChecks === true) return;
   await adoptNewerRoles(parts, bucket, roles, options);
   parts.onNewRoles();
+}
+
+/**
+ * Returns this site's record for another site's bucket, without roles. Each site chooses how it stores a bucket, so the
+ * copy keeps what an operator has set for the placeholder, or for the deleted bucket that returns.
+ */
+export async function copyOf(
+  { context: { kv, bucketDefaults } }: SiteParts,
+  bucket: BucketRecord,
+  placeholder: BucketRecord | undefined,
+  options: CallOptions,
+): Promise<BucketRecord> {
+  const { name, id, createdAtMs } = bucket;
+  const earlier = placeholder ?? (await findPredecessor(kv, bucket, options));
+  return {
+    ...bucketDefaults,
+    ...storedAs(earlier ?? bucketDefaults),
+    ...sharedSettings(bucket),
+    name,
+    id,
+    createdAtMs,
+  };
 }
 
 /**

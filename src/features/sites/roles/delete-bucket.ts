@@ -1,41 +1,50 @@
 /**
  * Deletes an empty bucket in both sites of a protected pair.
  *
- * 1. The home asks the standby whether it could delete its copy. So a standby that is away fails the request before
- *    anything has changed.
- * 2. The home marks the roles as `isDeleting`, in a commit that expects the bucket to be empty. That ends all writes.
- * 3. The standby catches up under those roles, and deletes its copy.
- * 4. The home deletes its copy, and only then answers. The name is now free in both sites.
+ * 1. The home marks the roles as `isDeleting`, in a commit that expects the bucket to be empty. That ends all writes.
+ * 2. The standby catches up under those roles, and deletes its copy.
+ * 3. The home deletes its copy, and only then answers. The name is now free in both sites.
  *
- * After an interruption, the home's role keeper repeats steps 3 and 4. A standby that takes over before step 3 clears
- * the mark, and the old home then cannot pass step 3, because the roles differ. So the bucket stays in both sites or in
+ * The active site skips step 2 once it has released its set. Step 3 then leaves a note for the standby (names/sync.ts).
+ *
+ * After an interruption, the home's role keeper repeats steps 2 and 3. A standby that takes over before step 2 clears
+ * the mark, and the old home can then neither pass step 2 nor release its set. So the bucket stays in both sites or in
  * neither.
  */
+import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
-import { deadline } from '../../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../../base/errors.ts';
-import { removeBucket, requireNoLocks, requireRemovable } from '../../../store/catalog/buckets.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { requireNoLocks, requireRemovable } from '../../../store/catalog/buckets.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
+import { deletionNoteCodec, deletionNoteKey } from '../../../store/catalog/records/pair-names.ts';
 import { versionsIn } from '../../../store/catalog/records/version.ts';
-import { type ReplicatedBucket, requireHome } from '../../../store/catalog/replicated.ts';
+import { isHome, type ReplicatedBucket, requireHome } from '../../../store/catalog/replicated.ts';
 import { emptyRange } from '../../../store/catalog/stored.ts';
-import { answering, isSiteFailure, type PeerMethod } from '../peers.ts';
+import { answering, type PeerMethod } from '../peers.ts';
+import { releasesLostStandby } from '../protocol/core/change-roles.ts';
+import { onlyRoles } from '../protocol/core/roles.ts';
 import { deleteCopy } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
+import { haveRolesChanged, rolesChanged } from '../protocol/problems.ts';
 import { askAbout, findAgreed } from './agree.ts';
-import { catchUpWith } from './catch-up.ts';
+import { catchUpWith, reachMs } from './catch-up.ts';
+import { askForCopies } from './copies.ts';
+import { removeCopy } from './names/deleted-copies.ts';
+import { needsSite, tellOrRelease, whenAlone } from './names/partner.ts';
+import { readPair } from './sets/records.ts';
 import { changeSites, findSame } from './store-roles.ts';
-
-const maxCallMs = 10_000;
 
 /** Rejects with `site.unreachable` if the standby cannot do its part. The bucket may then still be deleted later. */
 export async function deleteInPair(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   const { kv } = parts.context;
-  const { home, self, isDeleting } = bucket.sites;
-  if (home === self && isDeleting === true) return await finishDeletion(parts, bucket, options);
   requireHome(bucket);
   await requireRemovable(kv, bucket, options);
-  await askReplicas(parts, bucket, { onlyChecks: true }, options);
+  const site = standbyOf(bucket);
+  // A mark that only the standby's return could settle would block the bucket until then.
+  const mayGoAlone = releasesLostStandby(bucket.sites) && (await readPair(parts, options))?.isActive === true;
+  if (!mayGoAlone && (await askForCopies(parts, { site, buckets: [bucket] }, options)) === undefined)
+    throw needsSite(site, new CopysetError('site.unreachable', 'It does not answer'));
   const mark = async (own: BucketSites) => {
     requireHome({ ...bucket, sites: own });
     await requireRemovable(kv, bucket, options);
@@ -46,54 +55,49 @@ export async function deleteInPair(parts: SiteParts, bucket: ReplicatedBucket, o
   await finishDeletion(parts, await changeSites(parts, bucket, mark, options), options);
 }
 
-/** Runs steps 3 and 4. */
-export async function finishDeletion(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
-  await askReplicas(parts, bucket, { onlyChecks: false }, options);
-  await removeCopy(parts, bucket, options);
+/** Runs steps 2 and 3. */
+export async function finishDeletion(parts: SiteParts, marked: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const site = standbyOf(marked);
+  for (let bucket: BucketRecord | undefined = marked; bucket !== undefined;) {
+    if (!isHome(bucket) || bucket.sites.isDeleting !== true)
+      throw new CopysetError('site.not_home', `The deletion of bucket ${bucket.name} was cancelled; try again`);
+    const standby = { parts, bucket, site };
+    const tell = (call: CallOptions) => askAbout(standby, deleteCopy, {}, { ...call, reachMs });
+    try {
+      const answer = await tellOrRelease(parts, { site, tell, mayGoAlone: releasesLostStandby(bucket.sites) }, options);
+      const also = answer === 'alone' ? (now: BucketRecord) => planNote(parts, now, options) : undefined;
+      return await removeCopy(parts, bucket, { ...options, also });
+    } catch (error) {
+      if (!haveRolesChanged(error)) throw error;
+    }
+    bucket = (await findSame(parts.context.kv, marked, options))?.record;
+  }
 }
 
-/**
- * Creates the standby's end of steps 1 and 3. In step 3, a site without a copy has nothing to do. In step 1 it fails,
- * because the offer of a new bucket may still be on its way.
- */
+async function planNote(parts: SiteParts, bucket: BucketRecord, options: CallOptions) {
+  const fence = whenAlone(await readPair(parts, options));
+  if (fence === undefined || !isHome(bucket)) throw rolesChanged(bucket.name);
+  const { name, id, sites } = bucket;
+  const value = deletionNoteCodec.encode({ name, id, roles: onlyRoles(sites) });
+  return { expect: [fence], put: [{ key: deletionNoteKey(id), value }] };
+}
+
+function standbyOf({ sites }: ReplicatedBucket): string {
+  return present(sites.standby, 'the standby of a protected bucket').site;
+}
+
+/** Creates the standby's end of step 2. A site without a copy has nothing to do. */
 export function serveDeletions(parts: SiteParts): PeerMethod {
-  const { kv } = parts.context;
   return answering(deleteCopy, async (request, peer, options) => {
     try {
       const bucket = await findAgreed(parts, request, peer, options);
       if (bucket.sites.home !== peer.name)
         throw new CopysetError('site.refused', `Site ${peer.name} is not the home of bucket ${bucket.name}`);
       await catchUpWith({ parts, bucket, site: peer.name }, options);
-      await (request.onlyChecks ? requireRemovable(kv, bucket, options) : removeCopy(parts, bucket, options));
+      await removeCopy(parts, bucket, options);
     } catch (error) {
-      if (request.onlyChecks || (await findSame(kv, request, options)) !== undefined) throw error;
+      if ((await findSame(parts.context.kv, request, options)) !== undefined) throw error;
     }
     return {};
   });
-}
-
-async function askReplicas(
-  parts: SiteParts,
-  bucket: ReplicatedBucket,
-  request: { readonly onlyChecks: boolean },
-  options: CallOptions,
-): Promise<void> {
-  for (const site of bucket.sites.replicas) {
-    using limit = deadline(parts.context.clock, maxCallMs, `the answer of site ${site}`, options);
-    await askAbout({ parts, bucket, site }, deleteCopy, request, { signal: limit.signal }).catch((cause: unknown) => {
-      if (!isSiteFailure(cause)) throw cause;
-      const problem = `Deleting bucket ${bucket.name} needs site ${site}. ${cause.message}`;
-      throw new CopysetError('site.unreachable', problem, { cause });
-    });
-  }
-}
-
-/** The request and the role keeper both finish a deletion, so the copy may be gone, and its name in use again. */
-async function removeCopy(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
-  const { kv, stamps } = parts.context;
-  const deleting = { id: bucket.id, atMs: stamps.nowMs() };
-  await removeBucket(kv, bucket.name, { ...options, deleting }).catch(async (error: unknown) => {
-    if (!isCopysetError(error) || (await findSame(kv, bucket, options)) !== undefined) throw error;
-  });
-  parts.onNewRoles();
 }

@@ -1,7 +1,7 @@
 /**
- * In a protected pair, each site makes its *partner* the standby of its buckets, with automatic failover. It does so
- * when a bucket is created, and a job repeats it for the buckets that are left. Both make the same change of the roles
- * as `copyset bucket replicate`, so a protected bucket is an ordinary replicated one.
+ * In a protected pair, each site makes its *partner* the standby of its buckets, with automatic failover. A new bucket
+ * has those roles from the start (names/create-bucket.ts). This job protects the others: those from before the pair,
+ * restored ones, and those that were beyond the limit. It makes the same change as `copyset bucket replicate`.
  */
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { deadline } from '../../../base/clock.ts';
@@ -13,11 +13,7 @@ import { pairStateOf } from '../protocol/core/change-roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { trySetRoles } from './bucket-sites.ts';
-import { findSame } from './store-roles.ts';
 
-/** Creating a bucket waits this long for its standby. */
-const maxCreationMs = 5_000;
-const pollMs = 50;
 const maxAttemptMs = 10_000;
 const maxExplanationMs = 1_000;
 
@@ -39,29 +35,6 @@ export async function protectBuckets(parts: SiteParts, group: GroupView, options
     const stopsAll = isSiteFailure(error) ? error.code !== 'site.not_home' : isCopysetError(error, 'request.too_large');
     if (stopsAll || options.signal?.aborted === true) return;
   }
-}
-
-/**
- * Protects a bucket that was just created, and waits a few seconds until its standby is ready. It resolves even if that
- * fails, because the bucket exists and works.
- */
-export async function protectNewBucket(
-  parts: SiteParts,
-  bucket: BucketRecord,
-  group: GroupView,
-  options: CallOptions,
-): Promise<void> {
-  const { kv, clock, stamps } = parts.context;
-  const { partner } = group;
-  if (partner === undefined || stamps.nowMs() - bucket.createdAtMs > maxCreationMs) return;
-  using limit = deadline(clock, maxCreationMs, 'waiting for the standby', options);
-  const call = { signal: limit.signal };
-  const wait = async () => {
-    if (pairStateOf(bucket, partner) === 'missing') await protect(parts, bucket, { ...group, partner }, call);
-    const readStandby = async () => (await findSame(kv, bucket, call))?.record.sites?.standby?.state ?? 'none';
-    while (['behind', 'arming'].includes(await readStandby())) await clock.sleep(pollMs, call);
-  };
-  await wait().catch(throwIfBug);
 }
 
 /** See `Replication.whyUnprotected`. */

@@ -9,7 +9,14 @@ import { mapBounded } from '../../../base/async/promises.ts';
 import type { BackgroundJob, JobRules, Round } from '../../../base/jobs/runner.ts';
 import { isPlaceholder } from '../../../store/catalog/placeholders.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
-import { isReplicated, type ReplicatedBucket, readersOf, sitesOf } from '../../../store/catalog/replicated.ts';
+import {
+  isReplica,
+  isReplicated,
+  isUnsettled,
+  type ReplicatedBucket,
+  readersOf,
+  sitesOf,
+} from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { ask, type GroupView } from '../peers.ts';
 import { haveSameRoles, takesBack } from '../protocol/core/roles.ts';
@@ -20,11 +27,17 @@ import { acceptOffer } from './accept-offer.ts';
 import { ignorePassing } from './agree.ts';
 import { askForCopies, copiesAtOnce } from './copies.ts';
 import { checkFloor, checkPosition } from './detect-restore.ts';
+import { removeIfEmpty } from './names/deleted-copies.ts';
+import { isPaired } from './names/read-names.ts';
+import { listOwnNames } from './names/reservations.ts';
+import { readNotes, syncNames } from './names/sync.ts';
 import { adoptNewerRoles } from './store-roles.ts';
 
 const pauseMs = 2_000;
 /** Sites that share very many buckets compare them less often, but only as long as they reach each other. */
 const pauseMsPerCopy = 10;
+/** The names are sent this often even if they have not changed, because the partner may have been restored. */
+const namesPauseMs = 60_000;
 const startPauseMs = 250;
 /** After this time since its start, a site no longer waits for sites that do not answer. */
 const maxStartMs = 10_000;
@@ -39,6 +52,8 @@ export class RoleExchange {
   /** The sites that this process has tried to reach, each with whether it has ever answered. */
   readonly #hasAnswered = new Map<string, boolean>();
   #contacts = 0;
+  /** The names that the partner has last been told to reserve. */
+  #sent: { readonly names: string | undefined; readonly atMs: number } | undefined;
 
   constructor(parts: SiteParts) {
     this.#parts = parts;
@@ -116,6 +131,8 @@ export class RoleExchange {
       const buckets = await parts.context.buckets.where(isReplicated, options);
       const shared = buckets.filter(({ sites }) => sitesOf(sites).includes(site));
       const copies = await askForCopies(parts, { site, buckets: shared, listsAll: true }, options);
+      if (copies !== undefined && parts.isCoordinator())
+        await this.#compareNames(site, shared, copies, options).catch(ignorePassing);
       const compare = (copy: Copy) => compareCopy(parts, site, copy, options).catch(ignorePassing);
       await mapBounded(copies ?? [], copiesAtOnce, compare);
       const hasAnswered = copies !== undefined || this.hasHeardFrom(site);
@@ -124,6 +141,29 @@ export class RoleExchange {
       if (this.hasHeardFrom(site) || !this.#isStarting) return copies?.length ?? 0;
       await parts.context.clock.sleep(startPauseMs, options);
     }
+  }
+
+  /**
+   * Exchanges the names if either site may have news, and removes the empty copies that their home lacks. The buckets
+   * were read before the copies, so the other site has deleted a bucket that is missing there, or has never had it.
+   */
+  async #compareNames(
+    site: string,
+    shared: readonly ReplicatedBucket[],
+    copies: readonly Copy[],
+    options: CallOptions,
+  ) {
+    const parts = this.#parts;
+    const isPartner = (await parts.readGroup(options))?.partner === site;
+    const ids = new Set(copies.map(({ id }) => id));
+    const missing = shared.filter((bucket) => !ids.has(bucket.id) && isPaired(bucket, site) && isReplica(bucket));
+    const names = isPartner ? JSON.stringify(await listOwnNames(parts, site, options)) : undefined;
+    const nowMs = parts.context.clock.monotonicMs();
+    const isDue = isPartner && (names !== this.#sent?.names || nowMs - (this.#sent?.atMs ?? 0) > namesPauseMs);
+    if (!isDue && !(isPartner && missing.length > 0) && (await readNotes(parts, site, options)).length === 0) return;
+    if (!(await syncNames(parts, site, options)) || !isPartner) return;
+    this.#sent = { names, atMs: nowMs };
+    for (const bucket of missing) await removeIfEmpty(parts, bucket, options).catch(ignorePassing);
   }
 }
 
@@ -154,6 +194,7 @@ async function createReplica(
 ): Promise<void> {
   const self = (await parts.readGroup(options))?.self;
   if (self === undefined || !roles.replicas.includes(self.name) || roles.isDeleting === true) return;
+  if (existing !== undefined && isUnsettled(existing)) return;
   const home = { peers: parts.peers, site: roles.home };
   const isTaken = existing !== undefined && !(existing.sites && takesBack(roles, existing.sites));
   if (isTaken && !(await isPlaceholder(parts.context.kv, existing, options))) {
@@ -165,5 +206,6 @@ async function createReplica(
     return;
   }
   const { bucket } = await ask(home, readHead, { name, id, roles, beginsScan: false }, options);
-  await acceptOffer(parts, { bucket, self, from: roles.home }, options);
+  // The home itself gives the standby a complete copy of a new bucket.
+  if (bucket.sites?.isUnconfirmed !== true) await acceptOffer(parts, { bucket, self, from: roles.home }, options);
 }

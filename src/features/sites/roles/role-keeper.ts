@@ -20,6 +20,7 @@ import { askForCopies } from './copies.ts';
 import { finishDeletion } from './delete-bucket.ts';
 import { untilDoneOrReleased } from './lost-standby.ts';
 import { cancelMove, maxMoveMs } from './move-home.ts';
+import { confirmBucket } from './names/confirm-bucket.ts';
 import { heartbeatMs, maxSilenceMs } from './sets/arbiter.ts';
 import { changeSites, findUnchanged } from './store-roles.ts';
 import { finishTakeOver } from './take-over.ts';
@@ -106,7 +107,7 @@ async function checkStandby(standby: Partner, reports: Reports, options: CallOpt
 function hasWork(sites: BucketSites): boolean {
   if (sites.home !== sites.self) return waitsToWrite(sites);
   if (sites.hold !== undefined) return sites.hold !== 'restored';
-  if (sites.isDeleting === true) return true;
+  if (sites.isDeleting === true || sites.isUnconfirmed === true) return true;
   return sites.isEntering === true || (sites.standby !== undefined && sites.standby.state !== 'ready');
 }
 
@@ -120,6 +121,8 @@ async function advance(
   const { home, self, isIncomplete, hold, holdUntilMs = 0 } = bucket.sites;
   if (home !== self) return isIncomplete === true ? undefined : becomeWriter(parts, bucket, options);
   if (hold === 'taking-over') return finishTakeOver(parts, bucket, options);
+  if (hold === undefined && bucket.sites.isUnconfirmed === true)
+    return void (await confirmBucket(parts, bucket, options));
   if (hold === undefined && bucket.sites.isDeleting === true) return finishDeletion(parts, bucket, options);
   if (hold === undefined) return armStandby(parts, bucket, reports, options);
   // A move that has passed its deadline was left by a process that crashed. A deadline too far in the future means that

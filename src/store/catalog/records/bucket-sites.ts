@@ -127,6 +127,11 @@ const ownFields = {
   hold: optional(21, enumField(['moving', 'taking-over', 'restored'])),
   /** When an unfinished move is cancelled. Invariant: the field is set exactly while `hold` is `moving`. */
   holdUntilMs: optional(22, uintField),
+  /**
+   * The home has created the bucket, and the standby has yet to confirm that. Until then the bucket accepts no writes,
+   * and no client learns of it. See features/sites/roles/names/create-bucket.ts.
+   */
+  isUnconfirmed: optional(27, flagField),
 };
 
 export type SiteRoles = RecordOf<typeof roleFields>;

@@ -76,7 +76,7 @@ const tallyFields = {
   givenUpAtMs: optional(5, uintField),
   /** When a first copy last prevented an undo. The window of all kept versions begins no earlier. */
   blockedAtMs: optional(9, uintField),
-  /** The oldest comes first. features/sites/link/losses.ts explains them. */
+  /** The oldest comes first. features/sites/protocol/losses.ts explains them. */
   losses: required(6, listField(recordField(defineRecord('loss of objects', 1, lossFields)))),
   /** This is set while the losses count as a mass deletion. */
   alarm: optional(7, recordField(defineRecord('mass deletion', 1, alarmFields))),

@@ -31,8 +31,8 @@ import {
 import type { Commit } from '../../../../store/kv/kv.ts';
 import { withRetriedReads } from '../../../../store/kv/retried-reads.ts';
 import { tooManyConflicts } from '../../link/link-run.ts';
-import { notableLoss, recentLosses } from '../../link/losses.ts';
 import { largestBeyond } from '../../protocol/core/largest.ts';
+import { notableLoss, recentLosses } from '../../protocol/losses.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 
 const deletesPerCommit = 64;

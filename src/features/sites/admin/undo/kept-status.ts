@@ -5,7 +5,7 @@ import { type DeletedTally, isOfDeletedBucket } from '../../../../store/catalog/
 import { lastingIdOf } from '../../../../store/catalog/records/bucket.ts';
 import { allTallies, type Tally, tallyCodec } from '../../../../store/catalog/records/kept.ts';
 import { collectRecords } from '../../../../store/catalog/stored.ts';
-import { notableLoss } from '../../link/losses.ts';
+import { notableLoss } from '../../protocol/losses.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { emptiedSinceMs } from './find-target.ts';
 

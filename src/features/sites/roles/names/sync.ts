@@ -1,8 +1,88 @@
-/** Brings the names of a pair into line before a set gets ready. */
+/**
+ * The two sites of a pair tell each other what the roles of their buckets cannot say: which buckets they have deleted
+ * alone, and which names they use outside the failover sets.
+ */
 import type { CallOptions } from '../../../../base/async/abort.ts';
+import { deadline } from '../../../../base/clock.ts';
+import { CopysetError } from '../../../../base/errors.ts';
+import type { BucketId } from '../../../../base/ids.ts';
+import {
+  allDeletionNotes,
+  type DeletionNote,
+  deletionNoteCodec,
+  deletionNoteKey,
+} from '../../../../store/catalog/records/pair-names.ts';
+import { scanRecords } from '../../../../store/catalog/stored.ts';
+import { answering, ask, type PeerMethod } from '../../peers.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
+import { reachMs } from '../catch-up.ts';
+import { condemnCopy, removeCondemned } from './deleted-copies.ts';
+import { exchangeNames } from './messages.ts';
+import { listOwnNames, storeReservations } from './reservations.ts';
 
-/** Resolves with whether `site` knows of every deletion. A deletion needs both sites, so it always does. */
-export async function syncNames(_parts: SiteParts, _site: string, _options: CallOptions): Promise<boolean> {
-  return true;
+type News = ReturnType<typeof exchangeNames.request.decode>;
+
+const notesPerCall = 64;
+/** A site removes the versions of deleted buckets for this long in each call. */
+const maxRemovalMs = 3_000;
+const maxCallMs = 20_000;
+
+/**
+ * Exchanges the news with `site`. Resolves with true if neither site has a copy of a bucket that the other has deleted.
+ * Otherwise it has made progress, and must be called again.
+ */
+export async function syncNames(parts: SiteParts, site: string, options: CallOptions): Promise<boolean> {
+  using limit = deadline(parts.context.clock, maxCallMs, `the answer of site ${site}`, options);
+  const call = { signal: limit.signal };
+  const own = await readNews(parts, site, call);
+  const theirs = await ask({ peers: parts.peers, site }, exchangeNames, own, { ...call, reachMs });
+  const removed = await hearNews(parts, site, theirs, call);
+  const isDone = ({ deleted, hasMore }: News, gone: readonly BucketId[]) =>
+    hasMore !== true && gone.length === deleted.length;
+  if (removed.length > 0)
+    await ask({ peers: parts.peers, site }, exchangeNames, { deleted: [], removed }, { ...call, reachMs });
+  return isDone(own, theirs.removed) && isDone(theirs, removed);
+}
+
+export function serveNameExchange(parts: SiteParts): PeerMethod {
+  return answering(exchangeNames, async (news, peer, { signal }) => {
+    const removed = await hearNews(parts, peer.name, news, { signal });
+    return { ...(await readNews(parts, peer.name, { signal })), removed };
+  });
+}
+
+/** Returns the first notes for the site, and one more if there are many. */
+export async function readNotes({ context }: SiteParts, site: string, options: CallOptions): Promise<DeletionNote[]> {
+  const notes: DeletionNote[] = [];
+  for await (const { record } of scanRecords(context.kv, deletionNoteCodec, allDeletionNotes, options))
+    if (record.roles.standby?.site === site && notes.push(record) > notesPerCall) break;
+  return notes;
+}
+
+async function readNews(parts: SiteParts, site: string, options: CallOptions): Promise<News> {
+  const isPartner = (await parts.readGroup(options))?.partner === site;
+  const reserved = isPartner ? await listOwnNames(parts, site, options) : undefined;
+  const notes = await readNotes(parts, site, options);
+  return { reserved, deleted: notes.slice(0, notesPerCall), removed: [], hasMore: notes.length > notesPerCall };
+}
+
+/** Resolves with the deleted buckets of which this site has no copy any more. */
+async function hearNews(parts: SiteParts, site: string, news: News, options: CallOptions): Promise<BucketId[]> {
+  const { kv, clock } = parts.context;
+  const { reserved, deleted } = news;
+  if (deleted.some(({ roles }) => roles.home !== site || roles.isDeleting !== true))
+    throw new CopysetError('site.refused', `Site ${site} reported the deletion of a bucket whose home it was not`);
+  if (news.removed.length > 0)
+    await kv.commit({ delete: news.removed.map(deletionNoteKey), isEssential: true }, options);
+  const removed: BucketId[] = [];
+  const condemned: DeletionNote[] = [];
+  // All copies are condemned first, so that a large one does not keep the others in use.
+  for (const note of deleted)
+    if (await condemnCopy(parts, note, options)) condemned.push(note);
+    else removed.push(note.id);
+  const endMs = clock.monotonicMs() + maxRemovalMs;
+  for (const note of condemned) if (await removeCondemned(parts, note, { ...options, endMs })) removed.push(note.id);
+  if (reserved !== undefined && (await parts.readGroup(options))?.partner === site)
+    await storeReservations(parts, { partner: site, listed: reserved }, options);
+  return removed;
 }

@@ -62,6 +62,8 @@ export async function meet(sides: Sides, options: CallOptions): Promise<void> {
   const count = Math.max(first.own.count, first.theirs.heardCount, entry?.record?.count ?? 0) + 1;
   const { theirs } = await exchangeSets(sides, { count }, options);
   if (theirs.heardCount !== count || theirs.isTakingOver === true) return;
+  // No roles tell of a bucket that the standby has taken over and then deleted.
+  if (!(await syncNames(parts, sides.site, options))) return;
   const members = await membersOf(parts, ownSet(sides), options);
   const copies = await copiesIn(sides, members, options);
   const adopt = (bucket: ReplicatedBucket) =>

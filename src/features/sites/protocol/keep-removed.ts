@@ -3,10 +3,12 @@
  * overwritten is not kept: an undo would never restore it, and a busy bucket would need space for a day of writes.
  */
 
+import type { CallOptions } from '../../../base/async/abort.ts';
 import { checkpointField, commitsFolder, entryOf } from '../../../base/checkpoints/commit-keys.ts';
 import { runOf } from '../../../base/checkpoints/pattern.ts';
 import { patternOf } from '../../../store/catalog/checkpoints.ts';
 import { listKeys } from '../../../store/catalog/listing.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import {
   emptyTally,
   keptPut,
@@ -23,9 +25,12 @@ import {
 } from '../../../store/catalog/records/version.ts';
 import { asRead, readRecord, scanRecords } from '../../../store/catalog/stored.ts';
 import type { Expectation, Put } from '../../../store/kv/kv.ts';
-import { idOf } from '../protocol/core/merge.ts';
-import type { LinkRun } from './link-run.ts';
+import { idOf } from './core/merge.ts';
 import { hasLosses, withDeletion, withNewObjects } from './losses.ts';
+import type { SiteParts } from './parts.ts';
+
+/** The copy whose versions change. A run of a link has these fields. */
+type Receiver = { readonly parts: SiteParts; readonly bucket: BucketRecord; readonly call: CallOptions };
 
 /** A version that a change has added or removed, as this site stores it. */
 export type Effect = { readonly version: VersionRecord; readonly isRemoval: boolean };
@@ -37,7 +42,7 @@ const nothing: Keeping = { expect: [], put: [] };
  * Plans the records for these effects, which must be in the order of their changes. The result has at most two
  * operations for the tally, and one for each removal.
  */
-export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Promise<Keeping> {
+export async function planKeeping(run: Receiver, effects: readonly Effect[]): Promise<Keeping> {
   if (effects.length === 0) return nothing;
   const { context, limits, isSpaceNeeded } = run.parts;
   const { id } = run.bucket;
@@ -80,7 +85,7 @@ export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Pro
 }
 
 /** Reads enough versions of each key to know the current one after all its removals. */
-async function readHistories({ parts, bucket, call }: LinkRun, effects: readonly Effect[]) {
+async function readHistories({ parts, bucket, call }: Receiver, effects: readonly Effect[]) {
   const read = async ([key, own]: [string, readonly Effect[]]): Promise<[string, VersionRecord[]]> => {
     const pageSize = 1 + own.filter(({ isRemoval }) => isRemoval).length;
     const range = { ...versionsOf(bucket.id, key), pageSize };
@@ -116,7 +121,7 @@ function isOverwritten(version: VersionRecord, others: readonly VersionRecord[])
  * each save, which would count as a mass deletion. The log does not say who has deleted a file, so a replica looks at
  * the run. Returns a function that says whether the delete of a key is routine. It remembers the runs, for one commit.
  */
-function rotationCheck(run: LinkRun): (key: string) => Promise<boolean> {
+function rotationCheck(run: Receiver): (key: string) => Promise<boolean> {
   const routine = new Map<string, ReadonlySet<string>>();
   return async (key) => {
     const segments = key.split('/');
@@ -136,7 +141,7 @@ function rotationCheck(run: LinkRun): (key: string) => Promise<boolean> {
  * `keep` later commits. With fewer, the rule would keep them. With more, a backlog is being deleted, perhaps by a wrong
  * rule.
  */
-async function findNextToGo({ parts, bucket, call }: LinkRun, folder: string, keep: number): Promise<Set<string>> {
+async function findNextToGo({ parts, bucket, call }: Receiver, folder: string, keep: number): Promise<Set<string>> {
   const query = { prefix: `${folder}${commitsFolder}`, delimiter: '/', after: '', limit: Math.min(1000, 2 * keep + 1) };
   const { versions } = await listKeys(parts.context.kv, bucket, query, call);
   const nameOf = ({ metadata }: ListedVersion) => metadata[checkpointField] ?? '';

@@ -1,0 +1,195 @@
+/**
+ * The standby confirms a new bucket. It does so only in the term of the active site, in a commit that expects its
+ * record of the sets. A takeover changes that record, so it finds either a complete copy or none. In the second case,
+ * no client has heard of the bucket, and its home drops it.
+ */
+import type { CallOptions } from '../../../../base/async/abort.ts';
+import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
+import { newId } from '../../../../base/ids.ts';
+import { planRemovedBucket } from '../../../../store/catalog/bucket-count.ts';
+import { addBucket } from '../../../../store/catalog/buckets.ts';
+import { readKeptBucket } from '../../../../store/catalog/deleted-buckets.ts';
+import { findPlaceholder, removePlaceholder } from '../../../../store/catalog/placeholders.ts';
+import { type BucketRecord, bucketKey } from '../../../../store/catalog/records/bucket.ts';
+import type { BucketSites } from '../../../../store/catalog/records/bucket-sites.ts';
+import {
+  linkCodec,
+  linkKey,
+  linkReportCodec,
+  linkReportKey,
+  noReport,
+} from '../../../../store/catalog/records/link.ts';
+import type { LogPosition } from '../../../../store/catalog/records/log-position.ts';
+import { reservationCodec, reservationKey } from '../../../../store/catalog/records/pair-names.ts';
+import { isUnsettled, type ReplicatedBucket, unsettled } from '../../../../store/catalog/replicated.ts';
+import { absent, transact, unchanged } from '../../../../store/catalog/stored.ts';
+import { checkBucketName } from '../../../../store/object/names.ts';
+import { answering, ask, type PeerMethod } from '../../peers.ts';
+import { onlyRoles } from '../../protocol/core/roles.ts';
+import type { SiteParts } from '../../protocol/parts.ts';
+import { haveRolesChanged, rolesChanged } from '../../protocol/problems.ts';
+import { copyOf } from '../accept-offer.ts';
+import { reachMs } from '../catch-up.ts';
+import { type Pair, readPair, sidesWith } from '../sets/records.ts';
+import { changeSites, findSame } from '../store-roles.ts';
+import { announceBucket } from './messages.ts';
+import { tellOrRelease, whenAlone } from './partner.ts';
+import { readName } from './read-names.ts';
+import { readNotes, syncNames } from './sync.ts';
+
+type Announcement = ReturnType<typeof announceBucket.request.decode>;
+type Outcome = ReturnType<typeof announceBucket.answer.decode>['outcome'];
+
+/** Tells the partner of a new bucket. The active site goes on `alone` if the partner keeps failing. */
+export function announce(
+  parts: SiteParts,
+  { site, ...request }: Announcement & { site: string },
+  options: CallOptions,
+) {
+  const tell = async (call: CallOptions) => {
+    // The partner may still have an earlier bucket of that name.
+    const notes = await readNotes(parts, site, call);
+    if (notes.length > 0) await syncNames(parts, site, call);
+    const { outcome } = await ask({ peers: parts.peers, site }, announceBucket, request, { ...call, reachMs });
+    if (outcome === 'taken' && notes.length > 0) throw unsettled(request.bucket.name);
+    return outcome;
+  };
+  return tellOrRelease(parts, { site, tell, mayGoAlone: true }, options);
+}
+
+/**
+ * Settles an unconfirmed bucket at its home. Resolves with its record, or with the reason for which it was dropped. The
+ * request that has created it and the role keeper may both call this.
+ */
+export async function confirmBucket(
+  parts: SiteParts,
+  found: ReplicatedBucket,
+  options: CallOptions,
+): Promise<BucketRecord | Exclude<Outcome, 'accepted'>> {
+  const site = found.sites.standby?.site ?? '';
+  for (;;) {
+    // The bucket is read after the position. If it is still unconfirmed, it is therefore empty at that position.
+    const { end: start } = (await parts.writer.open(found.id, options)).head.record;
+    const bucket = (await findSame(parts.context.kv, found, options))?.record as ReplicatedBucket | undefined;
+    if (bucket === undefined) throw unsettled(found.name);
+    if (bucket.sites.isUnconfirmed !== true) return bucket;
+    const term = (await readPair(parts, options))?.sets.record.term ?? 0;
+    const outcome = await announce(parts, { site, bucket, term, start }, options);
+    if (outcome === 'taken' || outcome === 'superseded') {
+      if (await dropUnconfirmed(parts, bucket, options)) return outcome;
+      continue;
+    }
+    const plan = async (own: BucketSites) => {
+      if (own.isUnconfirmed !== true) return undefined;
+      return outcome === 'alone' ? planAlone(parts, bucket, options) : planConfirmed(parts, bucket, start, options);
+    };
+    try {
+      return await changeSites(parts, bucket, plan, options);
+    } catch (error) {
+      if (!haveRolesChanged(error)) throw error;
+    }
+  }
+}
+
+async function planAlone(parts: SiteParts, { name, sites }: ReplicatedBucket, options: CallOptions) {
+  const fence = whenAlone(await readPair(parts, options));
+  if (fence === undefined) throw rolesChanged(name);
+  const standby = sites.standby && ({ ...sites.standby, state: 'behind' } as const);
+  const changeCount = sites.changeCount + 1;
+  return { sites: { ...sites, standby, changeCount, isUnconfirmed: undefined }, also: { expect: [fence] } };
+}
+
+/** The standby gets a report, which keeps the log from being trimmed before its link has asked for it. */
+async function planConfirmed(parts: SiteParts, bucket: ReplicatedBucket, applied: LogPosition, options: CallOptions) {
+  const { id, sites } = bucket;
+  const site = sites.standby?.site ?? '';
+  const key = linkReportKey(id, { from: sites.self, to: site });
+  const contactMs = Math.floor(parts.wallMs());
+  const value = linkReportCodec.encode({ ...noReport, site, siteNumber: 0, isScanning: false, applied, contactMs });
+  const hasReported = (await parts.context.kv.get(key, options)) !== undefined;
+  const also = hasReported ? {} : { expect: [absent(key)], put: [{ key, value }] };
+  return { sites: { ...sites, isUnconfirmed: undefined }, also };
+}
+
+/** Resolves with false if the bucket has been confirmed meanwhile. Nothing is kept, because it never existed. */
+async function dropUnconfirmed(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<boolean> {
+  const { kv } = parts.context;
+  const attempt = async () => {
+    const stored = await findSame(kv, bucket, options);
+    if (stored?.record.sites?.isUnconfirmed !== true) return { commit: {}, value: stored === undefined };
+    const { expect, put, delete: keys } = await planRemovedBucket(kv, bucket.id, options);
+    return { commit: { expect: [unchanged(stored), ...expect], put, delete: [stored.key, ...keys] }, value: true };
+  };
+  const isDropped = await transact(kv, attempt, options);
+  parts.onNewRoles();
+  return isDropped;
+}
+
+export function serveAnnouncements(parts: SiteParts): PeerMethod {
+  return answering(announceBucket, async (request, peer, options) => {
+    checkBucketName(request.bucket.name);
+    for (;;) {
+      const outcome = await tryAccepting(parts, peer.name, request, options);
+      if (outcome !== undefined) return { outcome };
+    }
+  });
+}
+
+/** Resolves with undefined if the commit has met another change. */
+async function tryAccepting(
+  parts: SiteParts,
+  from: string,
+  request: Announcement,
+  options: CallOptions,
+): Promise<Outcome | undefined> {
+  const { kv } = parts.context;
+  const { bucket, term, start } = request;
+  // The pair is read first. Once its term has passed, no copy can appear after the read of the name.
+  const pair = await readPair(parts, options);
+  const existing = await readName(parts, bucket.name, options);
+  if (existing?.id === bucket.id) return 'accepted';
+  if (pair?.partner !== from) return 'superseded';
+  const { record } = pair.sets;
+  if (pair.isActive && record.term >= term) return 'superseded';
+  if (record.term !== term)
+    throw new CopysetError('site.unreachable', 'The two sites have yet to agree on the active site');
+  // This call may have been delayed until after the deletion of its bucket.
+  if ((await readKeptBucket(kv, bucket.id, options)) !== undefined) return 'superseded';
+  if (existing !== undefined && isUnsettled(existing)) throw unsettled(bucket.name);
+  const placeholder = existing && (await findPlaceholder(kv, bucket.name, options));
+  if (existing !== undefined && placeholder === undefined) return 'taken';
+  try {
+    if (placeholder !== undefined) await removePlaceholder(kv, placeholder, options);
+    if (start === undefined) return await reserve(parts, pair, bucket, options);
+    await addCopy(parts, pair, { bucket, start, placeholder }, options);
+    return 'accepted';
+  } catch (error) {
+    if (isCopysetError(error, 'already_exists', 'conflict', 'not_empty', 'not_found')) return undefined;
+    throw error;
+  }
+}
+
+async function reserve({ context }: SiteParts, { sets }: Pair, { name, id }: BucketRecord, options: CallOptions) {
+  const value = reservationCodec.encode({ name, id, announcedAtMs: context.stamps.nowMs() });
+  const commit = { expect: [sets.unchanged, absent(bucketKey(name))], put: [{ key: reservationKey(name), value }] };
+  return (await context.kv.commit(commit, options)).committed ? 'accepted' : undefined;
+}
+
+type Birth = {
+  readonly bucket: BucketRecord;
+  readonly start: LogPosition;
+  readonly placeholder?: BucketRecord | undefined;
+};
+
+async function addCopy(parts: SiteParts, { partner, sets }: Pair, birth: Birth, options: CallOptions): Promise<void> {
+  const { kv, random } = parts.context;
+  const { bucket, start, placeholder } = birth;
+  const { self } = (await sidesWith(parts, partner, options)).group;
+  if (bucket.sites?.home !== partner || bucket.sites.standby?.site !== self.name)
+    throw new CopysetError('site.refused', `Site ${partner} announced a bucket whose standby is not ${self.name}`);
+  const sites = { ...onlyRoles(bucket.sites), self: self.name, selfNumber: self.number };
+  const link = linkCodec.encode({ token: newId<string>(random), applied: start, appliedOfNext: 0 });
+  const also = { expect: [sets.unchanged], put: [{ key: linkKey(bucket.id, partner), value: link }] };
+  await addBucket(kv, { ...(await copyOf(parts, bucket, placeholder, options)), sites }, { ...options, also });
+  parts.onNewRoles();
+}

@@ -1,0 +1,193 @@
+/**
+ * The active site creates every bucket of a pair. The other site asks it to.
+ *
+ * 1. One commit creates the bucket with its roles, and expects the record of the sets. If the set is released, the
+ *    standby is `behind`, and that is all. Otherwise it is `ready`, and the bucket is *unconfirmed*: it accepts no
+ *    write, and no client learns of it.
+ * 2. The standby creates a complete copy (confirm-bucket.ts). Only then does the bucket exist for clients.
+ *
+ * A bucket that stays in this site has no roles. The partner reserves its name before the commit.
+ */
+import type { CallOptions } from '../../../../base/async/abort.ts';
+import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
+import { type BucketId, newId } from '../../../../base/ids.ts';
+import { addBucket, bucketExists } from '../../../../store/catalog/buckets.ts';
+import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
+import { reservationKey } from '../../../../store/catalog/records/pair-names.ts';
+import { isReplicated, isUnsettled } from '../../../../store/catalog/replicated.ts';
+import { absent } from '../../../../store/catalog/stored.ts';
+import { checkBucketName } from '../../../../store/object/names.ts';
+import { answering, ask, isSiteFailure, type PeerMethod } from '../../peers.ts';
+import { haveSameTerm } from '../../protocol/core/sets.ts';
+import { copyOf } from '../accept-offer.ts';
+import { ignorePassing } from '../agree.ts';
+import { reachMs } from '../catch-up.ts';
+import { type Pair, readPair, sidesWith } from '../sets/records.ts';
+import { announce, confirmBucket } from './confirm-bucket.ts';
+import { lookUpName, requestBucket } from './messages.ts';
+import { type NameParts, needsSite, notActive, proveOrAsk, requireActive, whenAlone } from './partner.ts';
+import { fetchCopy, needsNoProof, readName, settling } from './read-names.ts';
+import { hasReservationsOf, nameIsElsewhere } from './reservations.ts';
+import { syncNames } from './sync.ts';
+
+type Request = ReturnType<typeof requestBucket.request.decode>;
+
+export type Creation = Request & {
+  /** The bucket is filled before it is protected, as in a restore. Only the active site may then create it. */
+  readonly staysHere?: boolean | undefined;
+};
+
+/**
+ * Creates the bucket, and resolves with its home's record. In a pair, it gets another id. Rejects with `already_exists`
+ * if this site can serve a bucket of that name.
+ */
+export async function createBucket(parts: NameParts, creation: Creation, options: CallOptions): Promise<BucketRecord> {
+  const { bucket, staysHere } = creation;
+  const { name } = bucket;
+  const partner = (await parts.readGroup(options))?.partner;
+  const own = partner === undefined ? undefined : await readName(parts, name, options);
+  // A site serves the buckets outside the sets even while it is cut off.
+  if (own !== undefined && needsNoProof(own, partner ?? '')) throw bucketExists(name);
+  for (const pause = settling(parts, options); ; await pause(name)) {
+    const asking = { question: lookUpName, request: { name }, needsActive: true };
+    const { pair, answer } = await proveOrAsk(parts, asking, options);
+    if (pair === undefined) {
+      await addBucket(parts.context.kv, bucket, { ...options, isLimited: staysHere !== true });
+      return bucket;
+    }
+    if (answer?.isOnlyThere === true) throw nameIsElsewhere(name, pair.partner);
+    const created =
+      answer === undefined
+        ? await tryCreating(parts, pair, creation, options)
+        : await askActive(parts, { site: pair.partner, existing: answer.bucket }, creation, options);
+    if (created !== undefined) return created;
+  }
+}
+
+/** Resolves with undefined if nothing was created, and the caller must try again. */
+async function askActive(
+  parts: NameParts,
+  { site, existing }: { readonly site: string; readonly existing: BucketRecord | undefined },
+  { staysHere, ...request }: Creation,
+  options: CallOptions,
+): Promise<BucketRecord | undefined> {
+  const { name } = request.bucket;
+  if (existing !== undefined) {
+    if (await fetchCopy(parts, existing, site, options)) throw bucketExists(name);
+    return undefined;
+  }
+  if (staysHere === true) {
+    const problem = `Only the active site of the pair creates buckets. Run the command in site ${site}`;
+    throw new CopysetError('precondition_failed', problem);
+  }
+  try {
+    const { bucket } = await ask({ peers: parts.peers, site }, requestBucket, request, { ...options, reachMs });
+    await fetchCopy(parts, bucket, site, options);
+    return bucket;
+  } catch (error) {
+    if (isCopysetError(error, 'already_exists') || (isCopysetError(error) && error.details.reason === notActive.reason))
+      return undefined;
+    // The call may have created the bucket, so only the client can decide to repeat it.
+    throw isSiteFailure(error) ? needsSite(site, error) : error;
+  }
+}
+
+export function serveCreations(parts: NameParts): PeerMethod {
+  return answering(requestBucket, async (request, peer, options) => {
+    const { name } = request.bucket;
+    checkBucketName(name);
+    const bucket = await copyOf(parts, request.bucket, undefined, options);
+    for (const pause = settling(parts, options); ; await pause(name)) {
+      const pair = await requireActive(parts, peer.name, options);
+      const created = await tryCreating(parts, pair, { ...request, bucket, isForPartner: true }, options);
+      if (created !== undefined) return { bucket: created };
+    }
+  });
+}
+
+/** Runs at the active site, which has proof. Resolves with undefined if nothing was created. */
+async function tryCreating(
+  parts: NameParts,
+  pair: Pair,
+  creation: Creation & { readonly isForPartner?: boolean },
+  options: CallOptions,
+): Promise<BucketRecord | undefined> {
+  const { context, limits } = parts;
+  const bucket = { ...creation.bucket, id: newId<BucketId>(context.random) };
+  const existing = await readName(parts, bucket.name, options);
+  if (existing !== undefined && isUnsettled(existing)) return undefined;
+  if (existing !== undefined) throw bucketExists(bucket.name);
+  await requireUnreserved(parts, pair.partner, bucket.name, options);
+  const hasRoom = (await context.buckets.where(isReplicated, options)).length < limits.maxBuckets;
+  if (!hasRoom && creation.isForPartner === true) {
+    const problem = `The pair replicates ${limits.maxBuckets} buckets, which is the limit`;
+    const advice = 'Delete one, or create an unprotected bucket in the active site';
+    throw new CopysetError('request.too_large', `${problem}. ${advice}`, { details: { reason: 'buckets' } });
+  }
+  return hasRoom && creation.staysHere !== true
+    ? await createProtected(parts, pair, { ...creation, bucket }, options)
+    : await createLocal(parts, pair, { ...creation, bucket }, options);
+}
+
+/** The partner may have deleted its bucket since it last sent its names, or may never have sent them. */
+async function requireUnreserved(parts: NameParts, partner: string, name: string, options: CallOptions) {
+  const { kv } = parts.context;
+  const isReserved = async () => (await kv.get(reservationKey(name), options)) !== undefined;
+  if (!(await isReserved()) && (await hasReservationsOf(kv, partner, options))) return;
+  await syncNames(parts, partner, options).catch(ignorePassing);
+  if (await isReserved()) throw nameIsElsewhere(name, partner);
+}
+
+async function createProtected(parts: NameParts, pair: Pair, creation: Creation, options: CallOptions) {
+  const { partner } = pair;
+  const { self } = (await sidesWith(parts, partner, options)).group;
+  const isAlone = whenAlone(pair) !== undefined;
+  const sites = {
+    self: self.name,
+    selfNumber: self.number,
+    home: self.name,
+    replicas: [partner],
+    epoch: 0,
+    changeCount: 1,
+    lineage: newId<string>(parts.context.random),
+    standby: { site: partner, state: isAlone ? 'behind' : 'ready' },
+    failsOverAutomatically: true,
+    readsLatest: creation.readsLatest || undefined,
+    keepsLostStandby: creation.keepsLostStandby || undefined,
+    isUnconfirmed: !isAlone || undefined,
+  } as const;
+  const bucket = { ...creation.bucket, isFromOption: undefined, sites };
+  if (!(await tryAdding(parts, pair, { ...creation, bucket }, options))) return undefined;
+  if (isAlone) {
+    parts.onNewRoles();
+    return bucket;
+  }
+  const outcome = await confirmBucket(parts, bucket, options);
+  if (outcome === 'taken') throw nameIsElsewhere(bucket.name, partner);
+  return outcome === 'superseded' ? undefined : outcome;
+}
+
+async function createLocal(parts: NameParts, pair: Pair, creation: Creation, options: CallOptions) {
+  const { partner } = pair;
+  const bucket = { ...creation.bucket, isFromOption: undefined };
+  const outcome = await announce(parts, { site: partner, bucket, term: pair.sets.record.term }, options);
+  if (outcome === 'taken') throw nameIsElsewhere(bucket.name, partner);
+  const now = await readPair(parts, options);
+  if (outcome === 'superseded' || now === undefined || !haveSameTerm(now.sets.record, pair.sets.record))
+    return undefined;
+  if (outcome === 'alone' && whenAlone(now) === undefined) return undefined;
+  return (await tryAdding(parts, now, { ...creation, bucket }, options)) ? bucket : undefined;
+}
+
+/** Resolves with false if the record of the sets has changed, or if the name is no longer free. */
+async function tryAdding({ context }: NameParts, { sets }: Pair, creation: Creation, options: CallOptions) {
+  const { bucket, staysHere } = creation;
+  const also = { expect: [sets.unchanged, absent(reservationKey(bucket.name))] };
+  try {
+    await addBucket(context.kv, bucket, { ...options, isLimited: staysHere !== true, also });
+    return true;
+  } catch (error) {
+    if (isCopysetError(error, 'already_exists', 'conflict')) return false;
+    throw error;
+  }
+}

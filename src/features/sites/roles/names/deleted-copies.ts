@@ -1,0 +1,106 @@
+/** Removes this site's copies of buckets that their home has deleted without it. */
+import type { CallOptions } from '../../../../base/async/abort.ts';
+import { isCopysetError } from '../../../../base/errors.ts';
+import { KiB } from '../../../../base/units.ts';
+import { type Deleting, isEmpty, removeBucket } from '../../../../store/catalog/buckets.ts';
+import { planVersions, removing } from '../../../../store/catalog/plan-versions.ts';
+import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
+import type { BucketSites } from '../../../../store/catalog/records/bucket-sites.ts';
+import type { DeletionNote } from '../../../../store/catalog/records/pair-names.ts';
+import { versionCodec, versionsIn } from '../../../../store/catalog/records/version.ts';
+import { isReplicated, type ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
+import { emptyRange, transact, unchanged } from '../../../../store/catalog/stored.ts';
+import { recordKeyUse } from '../../../../store/catalog/used-keys.ts';
+import { resumeWrites } from '../../../../store/catalog/versions.ts';
+import { compareRoles, onlyRoles } from '../../protocol/core/roles.ts';
+import { planKeeping } from '../../protocol/keep-removed.ts';
+import type { BucketName } from '../../protocol/messages.ts';
+import type { SiteParts } from '../../protocol/parts.ts';
+import { changeSites, findSame, storeSites } from '../store-roles.ts';
+
+/** A removal takes up to nine operations, and the commit stores its record again. */
+const perCommit = { versions: 10, bytes: 256 * KiB };
+
+/**
+ * Makes the copy unusable, and resolves with false if the note does not apply to it. A copy that an operator has made
+ * independent, or the home in a forced failover, may have writes that the deleting site never saw. It stays.
+ */
+export async function condemnCopy(parts: SiteParts, note: DeletionNote, options: CallOptions): Promise<boolean> {
+  const applies = (bucket: BucketRecord | undefined): bucket is ReplicatedBucket =>
+    bucket !== undefined &&
+    isReplicated(bucket) &&
+    bucket.sites.lineage === note.roles.lineage &&
+    compareRoles(bucket.sites, note.roles) <= 0;
+  const plan = (bucket: BucketRecord) => {
+    if (!applies(bucket) || (bucket.sites.isIncomplete && compareRoles(bucket.sites, note.roles) === 0))
+      return undefined;
+    const { self, selfNumber } = bucket.sites;
+    return { sites: { ...onlyRoles(note.roles), self, selfNumber, isIncomplete: true }, startsOver: true };
+  };
+  if (!applies((await findSame(parts.context.kv, note, options))?.record)) return false;
+  return applies(await storeSites(parts, note, plan, options));
+}
+
+/**
+ * Removes a condemned copy, and keeps its versions for an undo as if their deletes had arrived. Resolves with false if
+ * the monotonic time `endMs` has come first.
+ */
+export async function removeCondemned(
+  parts: SiteParts,
+  name: BucketName,
+  { endMs, ...call }: CallOptions & { readonly endMs: number },
+): Promise<boolean> {
+  const { kv, clock, stamps } = parts.context;
+  const removeSome = async () => {
+    const found = await findSame(kv, name, call);
+    if (found?.record.sites?.isDeleting !== true) return { commit: {}, value: 0 };
+    const stored = await resumeWrites(kv, found, stamps, call);
+    const { entries } = await kv.range({ ...versionsIn(name.id), limit: perCommit.versions }, call);
+    const fit = entries.reduce((sum, { value }) => sum + value.byteLength, 0) <= perCommit.bytes;
+    const taken = fit ? entries : entries.slice(0, 1);
+    const versions = taken.map(({ key, value }) => ({ key, value, record: versionCodec.decode(value) }));
+    const records = versions.map(({ record }) => record);
+    const request = { cause: 'replication', changes: versions.map(removing), stamps } as const;
+    const plan = await planVersions(kv, stored.record, request, call);
+    await recordKeyUse(kv, records, call);
+    const effects = records.map((version) => ({ version, isRemoval: true }));
+    const kept = await planKeeping({ parts, bucket: stored.record, call }, effects);
+    const expect = [unchanged(stored), ...plan.expect, ...kept.expect];
+    return { commit: { expect, put: [...plan.put, ...kept.put], delete: plan.delete }, value: versions.length };
+  };
+  while ((await transact(kv, removeSome, call)) > 0) if (clock.monotonicMs() > endMs) return false;
+  await removeCopy(parts, name, call);
+  return true;
+}
+
+/**
+ * Removes an empty copy that its home lacks. An offer can arrive after the deletion of its bucket, and that copy would
+ * keep the set from getting ready. A copy with versions stays, because the home may have been restored or rebuilt.
+ */
+export async function removeIfEmpty(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const mark = async (own: BucketSites) => {
+    if (!(await isEmpty(parts.context.kv, bucket, options))) return undefined;
+    const sites = { ...own, isDeleting: true, changeCount: own.changeCount + 1 };
+    return { sites, also: { expect: [emptyRange(versionsIn(bucket.id))] } };
+  };
+  if (!(await isEmpty(parts.context.kv, bucket, options))) return;
+  const marked = await changeSites(parts, bucket, mark, options);
+  if (marked.sites.isDeleting === true) await removeCopy(parts, marked, options);
+}
+
+/**
+ * Removes a copy whose roles say that it is being deleted. Several callers may finish a deletion, so the copy may be
+ * gone, and its name in use again.
+ */
+export async function removeCopy(
+  parts: SiteParts,
+  bucket: BucketName,
+  { also, ...options }: CallOptions & Pick<Deleting, 'also'>,
+): Promise<void> {
+  const { kv, stamps } = parts.context;
+  const deleting = { id: bucket.id, atMs: stamps.nowMs(), also };
+  await removeBucket(kv, bucket.name, { ...options, deleting }).catch(async (error: unknown) => {
+    if (!isCopysetError(error) || (await findSame(kv, bucket, options)) !== undefined) throw error;
+  });
+  parts.onNewRoles();
+}
