@@ -12,7 +12,7 @@ type Parts = {
   readonly cluster: Cluster | undefined;
   readonly managed: ServerOptions['managed'];
   readonly group: Pick<Sites['group'], 'removal'>;
-  readonly replication: Pick<Sites['replication'], 'whyUnwritable'>;
+  readonly replication: Pick<Sites['replication'], 'whyUnwritable' | 'whyNotActive'>;
   readonly catalog: { readOnlyReason(): string | undefined };
   readonly storage: Storage;
   readonly s3: { problem(): string | undefined };
@@ -23,6 +23,7 @@ export function reportReadiness(parts: Parts): void {
   const ofWrites = () => writeProblem(storage);
   const canWrite = () => ofWrites() === undefined;
   readiness.checkBucket = parts.replication.whyUnwritable;
+  readiness.checkActive = parts.replication.whyNotActive;
   readiness.serve(
     () => [
       s3.problem(),

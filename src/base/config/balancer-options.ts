@@ -78,10 +78,13 @@ export const balancerOptions = {
   secondSite: option(
     list(anyText('URL')),
     [],
-    'admin API of nodes of another site, which HAProxy uses when the site of --admin-url cannot serve --bucket',
+    'admin API of nodes of the other site of a protected pair; HAProxy sends the clients to the active site',
   ),
   checkedBucket: {
-    ...optional(checkedBucket, 'with --second-site, clients go to a site that can serve the writes to this bucket'),
+    ...optional(
+      checkedBucket,
+      'if the two sites are not a protected pair, clients go to the one that serves this bucket',
+    ),
     flag: 'bucket',
   },
   interface: optional(interfaceName, 'network interface of the LVS directors'),

@@ -1,11 +1,12 @@
 import { systemClock } from '../../base/clock.ts';
 import { sh } from '../../base/shell.ts';
+import { askForPool } from '../../clients/balancer/ask-sites.ts';
 import { type Balancer, refuse, settingNames } from '../../clients/balancer/balancer.ts';
 import { haproxy } from '../../clients/balancer/haproxy.ts';
 import { install } from '../../clients/balancer/install.ts';
 import { lvs } from '../../clients/balancer/lvs.ts';
 import { nginx } from '../../clients/balancer/nginx.ts';
-import { describePool, joinPools, poolOf } from '../../clients/balancer/pool.ts';
+import { describePool } from '../../clients/balancer/pool.ts';
 import { type WatchEvent, watch } from '../../clients/balancer/watch.ts';
 import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import type { Output } from '../../clients/terminal/print.ts';
@@ -38,8 +39,7 @@ export const balancerCommand = defineCommand({
       for await (const event of watch(watching, { signal: stopSignal() })) report(event, output);
       return exitCodes.ok;
     }
-    const first = await poolOf(await admin.listBackends({}));
-    const pool = secondAdmin === undefined ? first : joinPools(first, await poolOf(await secondAdmin.listBackends({})));
+    const pool = await askForPool((ask) => ask(admin, {}), secondAdmin && ((ask) => ask(secondAdmin, {})), options);
     const configuration = balancer.render(pool, options);
     if (file !== undefined) {
       await install({ balancer, settings: options, file, reload }, pool, configuration);

@@ -29,11 +29,11 @@ export const haproxy: Balancer = {
     const { balancerCert: cert = '', balancerKey: key } = settings;
     if (key !== undefined && ![resolve(cert), resolve(`${cert}.key`)].includes(resolve(key)))
       refuse(`HAProxy reads the key from ${cert} or ${cert}.key. Link it there, and leave out --tls-key`);
-    if (settings.secondSite.length > 0 !== (settings.checkedBucket !== undefined))
-      refuse('--second-site and --bucket need each other: HAProxy chooses the site that can serve that bucket');
+    if (settings.secondSite.length === 0 && settings.checkedBucket !== undefined)
+      refuse('--bucket needs --second-site: HAProxy chooses the site that can serve that bucket');
   },
   render: (pool, settings) => {
-    const routes = settings.checkedBucket === undefined ? oneSite(pool, settings) : twoSites(pool, settings);
+    const routes = settings.secondSite.length === 0 ? oneSite(pool, settings) : twoSites(pool, settings);
     return [heading('haproxy', pool, trustedProxiesAdvice), defaults, frontend(settings) + routes].join('\n');
   },
   checkCommand: async (file) => ['haproxy', '-c', '-f', file],
@@ -68,8 +68,8 @@ const delayOfRetries = `${indented(4, [
 ])}\n`;
 
 function frontend(settings: Settings): string {
-  const { balancerCert: cert, checkedBucket } = settings;
-  const delay = checkedBucket === undefined ? '' : delayOfRetries;
+  const { balancerCert: cert, secondSite } = settings;
+  const delay = secondSite.length === 0 ? '' : delayOfRetries;
   return `frontend s3
     bind ${address.print(proxyAddress(settings))}${cert === undefined ? '' : ` ssl crt ${quoted(cert)}`}
 ${delay}    # These replace whatever the client sent, so that it cannot claim another address.
@@ -135,20 +135,27 @@ ${checkAdvice}
 ${checkWith('/readyz', 5)}
 ${indented(4, servers(nodes, settings))}
 `;
-  const ofBucket = `/readyz?bucket=${settings.checkedBucket}`;
+  const { checkedBucket: bucket } = settings;
+  const isActive = bucket === undefined ? '/readyz?active' : `/readyz?bucket=${bucket}`;
   const tls = tlsOf(pool, settings);
   const unready = pool.nodes.map((node) => `server ${node.name} ${address.print(node.address)}${tls}`);
-  return `    # Each request is routed by itself, so the clients move even if they keep their connections open.
-    use_backend first_site if { nbsrv(first_writes) gt 0 } { nbsrv(first_site) gt 0 }
-    use_backend second_site if { nbsrv(second_writes) gt 0 } { nbsrv(second_site) gt 0 }
-    # During a failover, no site can write. The second one is usually the standby, where requests can wait.
+  return `    # Remembers which site was the active one last.
+    http-request set-var(proc.active) str(second) if { nbsrv(second_active) gt 0 }
+    http-request set-var(proc.active) str(first) if { nbsrv(first_active) gt 0 }
+    acl second_was_active var(proc.active) -m str second
+    # Each request is routed by itself, so the clients move even if they keep their connections open.
+    use_backend first_site if { nbsrv(first_active) gt 0 } { nbsrv(first_site) gt 0 }
+    use_backend second_site if { nbsrv(second_active) gt 0 } { nbsrv(second_site) gt 0 }
+    # During a failover, no site is active. Requests wait in the one that was not, because it is about to take over.
+    use_backend first_site if second_was_active { nbsrv(first_ready) gt 0 } { nbsrv(first_site) gt 0 }
     use_backend second_site if { nbsrv(second_ready) gt 0 } { nbsrv(second_site) gt 0 }
     use_backend first_site if { nbsrv(first_site) gt 0 }
     default_backend unready
 
-# These three backends get no requests. Their quick checks choose the site.
-${watch('first_writes', first, ofBucket)}
-${watch('second_writes', second, ofBucket)}
+# These four backends get no requests. Their quick checks choose the site.
+${watch('first_active', first, isActive)}
+${watch('second_active', second, isActive)}
+${watch('first_ready', first, '/readyz')}
 ${watch('second_ready', second, '/readyz')}
 ${serve('first_site', first)}
 ${serve('second_site', second)}

@@ -72,7 +72,7 @@ test.each([
   [lvs, { ...director, balancerCert: 'a.pem' }, 'passes TLS through'],
   [lvs, { ...director, balancerListen: '10.0.0.100:443' }, 'cannot change ports'],
   [haproxy, { balancerCert: 'a.pem', balancerKey: 'b.pem' }, 'a.pem.key'],
-  [haproxy, { checkedBucket: 'runs' }, 'need each other'],
+  [haproxy, { checkedBucket: 'runs' }, 'needs --second-site'],
   [haproxy, { secondSite: 'https://west:9003', checkedBucket: 'runs\nevil' }, '--bucket'],
   [nginx, { secondSite: 'https://west:9003', checkedBucket: 'runs' }, 'only for `copyset balancer haproxy`'],
   [nginx, {}, '--node-cert-name'],

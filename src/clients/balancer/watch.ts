@@ -4,9 +4,9 @@ import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { AdminService } from '../admin/contract.ts';
+import { type Ask, askForPool, type SiteAdmin } from './ask-sites.ts';
 import { install, type Target } from './install.ts';
-import { joinPools, type Pool, poolOf } from './pool.ts';
+import type { Pool } from './pool.ts';
 
 export type WatchEvent =
   | { readonly event: 'reloaded'; readonly pool: Pool }
@@ -15,7 +15,7 @@ export type WatchEvent =
   /** The problem has ended, and the configuration needed no change. */
   | { readonly event: 'recovered' };
 
-type Admins = readonly Pick<AdminService, 'listBackends'>[];
+type Admins = readonly SiteAdmin[];
 
 export type WatchOptions = Target & {
   /**
@@ -72,8 +72,8 @@ class Follower {
   /** Returns the pool if the balancer was reloaded. */
   async round(call: CallOptions): Promise<Pool | undefined> {
     const { balancer, settings, admins, secondAdmins } = this.#options;
-    const first = await this.#askForPool(admins, call);
-    const pool = secondAdmins === undefined ? first : joinPools(first, await this.#askForPool(secondAdmins, call));
+    const second = secondAdmins && this.#askingOneOf(secondAdmins, call);
+    const pool = await askForPool(this.#askingOneOf(admins, call), second, settings);
     const text = balancer.render(pool, settings);
     if (this.#waitsForHealthCheck(pool) || text === this.#installed?.text) return undefined;
     // A reload that fails may still have taken effect, so afterwards not even the old text counts as loaded.
@@ -84,18 +84,19 @@ class Follower {
     return pool;
   }
 
-  async #askForPool(admins: Admins, call: CallOptions): Promise<Pool> {
-    const { clock } = this.#options;
-    const failedCalls = this.#failedCalls.get(admins) ?? 0;
-    const admin = admins[failedCalls % admins.length];
-    assert(admin !== undefined, 'there is a node to ask');
-    using limit = deadline(clock, askMs, 'asking for the nodes', call);
-    try {
-      return await poolOf(await admin.listBackends({}, { signal: limit.signal }));
-    } catch (error) {
-      this.#failedCalls.set(admins, failedCalls + 1);
-      throw error;
-    }
+  #askingOneOf(admins: Admins, call: CallOptions): Ask {
+    return async (question) => {
+      const failedCalls = this.#failedCalls.get(admins) ?? 0;
+      const admin = admins[failedCalls % admins.length];
+      assert(admin !== undefined, 'there is a node to ask');
+      using limit = deadline(this.#options.clock, askMs, 'asking for the nodes', call);
+      try {
+        return await question(admin, { signal: limit.signal });
+      } catch (error) {
+        this.#failedCalls.set(admins, failedCalls + 1);
+        throw error;
+      }
+    };
   }
 
   #waitsForHealthCheck({ nodes }: Pool): boolean {

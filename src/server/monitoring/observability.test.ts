@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { silentLog } from '../../base/observe/log.ts';
 import { StoreReadiness, serveObservability } from './serve-observability.ts';
 
@@ -34,6 +35,22 @@ test('the server is ready if there is no problem, and otherwise lists all proble
   readiness.drain();
   expect(await get('/readyz')).toEqual([503, expect.stringContaining('is stopping')]);
   expect(await get('/healthz')).toEqual([200, 'ok\n']);
+});
+
+test('only a server that is ready and in the active site passes ?active', async () => {
+  const readiness = new StoreReadiness();
+  const get = await start(readiness, async () => '');
+  readiness.serve(() => []);
+  expect(await get('/readyz?active')).toEqual([503, 'this server is not part of a protected pair\n']);
+  readiness.checkActive = () => Promise.reject(new CopysetError('site.unreachable', 'no proof'));
+  expect(await get('/readyz?active')).toEqual([503, 'no proof\n']);
+  expect(await get('/readyz')).toEqual([200, 'ok\n']);
+  readiness.checkActive = async () => undefined;
+  readiness.checkBucket = async (bucket) => `${bucket} is elsewhere`;
+  expect(await get('/readyz?active')).toEqual([200, 'ok\n']);
+  expect(await get('/readyz?active&bucket=runs')).toEqual([503, 'runs is elsewhere\n']);
+  readiness.drain();
+  expect(await get('/readyz?active')).toEqual([503, expect.stringContaining('is stopping')]);
 });
 
 test('only the documented pages exist', async () => {

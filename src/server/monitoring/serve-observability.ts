@@ -68,12 +68,13 @@ function handlerOf({ readiness, scrape, log, listen: { host } }: ObservabilityOp
 /**
  * Builds the response to /readyz. A server that is not ready returns 503. For a server that can serve reads but not
  * writes, `?readonlycode=CODE` selects another status, because with 503 Kubernetes would stop sending it reads as well.
- * With `?bucket=NAME`, a server is ready only if it can acknowledge or forward the writes to that bucket.
+ * Two parameters choose between sites: with `?active`, only the active site of a protected pair is ready, and with
+ * `?bucket=NAME`, only a site to which the clients of that bucket should go.
  */
 async function readyPage(readiness: Readiness, query: URLSearchParams): Promise<Page> {
-  const bucket = query.get('bucket');
   const own = readiness.reasons();
-  const reasons = own.length > 0 || bucket === null ? own : await readiness.reasonsOf(bucket);
+  const role = { isActive: query.has('active'), bucket: query.get('bucket') ?? undefined };
+  const reasons = own.length > 0 ? own : await readiness.reasonsAgainst(role);
   if (reasons.length === 0) return { status: 200, text: 'ok\n' };
   const chosen = readiness.servesReads ? query.get('readonlycode') : undefined;
   const status = Number(/^[2-5]\d\d$/.exec(chosen ?? '')?.[0] ?? 503);
@@ -85,12 +86,15 @@ function send(response: ServerResponse, { status, text }: Page): void {
   response.writeHead(status, { 'content-type': 'text/plain; version=0.0.4; charset=utf-8' }).end(text);
 }
 
+/** What a load balancer that chooses between sites asks for. */
+type Role = { readonly isActive: boolean; readonly bucket: string | undefined };
+
 /** Whether clients can be served, for load balancers and operators. */
 type Readiness = {
   /** Why clients cannot be served; empty if they can. */
   reasons(): readonly string[];
-  /** Why a server that is ready cannot serve the writes to this bucket; empty if it can. */
-  reasonsOf(bucket: string): Promise<readonly string[]>;
+  /** Why the site of a server that is ready does not have this role; empty if it does. */
+  reasonsAgainst(role: Role): Promise<readonly string[]>;
   /** Whether clients should be sent here at all. If only writes fail, they fail on the other nodes too. */
   readonly servesReads: boolean;
 };
@@ -106,6 +110,8 @@ export class StoreReadiness implements Readiness {
   #checkWrites: Check = () => [];
   /** Resolves with the reason for which the writes to a bucket fail, or with undefined. */
   checkBucket: (bucket: string) => Promise<string | undefined> = async () => undefined;
+  /** Resolves with the reason for which this is not the active site of a pair, or with undefined. */
+  checkActive: () => Promise<string | undefined> = async () => 'this server is not part of a protected pair';
   /** The problem that delays the start; undefined if there is none. */
   startProblem: string | undefined;
   /** Whether the start waits for a process that has locked the catalog. */
@@ -130,12 +136,15 @@ export class StoreReadiness implements Readiness {
     return this.#stage === 'draining';
   }
 
-  async reasonsOf(bucket: string): Promise<readonly string[]> {
-    const reason = await this.checkBucket(bucket).catch((error: unknown) => {
+  async reasonsAgainst({ isActive, bucket }: Role): Promise<readonly string[]> {
+    try {
+      let reason = isActive ? await this.checkActive() : undefined;
+      if (bucket !== undefined) reason ??= await this.checkBucket(bucket);
+      return reason === undefined ? [] : [reason];
+    } catch (error) {
       throwIfBug(error);
-      return toCopysetError(error).message;
-    });
-    return reason === undefined ? [] : [reason];
+      return [toCopysetError(error).message];
+    }
   }
 
   reasons(): readonly string[] {

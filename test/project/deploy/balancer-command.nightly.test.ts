@@ -6,6 +6,7 @@ import { ListBucketsCommand } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { resolveOptions } from '../../../src/base/config/resolve.ts';
+import { connectAdmin } from '../../../src/clients/admin/client.ts';
 import { type Balancer, settingNames } from '../../../src/clients/balancer/balancer.ts';
 import { install } from '../../../src/clients/balancer/install.ts';
 import { lvs } from '../../../src/clients/balancer/lvs.ts';
@@ -114,7 +115,8 @@ describe.skipIf(missing)(`copyset balancer${missing ? `, skipped: ${missing}` : 
     ];
     const target = targetOf(nginx, 'partly.conf', { balancerListen: `127.0.0.1:${await freePort()}` });
     const clock = { ...systemClock, sleep: async () => undefined };
-    const watching = { ...target, reload: `! grep -q weight=2 ${target.file}`, admins: [{ listBackends }], clock };
+    const admins = [{ ...connectAdmin(path('store')), listBackends }];
+    const watching = { ...target, reload: `! grep -q weight=2 ${target.file}`, admins, clock };
     const events: string[] = [];
     for await (const { event } of watch(watching, {})) if (events.push(event) === 3) break;
     expect(events).toEqual(['reloaded', 'failed', 'reloaded']);
