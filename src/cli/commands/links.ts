@@ -22,12 +22,13 @@ export function describeSites({ sites }: GroupStatus): string {
   return `Sites: ${names.join(', ')}`;
 }
 
-/** Returns a line about the protected pair to which this site belongs, or an empty list. */
+/** Returns the lines about the protected pair to which this site belongs, or an empty list. */
 export function describePair({ group, optedOut = [] }: StoreStatus): string[] {
   const partner = group?.sites.find(({ name }) => name === group.self)?.standby;
   if (partner === undefined) return [];
   const exceptions = optedOut.length === 0 ? '' : `, except for ${nameBuckets(optedOut.map((bucket) => ({ bucket })))}`;
-  return [`Sites ${group?.self} and ${partner} protect each other${exceptions}`];
+  const active = group?.activeSite === undefined ? [] : [`The active site is ${group.activeSite}`];
+  return [`Sites ${group?.self} and ${partner} protect each other${exceptions}`, ...active];
 }
 
 const standbyTexts = { behind: 'NOT READY', arming: 'NOT READY yet', ready: 'ready' } as const;

@@ -157,20 +157,24 @@ const protect = defineCommand({
     const group = await connect(dir).protectSites({ sites, stop, force });
     const effect = stop
       ? 'The sites are no longer a protected pair. Their buckets keep the standby that they have.\n'
-      : "Each site becomes the standby of the other's buckets. `copyset status` names those that are not ready yet.\n" +
-        'While one site is away, the other accepts writes alone. S3 clients can delete these buckets once they are ' +
-        'empty.\n';
+      : 'The sites are a protected pair: one is active, and the other takes over if that one is lost.\n' +
+        '`copyset status` says when the standby is ready. While one site is away, the other accepts writes alone.\n' +
+        'S3 clients can delete the buckets of the pair once they are empty.\n';
     output.value(group, () => `${effect}\n${printGroup(group)}`);
     return exitCodes.ok;
   },
 });
 
-function printGroup({ home, sites, invitations, problems }: GroupStatus): string {
+function printGroup({ home, activeSite, sites, invitations, problems }: GroupStatus): string {
+  const withRoles = ({ name }: GroupSiteStatus) => {
+    const roles = [...(name === home ? ['home'] : []), ...(name === activeSite ? ['active'] : [])];
+    return roles.length === 0 ? name : `${name} (${roles.join(', ')})`;
+  };
   const nowMs = systemClock.wallMs();
   const standbyColumn = { head: 'PROTECTED BY', cell: ({ standby }: GroupSiteStatus) => standby ?? '' };
   const table = printTable<GroupSiteStatus>(
     [
-      { head: 'SITE', cell: ({ name }) => (name === home ? `${name} (home)` : name) },
+      { head: 'SITE', cell: withRoles },
       { head: 'STATE', cell: ({ state }) => state.replace('-', ' ') },
       {
         head: 'LAST CONTACT',
