@@ -52,7 +52,7 @@ test('a standby answers nothing from the moment at which the home acknowledges a
   await writing;
   expect(await statusOf(west, 'GET', 'runs/key')).toBe(503);
   await east.client.ask({ method: 'DELETE', target: '/runs?policy' });
-  await expect(east.admin.removeKey(revoked)).rejects.toThrow('site west may still honor');
+  await expect(east.admin.removeKey({ accessKeyId: revoked.accessKeyId })).rejects.toThrow('site west may still honor');
   const later = await east.admin.createKey({ name: 'later', policy });
   const answers = () => Promise.all([readWith(west, revoked), readWith(west, later), anonymous()]);
   expect(await answers()).toEqual([503, 503, 503]);
@@ -68,7 +68,7 @@ test('a key that was created or revoked just before the loss of the active site 
   await using network = new VirtualNetwork();
   const { east, west } = await startWith(network, ['runs']);
   const revoked = await east.admin.createKey({ name: 'revoked', policy });
-  await east.admin.removeKey(revoked);
+  await east.admin.removeKey({ accessKeyId: revoked.accessKeyId });
   const created = await east.admin.createKey({ name: 'created', policy });
   await network.cut([east.machine], [west.machine]);
   await east.machine.killPrograms();

@@ -52,8 +52,10 @@ export async function becomeActive(parts: SiteParts, move: ActiveMove, options: 
       if (!pair.isActive) await seizeSet(sides, options);
       return await overruleSet(sides, options);
     }
-    if (pair.isActive && move === 'for-good')
+    if (pair.isActive && move === 'for-good') {
       await changeSets(sides, (own) => ({ term: own.term + 1, isTemporary: undefined }), options);
+      await exchangeSets(sides, {}, options).catch(throwIfBug);
+    }
     if (pair.isActive) return;
     if (clock.monotonicMs() >= endMs) throw notReady(pair.partner);
     const isTemporary = move !== 'for-good' && pair.sets.record.isTemporary !== true;
