@@ -9,10 +9,9 @@ import type { BucketService, BucketStatus } from '../../clients/admin/contract.t
 import { type Declaration, noNamespaces } from '../../clients/hub/format/namespaces.ts';
 import { findBucket } from '../../store/catalog/buckets.ts';
 import { expiringAfter } from '../../store/catalog/lifecycle/rules.ts';
-import { requestQuota } from '../../store/catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
 import { isReplicated, sitesOf } from '../../store/catalog/replicated.ts';
-import { countForQuota } from '../../store/maintenance/pending-quotas.ts';
+import { changeQuota } from '../../store/maintenance/pending-quotas.ts';
 import { changeBucket, minQuorum } from '../../store/object/buckets.ts';
 import type { Storage } from '../../store/startup/storage.ts';
 import {
@@ -38,7 +37,7 @@ export function bucketService(
   { maxCountedVersions = 100_000 } = {},
 ): BucketService {
   const { storage, store, mirroredBucket } = parts;
-  const { kv, stamps } = storage.context;
+  const { kv } = storage.context;
   const sizes = new BucketSizes(storage);
   const statusOf = async (
     bucket: BucketRecord,
@@ -90,8 +89,7 @@ export function bucketService(
     setQuota: async ({ bucket, bytes }, options) => {
       if (bytes !== undefined && !(Number.isSafeInteger(bytes) && bytes >= 0))
         throw new CopysetError('request.invalid', `A quota is a whole number of bytes, not ${bytes}`);
-      const state = await requestQuota(kv, bucket, bytes, { ...options, clock: { wallMs: () => stamps.nowMs() } });
-      if (state === 'pending') await countForQuota(storage.context, parts.jobs, bucket, options ?? {});
+      await changeQuota({ context: storage.context, jobs: parts.jobs, store }, { bucket, bytes }, options);
       return read(bucket, options);
     },
     listHubNamespaces: async ({ bucket }, options) =>

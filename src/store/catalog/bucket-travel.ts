@@ -34,8 +34,10 @@ const travel = {
   classId: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },
   formerClasses: { replica: false, edge: false, setAside: true, restore: false, renamedRestore: false },
 
-  // A restore sets the quota when it ends, because setting a quota counts the objects.
+  // A restore sets the quota when it ends, because setting a quota counts the objects. For the same reason, a standby
+  // with automatic failover sets the home's quota itself (features/sites/link/follow-quota.ts).
   quotaBytes: { replica: false, edge: false, setAside: false, restore: false, renamedRestore: false },
+  isQuotaShared: { replica: true, edge: false, setAside: false, restore: false, renamedRestore: false },
 
   // What clients configure.
   versioning: { replica: true, edge: true, setAside: false, restore: true, renamedRestore: true },

@@ -34,6 +34,7 @@ import { quotaCountKey } from './records/quota-count.ts';
 import { type QuotaShare, quotaShareCount, quotaShareKeys } from './records/quota-share.ts';
 import { uploadCodec, uploadsIn } from './records/upload.ts';
 import type { VersionRecord } from './records/version.ts';
+import { requireHome } from './replicated.ts';
 import { planCharge, removeContentCounts } from './shared-content.ts';
 import type { Stamps } from './stamps.ts';
 import { type Stored, scanRecords, transact, unchanged } from './stored.ts';
@@ -244,28 +245,60 @@ export async function setQuota(
   if ((await requestQuota(kv, name, quotaBytes, options)) === 'pending') await finishPendingQuota(kv, name, options);
 }
 
-/** Works like `setQuota`, but leaves a first quota pending. */
+/** Whether this site is the home or the standby of a bucket with automatic failover. Those two have one quota. */
+export function sharesQuota({ sites }: BucketRecord): boolean {
+  return sites?.failsOverAutomatically === true && [sites.home, sites.standby?.site].includes(sites.self);
+}
+
+/** Works like `setQuota`, but leaves a first quota pending. Only the home may change a quota that sites share. */
 export async function requestQuota(
   kv: Kv,
   name: string,
   quotaBytes: number | undefined,
-  { clock, signal }: QuotaOptions,
+  options: QuotaOptions,
 ): Promise<'set' | 'pending'> {
+  const { signal } = options;
   const attempt = async () => {
     const stored = await findBucket(kv, name, { signal });
-    const isPending = quotaBytes !== undefined && (await quotaUsage(kv, stored.record, { signal })) === undefined;
-    const record: BucketRecord = isPending
-      ? { ...stored.record, quotaBytes: undefined, pendingQuotaBytes: quotaBytes }
-      : paused({ ...stored.record, pendingQuotaBytes: undefined }, clock);
-    const changed = { key: stored.key, value: bucketCodec.encode(record) };
-    // A subtotal is valid only if the writers have left notes ever since.
-    const outdated = isPending && stored.record.pendingQuotaBytes !== undefined ? [] : [quotaCountKey(record.id)];
-    return { commit: { expect: [unchanged(stored)], put: [changed], delete: outdated }, value: { ...changed, record } };
+    const isShared = sharesQuota(stored.record);
+    if (isShared) requireHome(stored.record);
+    const before = isShared ? { ...stored.record, isQuotaShared: true } : stored.record;
+    const { bucket, ...plan } = await planQuotaRequest(kv, before, quotaBytes, options);
+    const put = [{ key: stored.key, value: bucketCodec.encode(bucket) }];
+    return { commit: { ...plan, expect: [unchanged(stored)], put }, value: bucket };
   };
-  const bucket = await transact(kv, attempt, { signal });
-  if (bucket.record.pendingQuotaBytes !== undefined) return 'pending';
-  await writeShares(kv, bucket, { quotaBytes }, { clock, signal });
+  return await completeQuotaRequest(kv, await transact(kv, attempt, { signal }), quotaBytes, options);
+}
+
+/** Plans the first commit of a request, which must expect the record `before` and replace it with `bucket`. */
+export async function planQuotaRequest(
+  kv: Kv,
+  before: BucketRecord,
+  quotaBytes: number | undefined,
+  { clock, signal }: QuotaOptions,
+): Promise<{ readonly bucket: BucketRecord; readonly delete: readonly Uint8Array[] }> {
+  const isPending = quotaBytes !== undefined && (await quotaUsage(kv, before, { signal })) === undefined;
+  const bucket = isPending
+    ? { ...before, quotaBytes: undefined, pendingQuotaBytes: quotaBytes }
+    : paused({ ...before, pendingQuotaBytes: undefined }, clock);
+  // A subtotal is valid only if the writers have left notes ever since.
+  return { bucket, delete: isPending && before.pendingQuotaBytes !== undefined ? [] : [quotaCountKey(bucket.id)] };
+}
+
+/** Does the rest of a request, after its first commit has stored `record`. */
+export async function completeQuotaRequest(
+  kv: Kv,
+  record: BucketRecord,
+  quotaBytes: number | undefined,
+  options: QuotaOptions,
+): Promise<'set' | 'pending'> {
+  if (record.pendingQuotaBytes !== undefined) return 'pending';
+  await writeShares(kv, asStored(record), { quotaBytes }, options);
   return 'set';
+}
+
+function asStored(record: BucketRecord): Stored<BucketRecord> {
+  return { key: bucketKey(record.name), value: bucketCodec.encode(record), record };
 }
 
 /** Counts the bucket and puts its pending quota into force, if it has one. It continues an interrupted count. */
@@ -284,8 +317,7 @@ export async function finishPendingQuota(
     return paused(now, clock);
   };
   const record = await changeBucket(kv, name, pause, { signal });
-  const bucket = { key: bucketKey(name), value: bucketCodec.encode(record), record };
-  await writeShares(kv, bucket, { quotaBytes: record.pendingQuotaBytes, count }, { clock, signal });
+  await writeShares(kv, asStored(record), { quotaBytes: record.pendingQuotaBytes, count }, { clock, signal });
 }
 
 function paused(bucket: BucketRecord, clock: QuotaOptions['clock']): BucketRecord {

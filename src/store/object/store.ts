@@ -184,6 +184,8 @@ export type BucketChange = WithLifecycle & {
   readonly notifications?: readonly NotificationRule[] | undefined;
   readonly hubNamespaces?: NamespacesChange;
   readonly checkpointRules?: CheckpointRuleChange;
+  /** This ends a change of a quota that the standby shares. See maintenance/pending-quotas.ts. */
+  readonly isQuotaShared?: true;
   readonly options?: Partial<Pick<BucketOptions, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
 };
 

@@ -3,9 +3,11 @@
 import { present } from '../../../base/assert.ts';
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
 import type { LogBatch } from '../../../store/catalog/records/bucket-log.ts';
 import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
 import { readLog } from '../protocol/messages.ts';
+import { compareQuotaOnce, followQuota, lacksQuota } from './follow-quota.ts';
 import type { LinkRun } from './link-run.ts';
 import { receive, type Step } from './receive.ts';
 import { beginScan, continueScan, endScan, isOutdatedVersion } from './scan.ts';
@@ -30,6 +32,7 @@ async function scanAndFollow(run: LinkRun, onScan: (event: 'began' | 'ended') =>
       await beginScan(run);
       onScan('began');
     }
+    await compareQuotaOnce(run);
     await continueScan(run);
     needsScan = (await followLog(run)) === 'needs-scan';
     run.followedAtMs = run.parts.context.clock.monotonicMs();
@@ -39,10 +42,17 @@ async function scanAndFollow(run: LinkRun, onScan: (event: 'began' | 'ended') =>
   }
 }
 
+/** Why the pages have ended. `quotaOf` is the home's record in the next page, if this site lacks its quota. */
+type Outcome = { isTrimmed?: boolean; quotaOf?: BucketRecord };
+
 async function followLog(run: LinkRun): Promise<'needs-scan' | 'replayed'> {
-  const outcome = { isTrimmed: false };
   try {
-    await receive(run, (call) => pagesOfLog(run, outcome, call));
+    for (;;) {
+      const outcome: Outcome = {};
+      await receive(run, (call) => pagesOfLog(run, outcome, call));
+      if (outcome.quotaOf === undefined) return outcome.isTrimmed === true ? 'needs-scan' : 'replayed';
+      await followQuota(run, outcome.quotaOf);
+    }
   } catch (error) {
     // The source no longer has the blocks of a version in its log. Skipping that version would apply the later deletes
     // without it, and could leave no complete checkpoint. A scan is safe, because it removes versions only after it has
@@ -50,11 +60,10 @@ async function followLog(run: LinkRun): Promise<'needs-scan' | 'replayed'> {
     if (await isOutdatedVersion(run, error)) return 'needs-scan';
     throw error;
   }
-  return outcome.isTrimmed ? 'needs-scan' : 'replayed';
 }
 
-/** Yields the changes after the link's position. It ends if the log was trimmed, or at what a scan has seen. */
-async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: CallOptions): AsyncGenerator<Step[]> {
+/** Yields the changes after the link's position. It ends with an outcome, or at what a scan has seen. */
+async function* pagesOfLog(run: LinkRun, outcome: Outcome, call: CallOptions): AsyncGenerator<Step[]> {
   const { scan } = run.link;
   const until = scan?.seen.sequence ?? Number.POSITIVE_INFINITY;
   let after = present(run.link.applied, 'the position of the link');
@@ -78,6 +87,11 @@ async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: 
       steps.push(...stepsOf(batch, after).slice(skipped));
       after = batch.end;
       skipped = 0;
+    }
+    const settings = steps.findLast(({ change }) => change.settings !== undefined)?.change.settings;
+    if (settings !== undefined && (await lacksQuota(run, settings))) {
+      outcome.quotaOf = settings;
+      return;
     }
     yield steps;
   }

@@ -163,8 +163,13 @@ export class LinkRun {
   async waitWhilePaused(): Promise<void> {
     while (this.bucket.pausedUntilMs !== undefined) {
       await this.endPauseOrSleep(this.bucket);
-      this.#bucket = await findUnchanged(this.parts.context.kv, this.bucket, this.call);
+      await this.readBucket();
     }
+  }
+
+  /** Reads the bucket's record again. No commit may be planned meanwhile, because it would expect the new record. */
+  async readBucket(): Promise<void> {
+    this.#bucket = await findUnchanged(this.parts.context.kv, this.bucket, this.call);
   }
 
   /** Ends the bucket's pause if it has expired, and otherwise waits briefly. The caller must read the bucket again. */

@@ -5,7 +5,7 @@ import { CopysetError } from '../../../base/errors.ts';
 import type { RejoinReport } from '../../../clients/admin/replication-status.ts';
 import { sharedSettings } from '../../../store/catalog/bucket-travel.ts';
 import { findBucket } from '../../../store/catalog/buckets.ts';
-import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { type BucketRecord, requestedQuota } from '../../../store/catalog/records/bucket.ts';
 import type { LinkRecord } from '../../../store/catalog/records/link.ts';
 import { isReplica, isWriter, readLink, readOwnReport } from '../../../store/catalog/replicated.ts';
 import type { ObjectContext } from '../../../store/object/context.ts';
@@ -31,16 +31,21 @@ export async function rejoin(parts: SiteParts, name: string, options: CallOption
     await requestRejoin(context, bucket, options);
   };
   // The settings are read first, because learning of a forced failover starts a rejoin that changes them.
-  const before = new Map(Object.entries(sharedSettings((await findBucket(context.kv, name, options)).record)));
+  const before = new Map(settingsOf((await findBucket(context.kv, name, options)).record));
   await withCurrentRoles(parts, name, begin, options);
   const link = await waitForEnd(context, name, options);
   const { setAside = 0, undoneDeletes = 0 } = link.rejoin ?? {};
   const { record: rejoined } = await findBucket(context.kv, name, options);
-  const changedSettings = Object.entries(sharedSettings(rejoined))
+  const changedSettings = settingsOf(rejoined)
     .filter(([setting, value]) => JSON.stringify(value) !== JSON.stringify(before.get(setting)))
-    .map(([setting]) => setting)
-    .filter((setting) => setting !== 'settingsCount' && setting !== 'lockTerm');
+    .map(([setting]) => setting);
   return { setAside, setAsideIn: await findHolderName(context.kv, rejoined, options), undoneDeletes, changedSettings };
+}
+
+/** Returns the settings that a rejoin can replace and that mean something to an operator. */
+function settingsOf(bucket: BucketRecord): [string, unknown][] {
+  const settings = Object.entries({ ...sharedSettings(bucket), quota: requestedQuota(bucket) });
+  return settings.filter(([name]) => !['settingsCount', 'lockTerm', 'isQuotaShared'].includes(name));
 }
 
 async function waitForEnd({ kv, clock }: ObjectContext, name: string, options: CallOptions): Promise<LinkRecord> {

@@ -30,6 +30,7 @@ import type { VersionLock } from '../../../base/object-lock.ts';
 import { MiB } from '../../../base/units.ts';
 import { isEmpty } from '../../../store/catalog/buckets.ts';
 import { breaksCompliance, weakens } from '../../../store/catalog/object-lock.ts';
+import { sharesQuota } from '../../../store/catalog/quotas.ts';
 import type { ScanState } from '../../../store/catalog/records/link.ts';
 import { tombstoneKey, tombstonesIn } from '../../../store/catalog/records/tombstone.ts';
 import {
@@ -48,6 +49,7 @@ import { checkFloor } from '../roles/detect-restore.ts';
 import { dropCopies } from '../roles/drop-copies.ts';
 import { type LocalVersion, readLocal, withSettings } from './apply-changes.ts';
 import { unreadableVersion } from './fetch-content.ts';
+import { followQuota } from './follow-quota.ts';
 import type { LinkRun } from './link-run.ts';
 import { receive, type Step } from './receive.ts';
 import { discardLocalState, setAside } from './rejoin.ts';
@@ -74,11 +76,13 @@ export async function beginScan(run: LinkRun): Promise<void> {
   await checkFloor(run.parts, { bucket, site: source, floor: head.floor }, run.call);
   if (!run.merges) await dropCopies(run.parts, run.bucket, run.call);
   await run.parts.intakes.of(source).forgetBeforeScan({ bucketId: bucket.id, source }, run.call);
+  await followQuota(run, head.bucket);
   const wasEmpty = await isCopyEmpty(run);
   const isFirst = wasEmpty || (earlier?.isFirst === true && !run.merges);
   const scan = { phase: 'check', isFirst, wasEmpty, seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
+  const position = { applied: head.seen, appliedOfNext: 0, endOfNext: undefined };
   await run.transact(() => ({
-    link: { applied: head.seen, appliedOfNext: 0, endOfNext: undefined, scan, lastScan: run.link.token },
+    link: { ...position, scan, lastScan: run.link.token, hasComparedQuota: sharesQuota(run.bucket) || undefined },
     bucket: {
       ...withSettings(run, head.bucket),
       sites: { ...run.bucket.sites, isIncomplete: run.merges ? undefined : true },

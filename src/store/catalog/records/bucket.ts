@@ -110,6 +110,8 @@ const fields = {
   pausedUntilMs: optional(16, uintField),
   /** The first quota, while the versions are being counted for it. See ../quota-count.ts. */
   pendingQuotaBytes: optional(82, uintField),
+  /** An operator has set or removed the quota under automatic failover. See features/sites/link/follow-quota.ts. */
+  isQuotaShared: optional(140, flagField),
   /** The placement class of the bucket. It is set only if the bucket has a placement rule or an erasure code. */
   classId: optional(17, uintField),
   /** The classes in which the bucket had data when its placement last changed. See catalog/used-classes.ts. */
@@ -186,9 +188,14 @@ export function bucketKey(name: string): Uint8Array {
 
 export const bucketRange = rangeOf('bucket');
 
+/** Returns the quota that was requested last, whether it is in force or pending. */
+export function requestedQuota({ quotaBytes, pendingQuotaBytes }: BucketRecord): number | undefined {
+  return pendingQuotaBytes ?? quotaBytes;
+}
+
 /** Whether commits that change the bucket's versions need further operations for a quota. */
-export function tracksUsage({ quotaBytes, pendingQuotaBytes }: BucketRecord): boolean {
-  return (quotaBytes ?? pendingQuotaBytes) !== undefined;
+export function tracksUsage(bucket: BucketRecord): boolean {
+  return requestedQuota(bucket) !== undefined;
 }
 
 /** The settings that cause background work. */

@@ -61,6 +61,8 @@ const linkFields = {
   scan: optional(4, recordField(defineRecord('scan', 1, scanFields))),
   /** The token that the record had before the last scan began. It tells one scan from another. */
   lastScan: optional(7, textField),
+  /** This site has compared its quota with the home's as a standby. The log brings all later changes. */
+  hasComparedQuota: optional(8, flagField),
   /** The running or the last rejoin. */
   rejoin: optional(5, recordField(defineRecord('rejoin', 1, rejoinFields))),
 };
