@@ -46,12 +46,12 @@ test.for(Array.from({ length: sized({ sample: 1, full: 5 }) }, (_, at) => at))(
   },
 );
 
-test('the checker finds the stale reads of buckets with `reads: local`', async () => {
+test('the checker finds the stale reads of a third site with `reads: local`', async () => {
   await using network = new VirtualNetwork();
   const plan = {
     seed: firstSeed,
     arbiter: 'etcd',
-    sites: [a, b],
+    sites: [a, b, c],
     faults: ['only the link is cut'],
     reads: 'local',
   } as const;

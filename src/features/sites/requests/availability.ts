@@ -80,7 +80,8 @@ export class Availability {
     const isRecent = () => this.#ageMs(contact) < 2 * reachMs;
     await this.#reaches(bucket, { site, waitMs: isRecent() ? 2 * pauseMs : reachMs }, options);
     if (isRecent() && contact.last?.isGood === true) return undefined;
-    return `writes to bucket ${name} need its ${site === home ? 'home' : 'standby'} site ${site}, which cannot serve them`;
+    const role = site === home ? 'home' : 'standby';
+    return `writes to bucket ${name} need its ${role} site ${site}, which cannot serve them`;
   }
 
   /** See `Replication.whyNotActive`. */

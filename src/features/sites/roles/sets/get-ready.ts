@@ -5,7 +5,7 @@ import { CopysetError, throwIfBug } from '../../../../base/errors.ts';
 import type { SetsRecord } from '../../../../store/catalog/records/failover-sets.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import { haveSameRoles } from '../../protocol/core/roles.ts';
-import { haveSameTerm, isSameSet, setOf } from '../../protocol/core/sets.ts';
+import { haveSameTerm, isAhead, isSameSet, setOf } from '../../protocol/core/sets.ts';
 import type { Copy } from '../../protocol/messages.ts';
 import { askForCopies, copiesAtOnce } from '../copies.ts';
 import { syncNames } from '../names/sync.ts';
@@ -39,6 +39,8 @@ export async function getReady(sides: Sides, { count }: SetsRecord, options: Cal
 
   const { theirs, own } = await exchangeSets(sides, { count }, options);
   if (theirs.heardCount !== count || theirs.isTakingOver === true || !haveSameTerm(own, theirs)) return undefined;
+  // A former home could not go on alone after a takeover while the arbiter still has a claim on its own set.
+  if (theirs.state === 'releasing' || isAhead(own, theirs)) return undefined;
   const isUnchanged = (now: SetsRecord) => now.state === 'arming' && now.count === count && haveSameTerm(now, own);
   const { record, replace } = await readEntry(sides, ownSet(sides), options);
   const now = (await readSets(parts.context.kv, site, options)).record;

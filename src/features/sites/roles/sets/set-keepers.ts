@@ -1,7 +1,7 @@
 /** Runs the jobs of the sets that this site takes part in, and says what they mean for each bucket. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { throwIfBug } from '../../../../base/errors.ts';
-import type { JobRunner } from '../../../../base/jobs/runner.ts';
+import type { JobRules, JobRunner } from '../../../../base/jobs/runner.ts';
 import { getOrCreate } from '../../../../base/memoize.ts';
 import { hourMs } from '../../../../base/units.ts';
 import { type Issue, issue } from '../../../../clients/admin/issues.ts';
@@ -16,68 +16,64 @@ import { type Sides, sidesWith } from './records.ts';
 import { takenOverBy } from './release.ts';
 import { StandbyWatch } from './standby-watch.ts';
 
-type Running<T> = Map<string, { readonly keeper: T; readonly jobs: JobRunner }>;
+type Running = { readonly home: HomeKeeper; readonly watch: StandbyWatch; readonly jobs: JobRunner };
+type Round = (sides: Sides, options: CallOptions) => Promise<void>;
 
 const rules = { withOldCatalog: 'run', pauseMs: heartbeatMs, isUrgent: true, stalledAfterMs: hourMs } as const;
 
 export class SetKeepers {
   readonly #parts: SiteParts;
   readonly #leases: Leases;
-  /** Both maps are keyed by the name of the other site. */
-  readonly #homes: Running<HomeKeeper> = new Map();
-  readonly #standbys: Running<StandbyWatch> = new Map();
+  /** The map is keyed by the name of the other site. */
+  readonly #running = new Map<string, Running>();
 
   constructor(parts: SiteParts, leases: Leases) {
     this.#parts = parts;
     this.#leases = leases;
   }
 
-  /** Starts what is missing and stops everything else. A pair has both sets, even without buckets. */
+  /**
+   * Starts what is missing and stops everything else. Two sites keep both of their sets, even if one has no buckets,
+   * because a failover moves the buckets there.
+   */
   async run(group: GroupView | undefined, buckets: readonly ReplicatedBucket[]): Promise<void> {
     const self = group?.self.name;
     const sets = buckets.flatMap(({ sites }) => targetSetOf(sites) ?? []);
-    const partner = group?.partner === undefined ? [] : [group.partner];
-    const standbys = [...partner, ...sets.flatMap(({ home, standby }) => (home === self ? standby : []))];
-    const homes = [...partner, ...sets.flatMap(({ home, standby }) => (standby === self ? home : []))];
-    await this.#follow(this.#homes, new Set(standbys), (every) => {
-      const keeper = new HomeKeeper();
-      every('heartbeat at the arbiter', 'every-node', (sides, call) => keeper.heartbeat(sides, call));
-      every('failover set', 'coordinator', (sides, call) => keeper.round(sides, call));
-      return keeper;
-    });
-    await this.#follow(this.#standbys, new Set(homes), (every) => {
-      const watch = new StandbyWatch(new Silence(this.#parts.context.clock));
-      every('watch of the home', 'every-node', (sides, call) => watch.round(sides, call));
-      return watch;
-    });
-    for (const site of new Set([...standbys, ...homes])) this.#leases.renew(site);
+    const others = sets.flatMap(({ home, standby }) => (home === self ? standby : standby === self ? home : []));
+    const sites = new Set(group?.partner === undefined ? others : [group.partner, ...others]);
+    for (const [site, { jobs }] of this.#running) if (!sites.has(site) && this.#running.delete(site)) await jobs.stop();
+    for (const site of sites) {
+      getOrCreate(this.#running, site, () => this.#start(site));
+      this.#leases.renew(site);
+    }
   }
 
-  async #follow<T>(running: Running<T>, sites: ReadonlySet<string>, start: (every: Every) => T): Promise<void> {
-    for (const [site, { jobs }] of running) if (!sites.has(site) && running.delete(site)) await jobs.stop();
-    for (const site of sites)
-      getOrCreate(running, site, () => {
-        const jobs = this.#parts.runner.group({ subject: { site } });
-        // The status of the buckets and of the arbiter shows why a round fails.
-        const every: Every = (name, on, work) =>
-          void jobs.every(name, { ...rules, on }, (call) =>
-            sidesWith(this.#parts, site, call)
-              .then((sides) => work(sides, call))
-              .catch(throwIfBug),
-          );
-        return { jobs, keeper: start(every) };
-      });
+  #start(site: string): Running {
+    const parts = this.#parts;
+    const jobs = parts.runner.group({ subject: { site } });
+    const [home, watch] = [new HomeKeeper(), new StandbyWatch(new Silence(parts.context.clock))];
+    // The status of the buckets and of the arbiter shows why a round fails.
+    const every = (name: string, on: JobRules['on'], round: Round) =>
+      jobs.every(name, { ...rules, on }, (call) =>
+        sidesWith(parts, site, call)
+          .then((sides) => round(sides, call))
+          .catch(throwIfBug),
+      );
+    every('heartbeat at the arbiter', 'every-node', (sides, call) => home.heartbeat(sides, call));
+    every('failover set', 'coordinator', (sides, call) => home.round(sides, call));
+    every('watch of the home', 'every-node', (sides, call) => watch.round(sides, call));
+    return { home, watch, jobs };
   }
 
   /** The time for which the heartbeat of `site` has stood still, as far as this node can see it now. */
   silenceOf(site: string): number {
-    const watch = this.#standbys.get(site)?.keeper;
+    const watch = this.#running.get(site)?.watch;
     return watch?.failure === undefined && watch?.seen?.record !== undefined ? watch.silence.ms : 0;
   }
 
   /** Whether the arbiter would let this site take over the set of `site`. Without the arbiter, it assumes so. */
   isReadyFor(site: string): boolean {
-    const watch = this.#standbys.get(site)?.keeper;
+    const watch = this.#running.get(site)?.watch;
     return watch?.seen?.isReady ?? watch?.failure !== undefined;
   }
 
@@ -85,8 +81,8 @@ export class SetKeepers {
   problemOf(bucket: ReplicatedBucket): Issue | undefined {
     const { name, sites } = bucket;
     const set = targetSetOf(sites);
-    const home = set?.home === sites.self ? this.#homes.get(set.standby)?.keeper : undefined;
-    const watch = set?.standby === sites.self ? this.#standbys.get(set.home)?.keeper : undefined;
+    const home = set?.home === sites.self ? this.#running.get(set.standby)?.home : undefined;
+    const watch = set?.standby === sites.self ? this.#running.get(set.home)?.watch : undefined;
     const { failure } = home ?? watch ?? {};
     if (failure !== undefined)
       return issue(
@@ -104,15 +100,9 @@ export class SetKeepers {
 
   /** Whether the arbiter says that `site` may go on without this one. */
   isReleasedBy(site: string): boolean {
-    return this.#standbys.get(site)?.keeper.seen?.record?.state === 'released';
+    return this.#running.get(site)?.watch.seen?.record?.state === 'released';
   }
 }
-
-type Every = (
-  name: string,
-  on: 'coordinator' | 'every-node',
-  work: (sides: Sides, options: CallOptions) => Promise<void>,
-) => void;
 
 function onlyInStandby({ name, sites: { self, standby } }: ReplicatedBucket, stale: string): Issue {
   return issue(
