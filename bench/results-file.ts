@@ -19,6 +19,7 @@ export type ResultSection =
   | 'sites'
   | 'steps'
   | 'failover'
+  | 'pair'
   | 'edge'
   | 'fleet'
   | 'fleet-simulation'

@@ -1,13 +1,15 @@
 /** Measures what a synchronous standby costs, and how long writes pause when the home moves or is lost. */
+import { join } from 'node:path';
 import { setTimeout as wait } from 'node:timers/promises';
 import { mapBounded } from '../../src/base/async/promises.ts';
 import { MiB } from '../../src/base/units.ts';
 import { connectAdmin } from '../../src/clients/admin/client.ts';
-import type { BucketReplicationStatus } from '../../src/clients/admin/replication-status.ts';
 import { S3Client } from '../../test/support/client.ts';
 import { copyset } from '../../test/support/dev-process.ts';
 import { command, type LinkedSite, type LinkedSites, startLinkedSites } from '../../test/support/linked-sites.ts';
 import { bytesOf } from '../../test/support/load/content.ts';
+import { runCommand } from '../../test/support/run-command.ts';
+import { SlowLink } from '../../test/support/slow-link.ts';
 import { median } from '../../test/support/statistics.ts';
 import { SteadyWrites } from '../../test/support/steady-writes.ts';
 import { startEtcd } from '../../tools/engines/etcd.ts';
@@ -26,19 +28,26 @@ export type FailoverTimes = {
   readonly resumeMs: number;
 };
 
+/** What an idle pair uses in one second. The traffic is the sum of both directions, without TCP's headers. */
+export type IdleUse = Readonly<Record<'activeCpuMs' | 'standbyCpuMs' | 'linkBytes' | 'arbiterBytes', number>>;
+
 export type ManyBuckets = {
-  /** The share of one core that each idle site uses. */
-  readonly homeCores: number;
-  readonly standbyCores: number;
-  /** The time from the loss of the home until the standby is the home of all buckets. */
-  readonly failoverMs: number;
+  readonly buckets: number;
+  readonly idle: IdleUse;
+  /** The times from the loss of the active site until the first bucket, and every bucket, has accepted a write. */
+  readonly firstWriteMs: number;
+  readonly lastWriteMs: number;
+  /** How long the same writes take once more. This part of `lastWriteMs` is not due to the failover. */
+  readonly rewriteMs: number;
 };
 
 const samples = 20;
 export const partBytes = 8 * MiB;
 const writeEveryMs = 100;
 const maxWaitMs = 60_000;
-const idleMs = 20_000;
+const settleMs = 10_000;
+const idleMs = 30_000;
+const concurrentBuckets = 32;
 
 /** Every object has new content, so that its data must cross the link. */
 const fresh = (bytes: number) => bytesOf({ seed: Math.round(1000 * performance.now()), bytes });
@@ -70,10 +79,15 @@ const requests = {
   },
 } satisfies Record<string, (client: S3Client, bucket: string) => Promise<number>>;
 
-async function startPair({ link, folder, cleanUp }: Place): Promise<LinkedSites> {
+/** The sites reach the arbiter through a link without delay, which counts their bytes. */
+async function startPair({ link, folder, cleanUp }: Place): Promise<LinkedSites & { readonly toArbiter: SlowLink }> {
   const etcd = cleanUp.adopt(await startEtcd(), (running) => running.stop());
-  const flags = [...oneCopy, '--arbiter', `etcd://${etcd.endpoint}/arbiter`];
-  return cleanUp.use(await startLinkedSites(folder, link, flags));
+  const toArbiter = cleanUp.use(new SlowLink({ bytesPerSecond: Infinity, delayMs: 0 }));
+  const address = await toArbiter.expose('far', Number(etcd.endpoint.split(':')[1]));
+  const masterKey = join(folder, 'master-key');
+  await runCommand(['encryption', 'create-master-key', masterKey]);
+  const flags = [...oneCopy, '--arbiter', `etcd://${address}/arbiter`, '--master-key-file', masterKey];
+  return { ...cleanUp.use(await startLinkedSites(folder, link, flags)), toArbiter };
 }
 
 /** A site that loses its power closes no connections, so the standby learns of the loss only from the silence. */
@@ -112,33 +126,56 @@ export async function measureFailover(place: Place): Promise<FailoverTimes> {
   return { costs: costs as FailoverTimes['costs'], movePausesMs, resumeMs };
 }
 
-export async function measureManyBuckets(place: Place, count: number): Promise<ManyBuckets> {
-  const { home, replica } = await startPair(place);
-  const client = place.cleanUp.use(new S3Client(home.dev.ready));
-  const admin = connectAdmin(home.dir);
-  const names = Array.from({ length: count }, (_, at) => `bucket-${at}`);
-  await mapBounded(names, 16, async (bucket) => {
-    await client.createBucket(bucket);
-    await admin.replicateBucket({ bucket, sites: [replica.name], standby: replica.name, failsOverAutomatically: true });
-  });
-  await untilAll(replica, count, ({ standby }) => standby?.state === 'ready');
-  const used = () => Promise.all([home, replica].map(async ({ dev }) => (await usageOf(dev.ready.pid)).cpuSeconds));
-  const before = await used();
-  await wait(idleMs);
-  const [homeCores = 0, standbyCores = 0] = (await used()).map(
-    (now, at) => (1000 * (now - (before[at] ?? 0))) / idleMs,
-  );
+export async function measureManyBuckets(place: Place, buckets: number): Promise<ManyBuckets> {
+  const { home, replica, toArbiter } = await startPair(place);
+  const near = place.cleanUp.use(new S3Client(home.dev.ready));
+  const far = place.cleanUp.use(new S3Client({ ...home.dev.ready, endpoint: replica.dev.ready.endpoint }));
+  const names = Array.from({ length: buckets }, (_, at) => `bucket-${at}`);
+  // The preparation is not measured, so it need not wait for the link.
+  const { quality } = place.link;
+  place.link.quality = { ...quality, delayMs: 0 };
+  await mapBounded(names, concurrentBuckets, (bucket) => near.createBucket(bucket));
+  await command(home, 'site', 'protect');
+  for (const site of [home, replica]) await untilReady(site, buckets);
+  place.link.quality = quality;
+  await wait(settleMs);
+  const idle = await ratesOf(async () => ({
+    activeCpuMs: 1000 * (await usageOf(home.dev.ready.pid)).cpuSeconds,
+    standbyCpuMs: 1000 * (await usageOf(replica.dev.ready.pid)).cpuSeconds,
+    linkBytes: place.link.arrived.near + place.link.arrived.far,
+    arbiterBytes: toArbiter.arrived.near + toArbiter.arrived.far,
+  }));
+  const writeAll = () => mapBounded(names, concurrentBuckets, (bucket) => untilWritten(far, bucket));
   const lostMs = await cutPower(place, home);
-  await untilAll(replica, count, (status) => status.home === replica.name);
-  return { homeCores, standbyCores, failoverMs: performance.now() - lostMs };
+  const writtenMs = await writeAll();
+  const lastMs = Math.max(...writtenMs);
+  const rewriteMs = Math.max(...(await writeAll())) - lastMs;
+  return { buckets, idle, firstWriteMs: Math.min(...writtenMs) - lostMs, lastWriteMs: lastMs - lostMs, rewriteMs };
 }
 
-async function untilAll(site: LinkedSite, count: number, isDone: (status: BucketReplicationStatus) => boolean) {
+async function ratesOf(readTotals: () => Promise<IdleUse>): Promise<IdleUse> {
+  const before = await readTotals();
+  await wait(idleMs);
+  const after = await readTotals();
+  const names = Object.keys(after) as (keyof IdleUse)[];
+  return Object.fromEntries(names.map((name) => [name, (1000 * (after[name] - before[name])) / idleMs])) as IdleUse;
+}
+
+async function untilReady(site: LinkedSite, buckets: number): Promise<void> {
   const admin = connectAdmin(site.dir);
-  for (const endMs = performance.now() + 5 * maxWaitMs; ; await wait(1_000)) {
-    const done = (await admin.listReplication({})).filter(isDone).length;
-    if (done === count) return;
-    if (performance.now() > endMs) throw new Error(`only ${done} of ${count} buckets have got their new roles`);
+  for (const endMs = performance.now() + 5 * maxWaitMs; ; await wait(2_000)) {
+    const ready = (await admin.listReplication({})).filter(({ standby }) => standby?.state === 'ready').length;
+    if (ready === buckets) return;
+    if (performance.now() > endMs) throw new Error(`only ${ready} of ${buckets} buckets have a ready standby`);
+  }
+}
+
+/** Repeats a write while the site answers 503, and returns the time of its acknowledgement. */
+async function untilWritten(client: S3Client, bucket: string): Promise<number> {
+  for (const endMs = performance.now() + 2 * maxWaitMs; ; await wait(writeEveryMs)) {
+    const { status } = await client.ask({ method: 'PUT', target: `/${bucket}/probe`, body: Buffer.from(bucket) });
+    if (status === 200) return performance.now();
+    if (status !== 503 || performance.now() > endMs) throw new Error(`a write to ${bucket} got the status ${status}`);
   }
 }
 

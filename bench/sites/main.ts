@@ -7,8 +7,8 @@
  * fleet is compared with that of `--baseline`, which is a clone of another version after `npm ci`.
  * `--congestion bbr` measures the window with BBR instead of CUBIC.
  *
- * The others use a slow link of `--mbits`. Their names are copyset, minio, rclone, steps, failover and edge.
- * `--scale` reduces the number of protected buckets in `failover`.
+ * The others use a slow link of `--mbits`. Their names are copyset, minio, rclone, steps, failover, pair and edge.
+ * `--scale` reduces the larger number of buckets in `pair`.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -38,7 +38,7 @@ import { train } from './training.ts';
 import { largeBytes, type Measured, measure, smallBytes } from './workloads.ts';
 
 const fastParts = Object.keys(fastLinkParts);
-const parts = [...fastParts, ...Object.keys(replicators), 'steps', 'failover', 'edge'];
+const parts = [...fastParts, ...Object.keys(replicators), 'steps', 'failover', 'pair', 'edge'];
 const { values } = parseArgs({
   options: {
     quick: { type: 'boolean', default: false },
@@ -154,17 +154,16 @@ async function compareSteps(): Promise<string[]> {
   ];
 }
 
+async function inNewPlace<T>(id: string, measureIn: (place: Place) => Promise<T>): Promise<T> {
+  await using cleanUp = new AsyncDisposableStack();
+  return await measureIn(await placeFor(id, cleanUp));
+}
+
 async function timeFailover(): Promise<string[]> {
   const missing = whyNoEtcd();
   if (missing !== undefined) return [`Skipped failover: ${missing}`];
-  const inNewPlace = async <T>(measure: (place: Place) => Promise<T>) => {
-    await using cleanUp = new AsyncDisposableStack();
-    return await measure(await placeFor('failover', cleanUp));
-  };
-  const times = await inNewPlace(measureFailover);
-  const buckets = Math.min(1_000, Math.ceil(1_000 * scale));
-  const many = await inNewPlace((place) => measureManyBuckets(place, buckets));
-  return [markdownTable(['what', 'Copyset', 'accepted', ''], [...failoverRows(times), ...bucketRows(many, buckets)])];
+  const times = await inNewPlace('failover', measureFailover);
+  return [markdownTable(['what', 'Copyset', 'accepted', ''], failoverRows(times))];
 }
 
 function failoverRows({ costs, movePausesMs, resumeMs }: FailoverTimes): string[][] {
@@ -195,12 +194,26 @@ function failoverRows({ costs, movePausesMs, resumeMs }: FailoverTimes): string[
   ];
 }
 
-function bucketRows({ homeCores, standbyCores, failoverMs }: ManyBuckets, buckets: number): string[][] {
-  const cores = `${formatFixed(homeCores, 2)} and ${formatFixed(standbyCores, 2)}`;
-  return [
-    [`${formatWhole(buckets)} idle protected buckets: cores used in the home and the standby`, cores, '', ''],
-    ['all have failed over after the home is killed', seconds(failoverMs), '', ''],
-  ];
+async function comparePairs(): Promise<string[]> {
+  const missing = whyNoEtcd();
+  if (missing !== undefined) return [`Skipped pair: ${missing}`];
+  const pairs: ManyBuckets[] = [];
+  for (const buckets of [10, Math.min(1_000, Math.ceil(1_000 * scale))])
+    pairs.push(await inNewPlace('pair', (place) => measureManyBuckets(place, buckets)));
+  const row = (what: string, show: (pair: ManyBuckets) => string) => [what, ...pairs.map(show)];
+  const table = markdownTable(
+    row('what', ({ buckets }) => `${formatWhole(buckets)} buckets`),
+    [
+      row('idle: CPU time of the active site', ({ idle }) => `${formatFixed(idle.activeCpuMs, 1)} ms/s`),
+      row('idle: CPU time of the standby', ({ idle }) => `${formatFixed(idle.standbyCpuMs, 1)} ms/s`),
+      row('idle: traffic between the sites', ({ idle }) => `${formatWhole(idle.linkBytes)} B/s`),
+      row('idle: traffic to and from the arbiter', ({ idle }) => `${formatWhole(idle.arbiterBytes)} B/s`),
+      row('the active site is killed: the first bucket accepts a write', ({ firstWriteMs }) => seconds(firstWriteMs)),
+      row('every bucket has accepted a write', ({ lastWriteMs }) => seconds(lastWriteMs)),
+      row('the same writes once more, without a failover', ({ rewriteMs }) => seconds(rewriteMs)),
+    ],
+  );
+  return [table];
 }
 
 async function readAtEdge(): Promise<string[]> {
@@ -248,4 +261,5 @@ if (fast.length === only.length) {
 if (only.some((id) => id in replicators)) await report('sites', () => compareReplicators(only));
 if (only.includes('steps')) await report('steps', compareSteps);
 if (only.includes('failover')) await report('failover', timeFailover);
+if (only.includes('pair')) await report('pair', comparePairs);
 if (only.includes('edge')) await report('edge', readAtEdge);
