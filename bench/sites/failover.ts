@@ -134,7 +134,11 @@ export async function measureManyBuckets(place: Place, buckets: number): Promise
   // The preparation is not measured, so it need not wait for the link.
   const { quality } = place.link;
   place.link.quality = { ...quality, delayMs: 0 };
-  await mapBounded(names, concurrentBuckets, (bucket) => near.createBucket(bucket));
+  const roles = { sites: [replica.name], standby: replica.name, failsOverAutomatically: true };
+  await mapBounded(names, concurrentBuckets, async (bucket) => {
+    await near.createBucket(bucket);
+    await connectAdmin(home.dir).replicateBucket({ bucket, ...roles });
+  });
   await command(home, 'site', 'protect');
   for (const site of [home, replica]) await untilReady(site, buckets);
   place.link.quality = quality;
@@ -163,7 +167,7 @@ async function ratesOf(readTotals: () => Promise<IdleUse>): Promise<IdleUse> {
 
 async function untilReady(site: LinkedSite, buckets: number): Promise<void> {
   const admin = connectAdmin(site.dir);
-  for (const endMs = performance.now() + 5 * maxWaitMs; ; await wait(2_000)) {
+  for (const endMs = performance.now() + 5 * maxWaitMs; ; await wait(5_000)) {
     const ready = (await admin.listReplication({})).filter(({ standby }) => standby?.state === 'ready').length;
     if (ready === buckets) return;
     if (performance.now() > endMs) throw new Error(`only ${ready} of ${buckets} buckets have a ready standby`);

@@ -174,6 +174,11 @@ export class Deployment {
     for (const member of some) await this.#running.get(member)?.ended;
   }
 
+  async kill(member: Member): Promise<void> {
+    this.#running.get(member)?.signal('SIGKILL');
+    await this.#running.get(member)?.ended;
+  }
+
   /** The end of the log of each member's last process. */
   get logs(): string {
     const endOf = (log: string) =>
