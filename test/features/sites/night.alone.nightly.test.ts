@@ -1,30 +1,38 @@
 /**
- * A site is destroyed while a training job saves a checkpoint, and nobody runs a command. Each test prints the longest
- * pause of a client, and every attempt that has failed. `COPYSET_TRACE=1` prints each step.
+ * Sites are destroyed and cut off while a training job saves a checkpoint, and nobody runs a command. Meanwhile, other
+ * clients change buckets, keys and quotas, and read through both sites. After each round, the test prints the longest
+ * pauses and every error that a client has seen. `COPYSET_TRACE=1` prints each step.
  */
 import { readFile } from 'node:fs/promises';
 import { expect, onTestFinished, test } from 'vitest';
+import { seededRandom } from '../../../src/base/random.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { type PythonTool, pythonTool } from '../../api/s3/stock-clients/python-tool.ts';
 import { describeClient, findProgram, type Missing } from '../../api/s3/stock-clients/support/presence.ts';
-import type { Machine } from '../../store/cluster/machines/machine.ts';
 import { whyNoNetwork } from '../../store/cluster/machines/network.ts';
 import { patiently } from '../../store/cluster/machines/site.ts';
 import { S3Client } from '../../support/client.ts';
-import { machinesOf, type Site, watchingLogs } from '../../support/machine-sites.ts';
-import { trace } from '../../support/seeds.ts';
+import { type Site, watchingLogs } from '../../support/machine-sites.ts';
+import { seedsToRun, trace } from '../../support/seeds.ts';
 import { installTorch } from './checkpoints/job.ts';
-import { bucket, type Places, startPlaces } from './night/places.ts';
+import { checkingHistories, type Fault, survive, untilProtected } from './night/faults.ts';
+import { MixedClients } from './night/mixed-clients.ts';
+import { type Places, startPlaces } from './night/places.ts';
 import { lastStep, type Program, startJob, startWriters } from './night/programs.ts';
+import { bucket } from './night/subjects.ts';
 
-const nights = [
-  { role: 'home', fault: 'kill' },
-  { role: 'standby', fault: 'power cut' },
-  { role: 'home', fault: 'power cut' },
-  { role: 'home', fault: 'partition' },
-] as const;
-type Night = (typeof nights)[number];
+/** Each round has its own job. A second fault begins as soon as the pair is protected again. */
+const rounds: readonly (readonly Fault[])[] = [
+  [{ kind: 'kill', of: 'active site' }],
+  [{ kind: 'partition', of: 'active site' }],
+  [{ kind: 'cut link', of: 'active site' }],
+  [{ kind: 'power cut', of: 'standby' }],
+  [
+    { kind: 'power cut', of: 'active site' },
+    { kind: 'kill', of: 'active site' },
+  ],
+];
 type Tools = Record<'torch' | 'boto3', PythonTool>;
 
 async function findTools(): Promise<Tools | Missing> {
@@ -36,14 +44,6 @@ async function findTools(): Promise<Tools | Missing> {
   return 'missing' in boto3 ? boto3 : { torch, boto3 };
 }
 
-/** After a kill, the machines refuse connections. After a power cut they are silent. A partition spares the clients. */
-async function destroy({ network, arbiter, clients }: Places, [lost, survivor]: [Site, Site], { fault }: Night) {
-  const inside = machinesOf(lost) as Machine[];
-  const outside = [...(machinesOf(survivor) as Machine[]), arbiter, ...(fault === 'power cut' ? [clients] : [])];
-  if (fault !== 'kill') await network.cut(inside, outside);
-  if (fault !== 'partition') await Promise.all(inside.map((machine) => machine.killPrograms()));
-}
-
 /** Resolves while the job uploads a checkpoint in parts, after it has saved at least two. */
 async function untilJobUploads(home: S3Client, job: Program): Promise<void> {
   const uploads = async () => String((await home.ask({ method: 'GET', target: `/${bucket}?uploads=` })).body);
@@ -52,16 +52,21 @@ async function untilJobUploads(home: S3Client, job: Program): Promise<void> {
   expect(job.hasEnded, job.err).toBe(false);
 }
 
-function printReport(night: Night, { job, writers }: Record<'job' | 'writers', Program>): void {
+function printReport(
+  faults: readonly Fault[],
+  { job, writers }: Record<'job' | 'writers', Program>,
+  mixed: MixedClients,
+): void {
   const count = (texts: readonly (string | undefined)[]) =>
     Object.fromEntries([...Map.groupBy(texts.filter(Boolean), String)].map(([text, all]) => [text, all.length]));
   const failedAttempts = ({ reports }: Program) => count(reports.map(({ failedAttempt }) => failedAttempt));
   const report = {
-    ...night,
+    faults: faults.map(({ kind, of }) => `${kind} of the ${of}`),
     longestPauseMs: Math.max(...writers.reports.map(({ durationMs = 0 }) => durationMs)),
     outcomes: count(writers.reports.map(({ outcome }) => outcome)),
     failedAttemptsOfWriters: failedAttempts(writers),
     failedAttemptsOfJob: failedAttempts(job),
+    mixedClients: mixed.takeReport(),
   };
   console.log(JSON.stringify(report, undefined, 2));
 }
@@ -77,10 +82,10 @@ async function expectAllWrites(survivor: S3Client, { reports }: Program): Promis
 }
 
 /** Every checkpoint must have its last file, and shards that are as large as those of the first. */
-async function expectAllCheckpoints(survivor: S3Client): Promise<void> {
+async function expectAllCheckpoints(survivor: S3Client, run: string): Promise<void> {
   const shardBytes = (step: number) =>
     Promise.all([0, 1].map(async (rank) => (await read(step, `__${rank}_0.distcp`))?.body.length));
-  const read = (step: number, file: string) => survivor.get(bucket, `large/step-${step}/${file}`);
+  const read = (step: number, file: string) => survivor.get(bucket, `${run}/step-${step}/${file}`);
   const first = await shardBytes(100);
   for (let step = 100; step <= lastStep; step += 100) {
     expect(await read(step, '.metadata'), `the last file of step ${step}`).toBeDefined();
@@ -88,38 +93,47 @@ async function expectAllCheckpoints(survivor: S3Client): Promise<void> {
   }
 }
 
-async function surviveNight(places: Places, night: Night, { torch, boto3 }: Tools): Promise<void> {
-  const { east, west } = places;
-  const [lost, survivor] = night.role === 'home' ? [east, west] : [west, east];
-  const ca = await readFile(places.certificate, 'utf8');
+type Night = { readonly places: Places; readonly tools: Tools; readonly mixed: MixedClients; readonly ca: string };
+
+async function surviveRound({ places, tools, mixed, ca }: Night, faults: readonly Fault[], round: number) {
   const connect = ({ nodes: [{ target }] }: Site) =>
     new S3Client({ ...target, endpoint: target.endpoint.replace('http:', 'https:'), ca });
-  using atHome = connect(east);
-  using atSurvivor = connect(survivor);
+  const [active] = await untilProtected(places);
+  using atActive = connect(active);
   trace('the programs start');
-  const [job, writers] = [await startJob(places, torch), await startWriters(places, boto3)];
-  onTestFinished(() => {
-    trace(`HAProxy has printed:\n${places.clients.log}`);
-    printReport(night, { job, writers });
-  });
-  await expect.poll(() => writers.reports, patiently).toContainEqual({ isUploadOpen: true });
-  await untilJobUploads(atHome, job);
-
-  trace(`${lost.name} is destroyed`);
-  await destroy(places, [lost, survivor], night);
-  const exitCode = await job.ended;
-  writers.closeInput();
-  await writers.ended;
-  trace('the programs have ended');
-  await expectAllWrites(atSurvivor, writers);
-  expect(exitCode, job.err).toBe(0);
-  await expectAllCheckpoints(atSurvivor);
+  const run = `large-${round}`;
+  const job = await startJob(places, tools.torch, { active, name: run });
+  const writers = await startWriters(places, tools.boto3, { active, name: `writers-${round}` });
+  const finish = async (successor: Site) => {
+    using atSuccessor = connect(successor);
+    const exitCode = await job.ended;
+    writers.closeInput();
+    await writers.ended;
+    trace('the programs have ended');
+    await expectAllWrites(atSuccessor, writers);
+    expect(exitCode, job.err).toBe(0);
+    await expectAllCheckpoints(atSuccessor, run);
+  };
+  try {
+    await expect.poll(() => writers.reports, patiently).toContainEqual({ isUploadOpen: true });
+    await untilJobUploads(atActive, job);
+    for (const fault of faults) await survive(places, fault, mixed, fault === faults.at(-1) ? finish : undefined);
+  } finally {
+    printReport(faults, { job, writers }, mixed);
+  }
 }
 
 describeClient('the night', await findTools(), (tools) => {
-  test.for(nights)('the job and the writers survive a $fault of the $role', { timeout: 400_000 }, async (night) => {
+  test('the job and the writers survive, and all histories are linearizable', { timeout: 900_000 }, async () => {
+    const [seed = 0] = seedsToRun(1, 1);
     await using stack = new AsyncDisposableStack();
     const places = await startPlaces(stack);
-    await watchingLogs([places.east, places.west], night, () => surviveNight(places, night, tools));
+    onTestFinished(() => trace(`HAProxy has printed:\n${places.clients.log}`));
+    const ca = await readFile(places.certificate, 'utf8');
+    const mixed = new MixedClients({ sites: places.sites, random: seededRandom(seed), maxPauseMs: 800, ca });
+    const night = async () => {
+      for (const [round, faults] of rounds.entries()) await surviveRound({ places, tools, mixed, ca }, faults, round);
+    };
+    await watchingLogs(places.sites, { seed }, () => checkingHistories(mixed, night));
   });
 });

@@ -13,19 +13,14 @@ import { patiently } from '../../../store/cluster/machines/site.ts';
 import { CopysetProgram } from '../../../support/dev-process.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
 import { machinesOf, type Site, startSite } from '../../../support/machine-sites.ts';
+import { type Pair, untilProtected } from './faults.ts';
+import { bucket } from './subjects.ts';
 
-export const bucket = 'runs';
 /** The address of HAProxy on the machine of the clients. */
 export const endpoint = 'https://localhost:8443';
 
-export type Places = {
-  /** East is the home of the bucket, and west is its standby. */
-  readonly east: Site;
-  readonly west: Site;
-  readonly arbiter: Machine;
+export type Places = Pair & {
   readonly clients: Machine;
-  /** Its methods can cut off any machine. */
-  readonly network: Network;
   /** The path of the certificate that all servers show. */
   readonly certificate: string;
 };
@@ -56,7 +51,15 @@ export async function startPlaces(stack: AsyncDisposableStack): Promise<Places> 
     [third, first],
   ] as const)
     await connectSites(near, far, { roundTripMs: 40 }, stack);
-  const places = { east, west, arbiter, clients, network, certificate };
+  // One network can cut off any machine, but it heals only its own.
+  const heal = async () => void (await Promise.all([ofEast, ofWest, network].map((each) => each.heal())));
+  const places: Places = {
+    sites: [east, west],
+    arbiter,
+    clients,
+    network: { cut: network.cut.bind(network), heal },
+    certificate,
+  };
   await protectBucket(places);
   await startBalancer(places);
   return places;
@@ -76,21 +79,21 @@ async function createCertificate(folder: string, networks: readonly Network[]): 
   return file;
 }
 
-async function protectBucket({ east, west }: Places): Promise<void> {
+async function protectBucket(places: Places): Promise<void> {
+  const [east, west] = places.sites;
   await joinGroup(east, west);
   await command(east, 'site', 'protect');
   await command(east, 'bucket', 'create', bucket);
-  for (const node of [...east.nodes, ...west.nodes])
-    await expect.poll(() => node.replication(), patiently).toMatchObject([{ standby: { state: 'ready' } }]);
+  await untilProtected(places);
 }
 
-async function startBalancer({ east, west, clients, certificate }: Places): Promise<void> {
+async function startBalancer({ sites: [east, west], clients, certificate }: Places): Promise<void> {
   const { accessKeyId, secretAccessKey } = east.nodes[0].target;
   const variables = [`AWS_ACCESS_KEY_ID=${accessKeyId}`, `AWS_SECRET_ACCESS_KEY=${secretAccessKey}`];
   const adminOf = ({ nodes }: Site) => `https://${nodes[0].machine.address}:9003`;
   const program = new CopysetProgram(
     [
-      ...['balancer', 'haproxy', '--admin-url', adminOf(east), '--second-site', adminOf(west), '--bucket', bucket],
+      ...['balancer', 'haproxy', '--admin-url', adminOf(east), '--second-site', adminOf(west)],
       ...['--listen', '127.0.0.1:8443', '--tls-cert', certificate],
       ...['--node-ca', certificate, '--node-cert-name', 'localhost'],
     ],

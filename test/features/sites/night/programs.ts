@@ -8,6 +8,7 @@ import { edited, exampleWith } from '../../../clients/python/guide.ts';
 import { createTrainerKey } from '../../../clients/python/trainer-key.ts';
 import { pythonProject } from '../../../clients/python/wheel.ts';
 import type { S3Target } from '../../../support/client.ts';
+import type { Site } from '../../../support/machine-sites.ts';
 import { endpoint, type Places } from './places.ts';
 
 export const lastStep = 1000;
@@ -56,11 +57,12 @@ function start({ clients, certificate }: Places, key: Omit<S3Target, 'endpoint'>
   });
 }
 
-export async function startWriters(places: Places, { python }: PythonTool): Promise<Program> {
-  return start(places, await createTrainerKey(places.east.dir, 'writers'), [
-    python,
-    join(import.meta.dirname, 'writers.py'),
-  ]);
+/** A program gets its own key from the active site. `name` is the name of that key, and the prefix of its objects. */
+export type Account = { readonly active: Site; readonly name: string };
+
+export async function startWriters(places: Places, { python }: PythonTool, { active, name }: Account) {
+  const key = await createTrainerKey(active.dir, name);
+  return start(places, key, [python, join(import.meta.dirname, 'writers.py'), name]);
 }
 
 const preamble = `import os, time, failed_attempts, s3fs
@@ -81,14 +83,14 @@ const edits = [
  * Runs the training loop of docs/ml-teams.md with two ranks, under `copyset lock` and with the guide's key.
  * Nothing restarts it.
  */
-export async function startJob(places: Places, { python }: PythonTool): Promise<Program> {
+export async function startJob(places: Places, { python }: PythonTool, { active, name }: Account) {
   const { files, local } = places.clients;
   const code = edits.reduce((text, [from, to]) => edited(text, from, to), exampleWith('# train.py'));
   await writeFile(join(files, 'train.py'), preamble + code);
-  return start(places, await createTrainerKey(places.east.dir, 'large'), [
-    ...[...copyset, 'lock', 's3://runs/large/job', '--'],
+  return start(places, await createTrainerKey(active.dir, name), [
+    ...[...copyset, 'lock', `s3://runs/${name}/job`, '--'],
     // The job shares its cores with the servers, and must not starve them.
     ...['nice', python, '-m', 'torch.distributed.run', '--standalone', '--nproc-per-node', '2'],
-    ...[join(local, 'train.py'), 's3://runs/large/', `${lastStep}`],
+    ...[join(local, 'train.py'), `s3://runs/${name}/`, `${lastStep}`],
   ]);
 }

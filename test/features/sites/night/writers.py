@@ -1,7 +1,7 @@
 """Six clients of boto3 with default settings. They print one line for each request, and end when the input closes.
 
 Each writes objects of its own, and competes with the others for numbered commits. One more client keeps a multipart
-upload open from the beginning to the end.
+upload open from the beginning to the end. The argument is the prefix of all keys.
 """
 
 import sys
@@ -13,6 +13,7 @@ from botocore.exceptions import ClientError
 from failed_attempts import report
 
 BUCKET = "runs"
+PREFIX = sys.argv[1]
 stop = threading.Event()
 
 
@@ -36,12 +37,12 @@ def write(s3, name):
     number = 0
     while not stop.wait(0.3):
         number += 1
-        put(f"writers/{name}/{number}")
-        put(f"writers/commits/{number}", IfNoneMatch="*")
+        put(f"{PREFIX}/{name}/{number}")
+        put(f"{PREFIX}/commits/{number}", IfNoneMatch="*")
 
 
 def upload(s3):
-    target = {"Bucket": BUCKET, "Key": "writers/parts"}
+    target = {"Bucket": BUCKET, "Key": f"{PREFIX}/parts"}
     target["UploadId"] = s3.create_multipart_upload(**target)["UploadId"]
 
     def send_part(number, body):
