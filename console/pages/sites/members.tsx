@@ -18,13 +18,24 @@ import { useUnconfirmed } from '../access/unconfirmed.tsx';
 import { InviteButton } from './connect.tsx';
 import { SiteFailoverDialog } from './failover.tsx';
 import { describeBandwidth, siteTones } from './links.ts';
+import { ProtectButton, StopProtectingDialog } from './protect.tsx';
 
 type Closable = { readonly onClose: () => void };
 
 export function Members({ group }: { readonly group: GroupStatus }) {
+  const pairColumn: Column<GroupSiteStatus> = {
+    head: 'Pair',
+    cell: ({ name, standby }) => (
+      <Group gap="xs">
+        {name === group.activeSite && <Badge tone="accent">active</Badge>}
+        {standby !== undefined && `protected by ${standby}`}
+      </Group>
+    ),
+  };
   const columns: readonly Column<GroupSiteStatus>[] = [
     { head: 'Site', cell: ({ name, addresses }) => <Named detail={addresses.join(', ')}>{name}</Named> },
     { head: 'State', cell: ({ state }) => <Badge tone={siteTones[state]}>{state.replace('-', ' ')}</Badge> },
+    ...(group.sites.some(({ standby }) => standby !== undefined) ? [pairColumn] : []),
     { head: 'Last contact', cell: ({ lastContactMs: ms }) => ms !== undefined && <Ago ms={ms} /> },
     { head: 'Clock', cell: ({ clockSkewMs: ms }) => ms !== undefined && printSkew(ms) },
     {
@@ -42,7 +53,12 @@ export function Members({ group }: { readonly group: GroupStatus }) {
     <Section
       title="Group"
       description={`Sites and access keys are managed at the group’s home, site ${group.home}.`}
-      actions={<InviteButton group={group} />}
+      actions={
+        <Group gap="xs">
+          <ProtectButton group={group} />
+          <InviteButton group={group} />
+        </Group>
+      }
       isFlush
     >
       <DataTable label="Sites" columns={columns} rows={group.sites} keyOf={({ name }) => name} />
@@ -85,6 +101,13 @@ function actionsOn(site: GroupSiteStatus, group: GroupStatus): Action[] {
       needs: { action: 'admin:limitSite' },
       applies: !isSelf,
       dialog: (onClose) => <LimitDialog site={site} onClose={onClose} />,
+    },
+    {
+      id: `stop-protecting:${name}`,
+      label: 'End the protected pair',
+      needs: { action: 'admin:protectSites' },
+      applies: isAtHome && site.standby !== undefined,
+      dialog: (onClose) => <StopProtectingDialog site={site} onClose={onClose} />,
     },
     {
       id: `remove:${name}`,

@@ -53,7 +53,10 @@ export function Picture({ group, replication }: Props) {
   const lanes = peers.flatMap((peer) => peer.lanes);
   const ownHeight = 2 * card.padding + Math.max(laneHeight, lanes.length * portHeight);
   const height = Math.max(ownHeight + 2, ...peers.map((peer) => peer.y + peer.height + 1));
-  const homeOf = (name: string) => replication.filter(({ home }) => home === name).length;
+  const rolesOf = (name: string) => ({
+    homeOf: replication.filter(({ home }) => home === name).length,
+    isActive: name === group.activeSite,
+  });
   const portOf = (lane: Lane) => height / 2 + (lanes.indexOf(lane) - (lanes.length - 1) / 2) * portHeight;
   const self = { name: group.self, state: 'this-site' } as const;
   return (
@@ -61,15 +64,15 @@ export function Picture({ group, replication }: Props) {
       {lanes.map((lane) => (
         <Arrow key={lane.y} lane={lane} portY={portOf(lane)} />
       ))}
-      <SiteCard site={self} homeOf={homeOf(self.name)} x={1} y={(height - ownHeight) / 2} height={ownHeight} />
+      <SiteCard site={self} {...rolesOf(self.name)} x={1} y={(height - ownHeight) / 2} height={ownHeight} />
       {peers.map((peer) => (
-        <SiteCard key={peer.site.name} {...peer} homeOf={homeOf(peer.site.name)} x={peerX} />
+        <SiteCard key={peer.site.name} {...peer} {...rolesOf(peer.site.name)} x={peerX} />
       ))}
     </svg>
   );
 }
 
-function inWords({ self }: GroupStatus, peers: readonly Peer[]): string {
+function inWords({ self, activeSite }: GroupStatus, peers: readonly Peer[]): string {
   const sentences = peers.flatMap(({ site, lanes }) => [
     `Site ${site.name} is ${site.state}.`,
     ...lanes.map(({ links, isOutgoing }) => {
@@ -79,7 +82,8 @@ function inWords({ self }: GroupStatus, peers: readonly Peer[]): string {
         : `From ${pair}: ${counted(links.length, 'bucket')}, ${describeState(links)}, ${describeWatermark(links)}.`;
     }),
   ]);
-  return [`This is site ${self}.`, ...sentences].join(' ');
+  const active = activeSite === undefined ? [] : [`The active site is ${activeSite}.`];
+  return [`This is site ${self}.`, ...active, ...sentences].join(' ');
 }
 
 function Arrow({ lane: { links, isOutgoing, y }, portY }: { readonly lane: Lane; readonly portY: number }) {
@@ -108,12 +112,14 @@ type CardProps = {
   readonly site: Pick<GroupSiteStatus, 'name' | 'state'>;
   /** The number of replicated buckets whose home the site is. */
   readonly homeOf: number;
+  /** Whether it is the active site of this site's pair. */
+  readonly isActive: boolean;
   readonly x: number;
   readonly y: number;
   readonly height: number;
 };
 
-function SiteCard({ site: { name, state }, homeOf, x, y, height }: CardProps) {
+function SiteCard({ site: { name, state }, homeOf, isActive, x, y, height }: CardProps) {
   const Icon = state === 'unreachable' ? ServerOff : Server;
   const top = height / 2 - (homeOf === 0 ? 3 : 11);
   return (
@@ -126,6 +132,7 @@ function SiteCard({ site: { name, state }, homeOf, x, y, height }: CardProps) {
       </text>
       <text className="state" x={56} y={top + 17}>
         {state.replace('-', ' ')}
+        {isActive && ' · active'}
       </text>
       {homeOf > 0 && (
         <text className="detail" x={56} y={top + 33}>
