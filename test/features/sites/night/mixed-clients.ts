@@ -41,7 +41,7 @@ export type MixedReport = {
   readonly errors: Readonly<Record<string, number>>;
 };
 
-type Recorded = Operation & { readonly by: string };
+type Recorded = Operation & { readonly register: string; readonly by: string };
 type Route = { readonly name: string; readonly timeoutMs: number; choose(): Site };
 
 const kinds = Object.keys(subjects) as Kind[];
@@ -66,7 +66,7 @@ const unsent = new Set(['ECONNREFUSED', 'not_serving']);
 
 export class MixedClients {
   readonly #plan: MixedPlan;
-  readonly #histories = new Map<string, Recorded[]>();
+  readonly #history: Recorded[] = [];
   readonly #subjects: Subject[] = [];
   /** The subject of each writer, and the one before. */
   readonly #recent = new Map<string, readonly Subject[]>();
@@ -120,7 +120,8 @@ export class MixedClients {
 
   /** Describes each history that is not linearizable, and each error that must not occur. */
   findFaults(): string[] {
-    const violations = [...this.#histories].flatMap(([register, history]) => {
+    const histories = Map.groupBy(this.#history, ({ register }) => register);
+    const violations = [...histories].flatMap(([register, history]) => {
       const violation = findViolation(history);
       return violation === undefined ? [] : [describeViolation(register, history, violation)];
     });
@@ -180,8 +181,8 @@ export class MixedClients {
     const facts = proves[code]?.(text);
     const by = `${title} at ${site.name}: ${code}`;
     const returnedMs = facts === undefined ? Infinity : performance.now();
-    for (const { register, ...fact } of facts ?? (effect === undefined || unsent.has(code) ? [] : [effect]))
-      this.#histories.getOrInsert(register, []).push({ ...fact, calledMs, returnedMs, by });
+    for (const fact of facts ?? (effect === undefined || unsent.has(code) ? [] : [effect]))
+      this.#history.push({ ...fact, calledMs, returnedMs, by });
     if (facts !== undefined) {
       this.#report.answers += 1;
       return true;
