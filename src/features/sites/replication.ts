@@ -54,6 +54,15 @@ export type SiteNodes = Pick<Cluster, 'name' | 'coordinator' | 'holdersOf' | 'an
   readonly nodes: readonly { readonly name: string; readonly isLive: boolean }[];
 };
 
+export type AccessKeyComparison = {
+  /** Whether the site has every change of keys that this one has made. Undefined unless this is the group's home. */
+  hasGiven(site: string, options: CallOptions): Promise<boolean | undefined>;
+  /** Greets the site, and copies its keys if it is the group's home. Resolves with whether that has worked. */
+  refresh(site: string, options: CallOptions): Promise<boolean>;
+  /** Resolves with a text that changes whenever this site's keys do. */
+  readVersion(options: CallOptions): Promise<string>;
+};
+
 export type ReplicationOptions = {
   /** Undefined for a store on one machine. */
   readonly cluster?: SiteNodes | undefined;
@@ -79,10 +88,8 @@ export type ReplicationOptions = {
   readonly jobs?: Jobs | undefined;
   /** The database in a third place that automatic failover needs. Its calls may fail or hang while it is down. */
   readonly arbiter?: Pick<Kv, 'get' | 'commit'> | undefined;
-  /** Whether the site has every change of keys that this one has made. Undefined unless this is the group's home. */
-  readonly hasGivenKeys?: ((site: string, options: CallOptions) => Promise<boolean | undefined>) | undefined;
-  /** Copies the keys from the group's home if need be, and resolves with whether that site has answered. */
-  readonly refreshKeys?: ((options: CallOptions) => Promise<boolean>) | undefined;
+  /** Only a protected pair needs it. */
+  readonly accessKeys?: AccessKeyComparison | undefined;
   readonly limits?: Partial<ReplicationLimits> | undefined;
   /** How often each replica verifies itself against its home. With 0 or undefined, it does so only on request. */
   readonly verifyPeriodMs?: number | undefined;

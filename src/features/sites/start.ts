@@ -272,8 +272,7 @@ export async function startSites<Others extends OtherCallers>(
     ...options,
     peers,
     readGroup: (each) => group.view(each),
-    hasGivenKeys: (site, each) => group.hasGivenKeys(site, each),
-    refreshKeys: (each) => group.refreshKeys(each),
+    accessKeys: group.accessKeys,
     wallMs: () => clock.wallMs(),
   });
   starting.defer(() => replication.stop());

@@ -64,6 +64,20 @@ test('a standby answers nothing from the moment at which the home acknowledges a
   expect([...seen].sort()).toEqual(['0: 403', '1: 200', '2: 403']);
 });
 
+test('a request that waits at a standby for the end of a cut does not pass with a key that was revoked', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west } = await startWith(network, ['runs']);
+  const { accessKeyId, secretAccessKey } = await east.admin.createKey({ name: 'revoked', policy });
+  await network.cut([east.machine], [west.machine]);
+  await expect(east.admin.removeKey({ accessKeyId })).rejects.toThrow('site west may still honor');
+  using client = new S3Client({ endpoint: west.target.endpoint, accessKeyId, secretAccessKey });
+  const asking = [client.ask({ method: 'PUT', target: '/later' }), client.ask({ method: 'GET', target: '/' })];
+  await sleep(2_000);
+  await network.heal();
+  expect((await Promise.all(asking)).map(({ status }) => status)).toEqual([503, 503]);
+  expect(await statusOf(east, 'HEAD', 'later')).toBe(404);
+});
+
 test('a key that was created or revoked just before the loss of the active site stays so', async () => {
   await using network = new VirtualNetwork();
   const { east, west } = await startWith(network, ['runs']);
@@ -84,6 +98,8 @@ test('an active site that is cut off acknowledges no key, and serves no read onc
   await west.client.put('runs', 'key', current);
   expect(await statusOf(east, 'GET', 'runs/key')).toBe(503);
   await creating;
+  await expect.poll(async () => (await west.admin.listSites({})).home, patiently).toBe('west');
+  expect(await readWith(east, await west.admin.createKey({ name: 'later', policy }))).toBe(503);
 });
 
 test('a takeover that is interrupted ends for all buckets, and the old home acknowledges nothing', async () => {

@@ -13,12 +13,13 @@ import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../.
 import { type GroupRecord, type Revocation, type SiteEntry, selfOf } from '../../../store/catalog/records/group.ts';
 import { type Kv, withCommit } from '../../../store/kv/kv.ts';
 import { answering, type BlockMethod, type GroupView, type PeerMethod } from '../peers.ts';
+import type { AccessKeyComparison } from '../replication.ts';
 import { followAccount } from './account.ts';
 import { forgetGroup, refuseToAbandon, withLimit, withoutName, withPair } from './changes.ts';
+import { compareAccessKeys } from './compare-access-keys.ts';
 import { type Departures, refuseLeaving, refuseRemoval, refuseReplacement } from './departures.ts';
 import { readDuplicates } from './duplicates.ts';
 import { finishReplacement } from './finish-replacement.ts';
-import { hasGivenKeys } from './given-keys.ts';
 import { Greetings } from './greetings.ts';
 import { GroupRecords, noGroup } from './group-records.ts';
 import { describeGroup } from './group-status.ts';
@@ -48,6 +49,7 @@ export class Group {
   readonly peers: PeerClient;
   /** The catalog through which the admin API must change access keys. */
   readonly keyCatalog: Kv;
+  readonly accessKeys: AccessKeyComparison;
   readonly #records: GroupRecords;
   readonly #listener: SiteListener;
   readonly #greetings: Greetings;
@@ -105,6 +107,7 @@ export class Group {
     this.#records = records;
     this.#listener = listener;
     this.peers = peers;
+    this.accessKeys = compareAccessKeys(records, this.#greetings);
     this.keyCatalog = withCommit(catalog, commit);
   }
 
@@ -245,19 +248,6 @@ export class Group {
 
   confirmKeys(options: CallOptions): Promise<void> {
     return this.#dependents.confirmKeys(options);
-  }
-
-  /** See `ReplicationOptions.hasGivenKeys`. */
-  hasGivenKeys(name: string, options: CallOptions): Promise<boolean | undefined> {
-    return hasGivenKeys({ records: this.#records, greetings: this.#greetings }, name, options);
-  }
-
-  /** Whether this site has just compared its keys with those of the group's home, and has copied them if need be. */
-  async refreshKeys(options: CallOptions): Promise<boolean> {
-    const { group } = await this.#records.require(options);
-    const theirs = isHome(group) ? undefined : await this.#greetings.askPosition(homeOf(group), options);
-    const { copied } = (await this.#records.require(options)).position.record;
-    return theirs !== undefined && copied !== undefined && copied.counter >= theirs.latest.counter;
   }
 
   /** Makes the group's home stay in this site, instead of waiting for `copyset failback`. */

@@ -10,6 +10,7 @@ import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { AccessKeyRecord } from '../../../store/catalog/records/access-key.ts';
 import type { ObjectStore } from '../../../store/object/store.ts';
 import type { SiteParts } from '../protocol/parts.ts';
+import { refreshKeys } from '../roles/names/partner.ts';
 import { type Leases, maxProofWaitMs, withoutProof } from '../roles/sets/leases.ts';
 import { readPair } from '../roles/sets/records.ts';
 
@@ -52,46 +53,39 @@ export class PairKeys {
   async findChain(store: ObjectStore, id: string, options: CallOptions): Promise<readonly AccessKeyRecord[]> {
     const chain = await store.findKeyChain(id, options);
     if (chain.length > 0 && chain.every((key) => this.#settled.has(changeOf(key)))) return chain;
-    const outcome = await this.#check(options);
-    if (outcome !== 'unconfirmed') for (const key of chain) this.#settled.set(changeOf(key), true);
-    return outcome === 'copied' && chain.length === 0 ? await this.#findMissing(store, id, options) : chain;
-  }
-
-  /** The partner decides the keys, and may have created this one without this site. */
-  async #findMissing(store: ObjectStore, id: string, options: CallOptions): Promise<readonly AccessKeyRecord[]> {
-    const { leases, refreshKeys, context } = this.#parts;
-    const pair = await readPair(this.#parts, options);
-    if (pair === undefined) return [];
-    if (!(await leases.holds(pair.partner, 'names', { ...options, waitMs: maxAskMs, untilRefused: true }))) {
-      using limit = deadline(context.clock, maxAskMs, `the answer of site ${pair.partner}`, options);
-      if ((await refreshKeys?.(limit).catch(throwIfBug)) !== true) throw withoutProof(pair.partner);
-    }
+    const { partner, isConfirmed } = await this.#check(options);
+    if (isConfirmed) for (const key of chain) this.#settled.set(changeOf(key), true);
+    if (partner === undefined || chain.length > 0) return chain;
+    // The partner may have created the key without this site.
+    const { leases } = this.#parts;
+    const isCurrent = await leases.holds(partner, 'names', { ...options, waitMs: maxAskMs, untilRefused: true });
+    if (!isCurrent && !(await refreshKeys(this.#parts, partner, options))) throw withoutProof(partner);
     return await store.findKeyChain(id, options);
   }
 
-  async #checkLookups(options: CallOptions): Promise<'confirmed' | 'unconfirmed' | 'copied'> {
+  /** The result names the partner unless a third site decides the keys. */
+  async #checkLookups(options: CallOptions): Promise<{ readonly partner?: string; readonly isConfirmed: boolean }> {
     const { leases, context } = this.#parts;
-    const group = await this.#parts.readGroup(options);
-    if (group?.partner === undefined) return 'confirmed';
-    if (group.home === group.partner) return 'copied';
-    if (group.home !== group.self.name) return 'confirmed';
+    const { self, home, partner } = (await this.#parts.readGroup(options)) ?? {};
+    if (partner === undefined || (home !== partner && home !== self?.name)) return { isConfirmed: true };
+    if (home === partner) return { partner, isConfirmed: true };
     const endMs = context.clock.monotonicMs() + maxProofWaitMs;
     while ((await this.#findLacking(options)) !== undefined) {
       // A site without proof serves only buckets that do not fail over, and does so with the keys that it has.
-      const hasProof = await leases.holds(group.partner, 'names', { ...options, waitMs: 0 });
-      if (!hasProof || context.clock.monotonicMs() >= endMs) return 'unconfirmed';
+      const hasProof = await leases.holds(partner, 'names', { ...options, waitMs: 0 });
+      if (!hasProof || context.clock.monotonicMs() >= endMs) return { partner, isConfirmed: false };
       await context.clock.sleep(pollMs, options);
     }
-    return 'confirmed';
+    return { partner, isConfirmed: true };
   }
 
   /** Resolves with the partner's name unless the changes that this site has made would survive a failover. */
   async #findLacking(options: CallOptions): Promise<string | undefined> {
-    const { hasGivenKeys, context } = this.#parts;
+    const { accessKeys, context } = this.#parts;
     const pair = await readPair(this.#parts, options);
-    if (pair === undefined || hasGivenKeys === undefined) return undefined;
+    if (pair === undefined || accessKeys === undefined) return undefined;
     if (pair.isActive && pair.sets.record.state === 'released') return undefined;
     using limit = deadline(context.clock, maxAskMs, `the answer of site ${pair.partner}`, options);
-    return (await hasGivenKeys(pair.partner, limit).catch(throwIfBug)) === true ? undefined : pair.partner;
+    return (await accessKeys.hasGiven(pair.partner, limit).catch(throwIfBug)) === true ? undefined : pair.partner;
   }
 }

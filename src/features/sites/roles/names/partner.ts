@@ -41,16 +41,28 @@ export async function proveOrAsk<Q, A>(
 ): Promise<Knowledge<A>> {
   const { clock } = parts.context;
   const beganMs = clock.monotonicMs();
+  let keysBefore: string | undefined;
+  // Without proof, the request may have passed with a key that was revoked, so its client must send it again.
+  const requireSameKeys = async (site: string) => {
+    if (keysBefore !== undefined && keysBefore !== (await parts.accessKeys?.readVersion({ signal })))
+      throw withoutProof(site);
+  };
   for (;;) {
     const pair = await readPair(parts, { signal });
     if (pair === undefined) return { pair };
     const { partner: site, isActive } = pair;
     if (clock.monotonicMs() - beganMs >= (isActive ? maxProofWaitMs : maxWaitMs)) throw withoutProof(site);
+    const hasProof = await parts.leases.holds(site, 'names', { signal, waitMs: 0 });
+    if (!hasProof) keysBefore ??= await parts.accessKeys?.readVersion({ signal });
     const isEnough = (now: Pair | undefined) => needsActive !== true || now?.isActive !== false;
-    if (isEnough(pair) && (await parts.leases.holds(site, 'names', { signal, waitMs: isActive ? pauseMs : 0 }))) {
+    if (hasProof && isEnough(pair)) {
       const now = await readPair(parts, { signal });
+      await requireSameKeys(site);
       if (isEnough(now)) return { pair: now };
-    } else if (!isActive) {
+    } else if (isActive || !(hasProof || (await refreshKeys(parts, site, { signal })))) {
+      await parts.leases.holds(site, 'names', { signal, waitMs: pauseMs });
+    } else {
+      await requireSameKeys(site);
       try {
         using limit = deadline(clock, maxCallMs, `the answer of site ${site}`, { signal });
         const call = { signal: limit.signal, reachMs };
@@ -61,6 +73,12 @@ export async function proveOrAsk<Q, A>(
       await clock.sleep(pauseMs, { signal });
     }
   }
+}
+
+/** Whether this site has just made sure that it has the partner's access keys. */
+export async function refreshKeys({ accessKeys, context }: SiteParts, site: string, options: CallOptions) {
+  using limit = deadline(context.clock, reachMs, `the answer of site ${site}`, options);
+  return accessKeys === undefined || (await accessKeys.refresh(site, limit).catch(throwIfBug)) === true;
 }
 
 /** Resolves with this site's pair if it is the active site of `site`, and has proof of that. */

@@ -24,7 +24,7 @@ export async function getReady(sides: Sides, { count }: SetsRecord, options: Cal
   const before = await membersOf(parts, ownSet(sides), options);
   if (!before.every(isReady)) return undefined;
   if ((await parts.keys.missingIn(site, options)) !== undefined) return undefined;
-  if (group.partner === site && (await parts.hasGivenKeys?.(site, options)) === false) return undefined;
+  if (group.partner === site && (await parts.accessKeys?.hasGiven(site, options)) === false) return undefined;
   const copies = await copiesIn(sides, before, options);
   const after = new Map((await membersOf(parts, ownSet(sides), options)).map((bucket) => [bucket.id, bucket]));
   // A bucket that is created or deleted meanwhile waits for the standby by itself.
