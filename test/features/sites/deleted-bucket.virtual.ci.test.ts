@@ -184,9 +184,7 @@ test('a bucket returns in the survivor once that has taken over from the lost ho
   await removeWithForce(east, 'runs');
   await sleep(10_000);
   await east.machine.killPrograms();
-  expect(await copyset(west, 'undo s3://runs --since 1h')).toContain('needs site east');
-  await sleep(100_000);
-  expect(await copyset(west, 'undo s3://runs --since 1h')).toContain('Restored 1 version');
+  expect(await copyset(west, 'undo s3://runs --since 1h')).toMatch(/Restored 1 version.*unprotected until site east/);
   await east.start();
   await expect.poll(() => rolesAt(east, 'runs'), patiently).toBe(ofWest);
   expect(await read(east, '/runs/model')).toBe('model');

@@ -266,3 +266,39 @@ test('two buckets of one name from before the pair stay outside the set, until a
   expect([await issuesAt(east), await issuesAt(west)]).toEqual([[], []]);
   expect([await keysIn(east, 'twin-2'), await keysIn(west, 'twin-2')]).toEqual([['eastern'], ['western']]);
 });
+
+test('a bucket whose home is not the active site is deleted only with that site', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, protect } = await startPair(network);
+  await west.client.createBucket('western');
+  await protect();
+  await untilRoles([east, west], 'western', ofWest);
+  await network.cut([east.machine], [west.machine]);
+  await sleep(10_000);
+  expect(await Promise.all([east, west].map((node) => statusOf(node, 'DELETE', 'western')))).toEqual([503, 503]);
+  await write(west, 'western', 'key');
+  await west.client.delete('western', 'key');
+
+  await network.heal();
+  await untilRoles([east, west], 'western', ofWest);
+  expect(await statusOf(east, 'DELETE', 'western')).toBe(204);
+  await west.client.createBucket('western');
+  await untilRoles([east, west], 'western', ofEast);
+});
+
+test('two buckets of one name that a forced failover has made keep no other bucket unprotected', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, both, arbiter } = await startReadyPair(network);
+  await network.cut([west.machine], [east.machine, arbiter]);
+  await east.client.createBucket('twin');
+  await write(east, 'twin', 'eastern');
+  await copyset(west, 'failover --from east --force');
+  await west.client.createBucket('twin');
+  await write(west, 'twin', 'western');
+
+  await network.heal();
+  await untilRoles(both, 'base', ofWest);
+  for (const node of both)
+    await expect.poll(() => copyset(node, 'status'), patiently).toContain('means another bucket');
+  expect([await keysIn(east, 'twin'), await keysIn(west, 'twin')]).toEqual([['eastern'], ['western']]);
+});

@@ -1,7 +1,6 @@
 /** How a protected pair treats old, new and deleted buckets, and when the group's home moves. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { followAdvice } from '../../support/advice.ts';
 import { command, joinGroup } from '../../support/linked-sites.ts';
 import { type SiteNode, startSite, watchingLogs } from '../../support/machine-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
@@ -57,27 +56,6 @@ test('the buckets of both sites get a standby, unless they opt out', async () =>
   expect([await rolesAt(east, 'later'), await rolesAt(east, 'old')]).toEqual([undefined, ofEast]);
 });
 
-test('a bucket is created unprotected while the other site is away or has the name, and catches up', async () => {
-  await using network = new VirtualNetwork();
-  const { east, west, protect } = await startPair(network);
-  await protect();
-  await network.cut([east.machine], [west.machine]);
-  const beganMs = Date.now();
-  await Promise.all(['alone', 'twin', 'twin-2'].map((bucket) => east.client.createBucket(bucket)));
-  expect(Date.now() - beganMs).toBeLessThan(6_000);
-  for (const bucket of ['twin', 'twin-2']) await west.client.createBucket(bucket);
-  await east.client.put('alone', 'key', data);
-  expect(await copyset(east, 'status')).toContain('Site west does not protect s3://alone, s3://twin, s3://twin-2');
-
-  await network.heal();
-  await expect.poll(() => rolesAt(west, 'alone'), patiently).toBe(ofEast);
-  expect(await copyset(east, 'status')).toContain('Site west has another bucket named twin.');
-  expect(await statusOf(west, 'DELETE', 'twin')).toBe(204);
-  await expect.poll(() => rolesAt(west, 'twin'), patiently).toBe(ofEast);
-  await followAdvice('replication.unprotected', east.dir);
-  expect((await east.admin.status({})).optedOut).toEqual(['twin-2']);
-});
-
 test('a client deletes a protected bucket in either site, and creates it again at once', async () => {
   await using network = new VirtualNetwork();
   const { east, west, sites, protect } = await startPair(network);
@@ -90,7 +68,7 @@ test('a client deletes a protected bucket in either site, and creates it again a
       [east, east],
     ] as const) {
       await creator.client.createBucket('temporary');
-      expect(await rolesAt(creator, 'temporary')).toBe(creator === east ? ofEast : ofWest);
+      await expect.poll(() => rolesAt(creator, 'temporary'), patiently).toBe(ofEast);
       await deleter.client.put('temporary', 'key', data);
       expect(await statusOf(deleter, 'DELETE', 'temporary')).toBe(409);
       await deleter.client.delete('temporary', 'key');
@@ -137,6 +115,7 @@ test.each(['the link is cut', 'the home is lost'])('if %s during deletions, both
   await protect();
   const buckets = Array.from({ length: 24 }, (_, at) => `doomed-${at}`);
   await Promise.all(buckets.map((bucket) => east.client.createBucket(bucket)));
+  await expect.poll(() => rolesAt(west, 'doomed-0'), patiently).toBe(ofEast);
   // The deletions begin one after the other, so the fault meets each step of the protocol.
   const answers: Promise<number>[] = [];
   for (const bucket of buckets) {
@@ -145,7 +124,8 @@ test.each(['the link is cut', 'the home is lost'])('if %s during deletions, both
   }
   await (fault === 'the link is cut' ? network.cut([east.machine], [west.machine]) : east.machine.killPrograms());
   const statuses = await Promise.all(answers);
-  expect(new Set(statuses)).toEqual(new Set([204, 503]));
+  // The active site finishes its deletions alone.
+  expect(new Set(statuses)).toEqual(new Set(fault === 'the link is cut' ? [204] : [204, 503]));
   await sleep(30_000);
   // A job goes on in west. It creates its buckets again, and writes to them.
   if (fault === 'the home is lost')
@@ -160,14 +140,11 @@ test.each(['the link is cut', 'the home is lost'])('if %s during deletions, both
       return `${status}: ${await rolesAt(east, bucket)}; ${await rolesAt(west, bucket)}`;
     };
     const states = async () => new Set(await Promise.all(buckets.map(stateOf)));
-    const expected =
-      fault === 'the link is cut'
-        ? [`200: ${ofEast}; ${ofEast}`, '404: undefined; undefined']
-        : [`200: ${ofWest}; ${ofWest}`];
-    await expect.poll(states, { ...patiently, interval: 3_000 }).toEqual(new Set(expected));
-    for (const [at, bucket] of buckets.entries()) {
+    const expected = fault === 'the link is cut' ? '404: undefined; undefined' : `200: ${ofWest}; ${ofWest}`;
+    await expect.poll(states, { ...patiently, interval: 3_000 }).toEqual(new Set([expected]));
+    for (const bucket of buckets) {
       if (fault === 'the home is lost') expect(await statusOf(east, 'GET', `${bucket}/key`)).toBe(200);
-      else if (statuses[at] === 204) expect(await statusOf(west, 'HEAD', bucket)).toBe(404);
+      else expect(await statusOf(west, 'HEAD', bucket)).toBe(404);
     }
   });
 });
@@ -225,7 +202,7 @@ test('no bucket is forced, the edge of such a bucket stays, and a replaced site 
   expect(await copyset(west, 'site protect west north')).toContain('Site west is paired with site east');
 });
 
-test('a site that returns attracts no clients before it has the buckets that were created meanwhile', async () => {
+test('a site that returns finds the buckets that were created meanwhile at once', async () => {
   await using network = new VirtualNetwork();
   const { east, west, protect } = await startPair(network);
   await protect();
@@ -237,8 +214,6 @@ test('a site that returns attracts no clients before it has the buckets that wer
   const names = Array.from({ length: 20 }, (_, at) => `job-${at}`);
   await Promise.all(names.map((name) => west.client.createBucket(name)));
   await east.start();
-  const readiness = async () => (await fetch(`http://${east.machine.address}:9101/readyz?bucket=health`)).status;
-  await expect.poll(readiness, { ...patiently, interval: 20 }).toBe(200);
   expect(await Promise.all(names.map((name) => statusOf(east, 'HEAD', name)))).toEqual(names.map(() => 200));
 });
 

@@ -29,7 +29,7 @@ import { askForCopies, copiesAtOnce } from './copies.ts';
 import { checkFloor, checkPosition } from './detect-restore.ts';
 import { removeIfEmpty } from './names/deleted-copies.ts';
 import { isPaired } from './names/read-names.ts';
-import { listOwnNames } from './names/reservations.ts';
+import { keepOutsideSet, listOwnNames } from './names/reservations.ts';
 import { readNotes, syncNames } from './names/sync.ts';
 import { adoptNewerRoles } from './store-roles.ts';
 
@@ -156,14 +156,20 @@ export class RoleExchange {
     const parts = this.#parts;
     const isPartner = (await parts.readGroup(options))?.partner === site;
     const ids = new Set(copies.map(({ id }) => id));
-    const missing = shared.filter((bucket) => !ids.has(bucket.id) && isPaired(bucket, site) && isReplica(bucket));
+    const lacking = shared.filter((bucket) => !ids.has(bucket.id) && isPaired(bucket, site));
+    const missing = lacking.filter(isReplica);
+    // After a forced failover, both sites may have gone on alone, and created the same name.
+    const theirs = new Set(copies.filter(({ roles }) => roles.home === site).map(({ name }) => name));
+    const twins = lacking.filter(({ name, sites }) => theirs.has(name) && sites.isEntering !== true);
     const names = isPartner ? JSON.stringify(await listOwnNames(parts, site, options)) : undefined;
     const nowMs = parts.context.clock.monotonicMs();
     const isDue = isPartner && (names !== this.#sent?.names || nowMs - (this.#sent?.atMs ?? 0) > namesPauseMs);
-    if (!isDue && !(isPartner && missing.length > 0) && (await readNotes(parts, site, options)).length === 0) return;
+    const differs = isPartner && missing.length + twins.length > 0;
+    if (!isDue && !differs && (await readNotes(parts, site, options)).length === 0) return;
     if (!(await syncNames(parts, site, options)) || !isPartner) return;
     this.#sent = { names, atMs: nowMs };
     for (const bucket of missing) await removeIfEmpty(parts, bucket, options).catch(ignorePassing);
+    for (const bucket of twins) await keepOutsideSet(parts, bucket, options).catch(ignorePassing);
   }
 }
 

@@ -128,7 +128,8 @@ export async function tellOrRelease<T>(
       if (haveRolesChanged(cause) || options.signal?.aborted === true) throw cause;
       failingSinceMs ??= beganMs;
       if (!decides) throw needsSite(site, cause);
-      if (clock.monotonicMs() - failingSinceMs < maxSilenceMs) await clock.sleep(pauseMs, options);
+      const isReleasing = pair.sets.record.state === 'releasing';
+      if (!isReleasing && clock.monotonicMs() - failingSinceMs < maxSilenceMs) await clock.sleep(pauseMs, options);
       else if (!(await tryRelease(parts, site, options))) throw needsSite(site, cause);
     }
   }

@@ -79,7 +79,7 @@ export async function findTwins({ context }: Pick<SiteParts, 'context'>, options
 }
 
 /** The standby can get no copy of a twin, which would keep the whole set from getting ready. */
-async function keepOutsideSet(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
+export async function keepOutsideSet(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
   if (!isHome(bucket)) return;
   const plan = (own: BucketSites) => {
     const isInTheWay =
