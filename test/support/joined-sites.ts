@@ -101,7 +101,9 @@ export async function startJoinedSites<const Name extends string>(
   await using starting = new AsyncDisposableStack();
   const sites: TestSite[] = [];
   for (const name of names) {
-    const site = starting.use(await TestSite.start(name, settings));
+    // A standby that fails over by itself needs the master key of its home.
+    const shared = settings.arbiter && sites[0] && { masterKeyFile: join(sites[0].directory, 'master-key') };
+    const site = starting.use(await TestSite.start(name, { ...shared, ...settings }));
     await sites[0]?.admit(site);
     sites.push(site);
   }

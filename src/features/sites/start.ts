@@ -84,7 +84,7 @@ import { serveAnnouncements } from './roles/names/confirm-bucket.ts';
 import { createBucket, serveCreations } from './roles/names/create-bucket.ts';
 import { serveNameReads } from './roles/names/read-names.ts';
 import { serveNameExchange } from './roles/names/sync.ts';
-import { protectBuckets, whyUnprotected } from './roles/protect.ts';
+import { gatherBuckets, protectBuckets, whyUnprotected } from './roles/protect.ts';
 import { RoleExchange } from './roles/role-exchange.ts';
 import { activeSite, awaitPair, becomeActive, serveActiveMoves } from './roles/sets/active-site.ts';
 import { serveSets } from './roles/sets/exchange.ts';
@@ -496,8 +496,9 @@ function startJobs(parts: Parts, jobs: JobRunner): BackgroundJob {
   jobs.every('protection of buckets', { ...scanning, pauseMs: protectPauseMs }, async (call) => {
     const group = parts.exchange.isAlone ? undefined : await parts.readGroup(call);
     // A site that has just started may have been replaced or restored, which only its partner can tell it.
-    if (group !== undefined && parts.exchange.hasHeardFrom(group.partner ?? ''))
-      await protectBuckets(parts, group, call);
+    if (group === undefined || !parts.exchange.hasHeardFrom(group.partner ?? '')) return;
+    await protectBuckets(parts, group, call);
+    await gatherBuckets(parts, group, call);
   });
   jobs.every('keys of the standbys', { ...scanning, pauseMs: keysPauseMs }, async (call) => {
     if (!parts.exchange.isAlone) await demoteWithoutKeys(parts, call);

@@ -186,3 +186,39 @@ test('a home whose released standby is forced to take over stops serving the who
   await sleep(4_000);
   expect([await statusOf(east, 'GET', 'one/key'), await statusOf(east, 'GET', 'two/key')]).toEqual([503, 503]);
 });
+
+test('the active site gets the buckets that the other one had before, and those that it created in an outage', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, protect } = await startPair(network);
+  await west.client.createBucket('before');
+  await west.client.put('before', 'key', old);
+  await protect();
+  await expect.poll(() => rolesAt(west, 'before'), patiently).toBe(ofEast);
+  await east.machine.killPrograms();
+  await west.client.createBucket('during');
+  await east.start();
+  await expect.poll(() => rolesAt(west, 'during'), patiently).toBe(ofWest);
+  expect(await copyset(east, 'failback')).toMatchObject({ code: 0 });
+  await network.cut([east.machine], [west.machine]);
+  for (const bucket of ['before', 'during']) await east.client.put(bucket, 'key', current);
+});
+
+test('the first active site is the one whose buckets fail over already', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, protect } = await startPair(network);
+  await west.client.createBucket('runs');
+  await west.admin.replicateBucket({ bucket: 'runs', sites: ['east'], standby: 'east', failsOverAutomatically: true });
+  await protect();
+  await expect.poll(() => activeAt(east), patiently).toBe('west');
+});
+
+test('a set whose writes wait for the standby still fails over if its home dies after the link', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west } = await startWith(network, ['runs']);
+  expect(await copyset(east, 'bucket replicate runs --standby-loss wait')).toMatchObject({ code: 0 });
+  await sleep(3_000);
+  await network.cut([east.machine], [west.machine]);
+  await sleep(15_000);
+  await east.machine.killPrograms();
+  await west.client.put('runs', 'key', current);
+});

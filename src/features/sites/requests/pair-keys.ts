@@ -10,7 +10,8 @@ import { CopysetError, throwIfBug } from '../../../base/errors.ts';
 import type { AccessKeyRecord } from '../../../store/catalog/records/access-key.ts';
 import type { ObjectStore } from '../../../store/object/store.ts';
 import type { SiteParts } from '../protocol/parts.ts';
-import { refreshKeys } from '../roles/names/partner.ts';
+import { refreshKeys, tryRelease } from '../roles/names/partner.ts';
+import { maxSilenceMs } from '../roles/sets/arbiter.ts';
 import { type Leases, maxProofWaitMs, withoutProof } from '../roles/sets/leases.ts';
 import { readPair } from '../roles/sets/records.ts';
 
@@ -37,13 +38,17 @@ export class PairKeys {
   /** See `Replication.confirmKeys`. */
   async confirm(options: CallOptions): Promise<void> {
     const { clock } = this.#parts.context;
-    const endMs = clock.monotonicMs() + maxProofWaitMs;
+    const beganMs = clock.monotonicMs();
     for (let partner = await this.#findLacking(options); partner !== undefined;) {
-      if (clock.monotonicMs() >= endMs) {
+      const waitedMs = clock.monotonicMs() - beganMs;
+      if (waitedMs >= maxProofWaitMs) {
         const message = `Site ${partner} has not confirmed the change, so a failover may undo it`;
         const hint = 'see `copyset status`, and check with `copyset key ls` in the active site whether it has arrived';
         throw new CopysetError('site.unreachable', message, { details: { hint } });
       }
+      // A set whose buckets all wait for the standby is released only on demand.
+      if (waitedMs >= maxSilenceMs && (await readPair(this.#parts, options))?.isActive === true)
+        await tryRelease(this.#parts, partner, options);
       await clock.sleep(pollMs, options);
       partner = await this.#findLacking(options);
     }

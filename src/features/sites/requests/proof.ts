@@ -18,7 +18,7 @@ const waitMs = 500;
  */
 export async function mayAnswerFor(parts: Parts, found: ReplicatedBucket, { signal }: CallOptions): Promise<boolean> {
   const { leases, context } = parts;
-  const endMs = context.clock.monotonicMs() + maxProofWaitMs;
+  const sinceMs = context.clock.monotonicMs();
   for (let bucket = found; ;) {
     const { self } = bucket.sites;
     const set = setOf(bucket.sites);
@@ -27,8 +27,8 @@ export async function mayAnswerFor(parts: Parts, found: ReplicatedBucket, { sign
       if (await leases.holds(set.home, 'standby', { signal, waitMs, untilRefused: true })) return true;
     } else {
       if (set?.home !== self || bucket.sites.hold === 'restored') return true;
-      if (await leases.holds(set.standby, 'home', { signal, waitMs })) return true;
-      if (context.clock.monotonicMs() >= endMs) throw withoutProof(set.standby);
+      if (await leases.holds(set.standby, 'home', { signal, waitMs, sinceMs })) return true;
+      if (context.clock.monotonicMs() >= sinceMs + maxProofWaitMs) throw withoutProof(set.standby);
     }
     const { record } = await findBucket(context.kv, bucket.name, { signal });
     if (!isReplicated(record)) return true;

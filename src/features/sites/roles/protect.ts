@@ -13,6 +13,9 @@ import { pairStateOf } from '../protocol/core/change-roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { rolesChanged } from '../protocol/problems.ts';
 import { trySetRoles } from './bucket-sites.ts';
+import { moveHere } from './move-home.ts';
+import { becomeActive } from './sets/active-site.ts';
+import { isReady, membersOf, readPair } from './sets/records.ts';
 
 const maxAttemptMs = 10_000;
 const maxExplanationMs = 1_000;
@@ -37,6 +40,29 @@ export async function protectBuckets(parts: SiteParts, group: GroupView, options
   }
 }
 
+/**
+ * Gives the pair's buckets and its active role one site, because the balancer's site could not serve the other one's
+ * buckets while the link is cut. It leaves alone the homes that an operator has chosen in both sites.
+ */
+export async function gatherBuckets(parts: SiteParts, { self }: GroupView, options: CallOptions): Promise<void> {
+  const pair = await readPair(parts, options);
+  if (pair === undefined) return;
+  const { partner, isActive, sets } = pair;
+  const theirs = await membersOf(parts, { home: partner, standby: self.name }, options);
+  if (isActive) {
+    for (const bucket of theirs.filter((each) => each.sites.movesToActive === true && isReady(each)))
+      await moveHere(parts, bucket, { ...options, isTemporary: false, abortsUploads: false }).catch(throwIfBug);
+    return;
+  }
+  // The first active site was chosen by its number, and may have none of the buckets of an earlier release.
+  if (sets.record.term > 0 || theirs.length > 0) return;
+  const members = await membersOf(parts, { home: self.name, standby: partner }, options);
+  const own = members.filter(({ sites }) => sites.movesToActive !== true);
+  if (own.length === 0 || sets.record.state !== 'ready') return;
+  const move = own.some(({ sites }) => sites.former?.home === partner) ? 'planned' : 'for-good';
+  await becomeActive(parts, move, options).catch(throwIfBug);
+}
+
 /** See `Replication.whyUnprotected`. */
 export async function whyUnprotected(parts: SiteParts, bucket: BucketRecord, options: CallOptions) {
   const group = await parts.readGroup(options);
@@ -58,7 +84,10 @@ async function protect(
   const { partner } = group;
   // A standby that an operator has chosen promises that no write goes without it, and the pair keeps that promise.
   const keepsLostStandby = sites?.standby !== undefined;
-  const roles = { standby: partner, failsOverAutomatically: true, keepsLostStandby };
+  const pair = await readPair(parts, options);
+  // After a failover, the bucket follows the others when they return.
+  const movesToActive = pair?.isActive === false || pair?.sets.record.isTemporary === true;
+  const roles = { standby: partner, failsOverAutomatically: true, keepsLostStandby, movesToActive };
   const change = { ...roles, sites: [...(sites?.replicas ?? []), partner] };
   const check = (now: BucketRecord) => {
     if (now.sites?.changeCount !== sites?.changeCount || now.sites?.epoch !== sites?.epoch) throw rolesChanged(name);

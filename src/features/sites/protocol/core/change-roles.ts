@@ -39,6 +39,7 @@ export function changedRoles(own: BucketSites | undefined, change: RoleChange, {
     hasOptedOut: (change.hasOptedOut ?? before.hasOptedOut) || undefined,
     readsLatest: (change.readsLatest ?? before.readsLatest) || undefined,
     failsOverAutomatically: isAutomatic,
+    movesToActive: (isAutomatic && (change.movesToActive ?? before.movesToActive)) || undefined,
     keepsLostStandby: (isAutomatic && (change.keepsLostStandby ?? before.keepsLostStandby)) || undefined,
   };
   if (haveSameRoles(before, after)) return after;
@@ -138,6 +139,7 @@ function withHome(sites: BucketSites, home: string, isTemporary: boolean): Bucke
     standby: standby?.site === home ? { ...standby, site: sites.home } : standby,
     former: isTemporary && former.home !== home ? former : undefined,
     changeCount: sites.changeCount + 1,
+    movesToActive: undefined,
     isDraining: undefined,
     hold: undefined,
     holdUntilMs: undefined,

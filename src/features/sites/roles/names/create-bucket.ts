@@ -152,6 +152,8 @@ async function createProtected(parts: NameParts, pair: Pair, creation: Creation,
     lineage: newId<string>(parts.context.random),
     standby: { site: partner, state: isAlone ? 'behind' : 'ready' },
     failsOverAutomatically: true,
+    // After a failover, the bucket follows the others when they return.
+    former: pair.sets.record.isTemporary === true ? { home: partner, standby: self.name } : undefined,
     readsLatest: creation.readsLatest || undefined,
     keepsLostStandby: creation.keepsLostStandby || undefined,
     isUnconfirmed: !isAlone || undefined,

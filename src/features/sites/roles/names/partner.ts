@@ -136,7 +136,7 @@ export async function tellOrRelease<T>(
 }
 
 /** A site that cannot serve its set leaves it as it is, so that the standby can take over. */
-async function tryRelease(parts: SiteParts, site: string, options: CallOptions): Promise<boolean> {
+export async function tryRelease(parts: SiteParts, site: string, options: CallOptions): Promise<boolean> {
   if ((await whyNotServing(await sidesWith(parts, site, options), options)) !== undefined) return false;
   return (await releaseSet(parts, site, options).catch(throwIfBug)) !== undefined;
 }

@@ -90,8 +90,11 @@ export class HomeKeeper {
     if (own.state !== 'releasing' && silentMs() < maxSilenceMs - leaseMs) return;
     const members = await membersOf(parts, ownSet(sides), options);
     const impatient = members.filter(({ sites }) => releasesLostStandby(sites));
-    // A set that does nothing without its standby stays ready, so that this site can still be replaced.
-    const goesAlone = impatient.length > 0 || activeOf(group, site, own) === group.self.name;
+    // A set whose buckets all wait for the standby stays ready, so that this site can still be replaced.
+    const goesAlone =
+      members.length === 0
+        ? activeOf(group, site, own) === group.self.name
+        : impatient.length > 0 || !members.every(isReady);
     if ((!goesAlone && own.state === 'ready') || (await whyNotServing(sides, options)) !== undefined) return;
     await releaseSet(parts, site, options);
     const awaited = impatient.filter(({ sites }) => sites.standby?.state !== 'behind');

@@ -32,6 +32,14 @@ export const maxProofWaitMs = 12_000;
 
 const never = Number.NEGATIVE_INFINITY;
 
+type Waiting = CallOptions & {
+  readonly waitMs: number;
+  /** The wait ends sooner if the other site has just failed to grant a lease. */
+  readonly untilRefused?: boolean;
+  /** The monotonic time at which the request arrived, if it has waited before. */
+  readonly sinceMs?: number;
+};
+
 /** One way to get leases. It has one call at a time, and pauses between two. */
 type Source = { isRunning: boolean; sentMs: number };
 
@@ -67,15 +75,8 @@ export class Leases {
     });
   }
 
-  /**
-   * Whether this site had everything that was acknowledged before the call. It waits up to `waitMs` for that. With
-   * `untilRefused`, it ends sooner if the other site has just failed to grant a lease.
-   */
-  async holds(
-    site: string,
-    proof: Proof,
-    { waitMs, untilRefused, signal }: CallOptions & { readonly waitMs: number; readonly untilRefused?: boolean },
-  ): Promise<boolean> {
+  /** Whether this site had everything that was acknowledged before the request arrived. */
+  async holds(site: string, proof: Proof, { waitMs, untilRefused, sinceMs, signal }: Waiting): Promise<boolean> {
     const { clock } = this.#parts.context;
     const contact = this.#contactOf(site);
     const arrivedMs = clock.monotonicMs();
@@ -89,7 +90,7 @@ export class Leases {
           );
       }
       // An answer to a question that was sent after the arrival is a proof, however long it has taken.
-      if (nowMs - grantedMs < validMs || grantedMs >= arrivedMs) return true;
+      if (nowMs - grantedMs < validMs || grantedMs >= (sinceMs ?? arrivedMs)) return true;
       if (nowMs - arrivedMs >= waitMs || (untilRefused === true && contact.endedMs >= arrivedMs - pauseMs))
         return false;
       await settlesWithin(contact.changed.promise, Math.min(pauseMs, waitMs), { clock, signal });
