@@ -46,7 +46,7 @@ test('the buckets of both sites get a standby, unless they opt out', async () =>
   expect(await copyset(east, 'status')).toContain(
     'protect each other, except for s3://copied, s3://scratch, s3://shared',
   );
-  expect(await copyset(west, 'site ls')).toMatch(/PROTECTED BY .* east \(home\) connected .* west /);
+  expect(await copyset(west, 'site ls')).toMatch(/PROTECTED BY .* east \(home, active\) connected .* west /);
   await copyset(east, 'bucket replicate copied --standby west --failover automatic');
   expect((await east.admin.status({})).optedOut).toEqual(['scratch', 'shared']);
 

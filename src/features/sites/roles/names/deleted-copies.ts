@@ -6,10 +6,10 @@ import { type Deleting, isEmpty, removeBucket } from '../../../../store/catalog/
 import { planVersions, removing } from '../../../../store/catalog/plan-versions.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import type { BucketSites } from '../../../../store/catalog/records/bucket-sites.ts';
-import type { DeletionNote } from '../../../../store/catalog/records/pair-names.ts';
+import { type DeletionNote, reservationCodec, reservationKey } from '../../../../store/catalog/records/pair-names.ts';
 import { versionCodec, versionsIn } from '../../../../store/catalog/records/version.ts';
 import { isReplicated, type ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
-import { emptyRange, transact, unchanged } from '../../../../store/catalog/stored.ts';
+import { emptyRange, readRecord, transact, unchanged } from '../../../../store/catalog/stored.ts';
 import { recordKeyUse } from '../../../../store/catalog/used-keys.ts';
 import { resumeWrites } from '../../../../store/catalog/versions.ts';
 import { compareRoles, onlyRoles } from '../../protocol/core/roles.ts';
@@ -98,6 +98,10 @@ export async function removeCopy(
   { also, ...options }: CallOptions & Pick<Deleting, 'also'>,
 ): Promise<void> {
   const { kv, stamps } = parts.context;
+  // The partner has reserved the name while the bucket was entering its set, and may not have withdrawn that yet.
+  const reserved = await readRecord(kv, reservationCodec, reservationKey(bucket.name), options);
+  if (reserved?.record.id === bucket.id)
+    await kv.commit({ expect: [unchanged(reserved)], delete: [reserved.key], isEssential: true }, options);
   const deleting = { id: bucket.id, atMs: stamps.nowMs(), also };
   await removeBucket(kv, bucket.name, { ...options, deleting }).catch(async (error: unknown) => {
     if (!isCopysetError(error) || (await findSame(kv, bucket, options)) !== undefined) throw error;
