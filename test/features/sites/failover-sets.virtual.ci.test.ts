@@ -187,7 +187,7 @@ test('a home whose released standby is forced to take over stops serving the who
   expect([await statusOf(east, 'GET', 'one/key'), await statusOf(east, 'GET', 'two/key')]).toEqual([503, 503]);
 });
 
-test('the active site gets the buckets that the other one had before, and those that it created in an outage', async () => {
+test('the active site gets the buckets that the other one had before, or created in an outage', async () => {
   await using network = new VirtualNetwork();
   const { east, west, protect } = await startPair(network);
   await west.client.createBucket('before');
