@@ -28,7 +28,7 @@ export function Members({ group }: { readonly group: GroupStatus }) {
     cell: ({ name, standby }) => (
       <Group gap="xs">
         {name === group.activeSite && <Badge tone="accent">active</Badge>}
-        {standby !== undefined && `protected by ${standby}`}
+        {standby !== undefined && `paired with ${standby}`}
       </Group>
     ),
   };

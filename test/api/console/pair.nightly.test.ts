@@ -48,11 +48,11 @@ describe.skipIf(missing)(`a pair on the page Sites${missing ? `, skipped: ${miss
       .section('Group')
       .getByRole('row')
       .filter({ has: visit.page.getByText('active', { exact: true }) });
-    await activeRow.getByText('protected by west').waitFor();
+    await activeRow.getByText('paired with west').waitFor();
     await visit.review('pair-active');
 
     await east.stop();
-    await activeRow.getByText('protected by east').waitFor();
+    await activeRow.getByText('paired with east').waitFor();
     await visit.page.getByRole('img', { name: 'The active site is west' }).waitFor();
     await visit.review('pair-failed-over');
 

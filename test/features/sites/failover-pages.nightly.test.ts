@@ -87,7 +87,9 @@ describe.skipIf(missing)(`the pages about failover${missing ? `, skipped: ${miss
     await put('1 at east');
     await sites.kill('east');
     await put('2 at west');
-    expect(await sites.runAll(rehearsal.west)).toContain('west (home, active)');
+    // The group's home follows the buckets a moment later.
+    await expect.poll(() => sites.runAll([{ site: 'west', line: 'site ls' }])).toContain('west (home, active)');
+    expect(await sites.runAll(rehearsal.west)).toContain('Secret access key');
     expect(await sites.run({ site: 'west', line: 'status' })).toEqual({
       code: 3,
       text: expect.stringContaining('unprotected'),
