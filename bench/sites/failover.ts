@@ -48,6 +48,7 @@ const maxWaitMs = 60_000;
 const settleMs = 10_000;
 const idleMs = 30_000;
 const concurrentBuckets = 32;
+const concurrentCreations = 8;
 
 /** Every object has new content, so that its data must cross the link. */
 const fresh = (bytes: number) => bytesOf({ seed: Math.round(1000 * performance.now()), bytes });
@@ -134,12 +135,8 @@ export async function measureManyBuckets(place: Place, buckets: number): Promise
   // The preparation is not measured, so it need not wait for the link.
   const { quality } = place.link;
   place.link.quality = { ...quality, delayMs: 0 };
-  const roles = { sites: [replica.name], standby: replica.name, failsOverAutomatically: true };
-  await mapBounded(names, concurrentBuckets, async (bucket) => {
-    await near.createBucket(bucket);
-    await connectAdmin(home.dir).replicateBucket({ bucket, ...roles });
-  });
   await command(home, 'site', 'protect');
+  await mapBounded(names, concurrentCreations, (bucket) => near.createBucket(bucket));
   for (const site of [home, replica]) await untilReady(site, buckets);
   place.link.quality = quality;
   await wait(settleMs);

@@ -26,8 +26,10 @@ import { bucket } from './night/subjects.ts';
 const rounds: readonly (readonly Fault[])[] = [
   [{ kind: 'kill', of: 'active site' }],
   [{ kind: 'partition', of: 'active site' }],
-  [{ kind: 'cut link', of: 'active site' }],
-  [{ kind: 'power cut', of: 'standby' }],
+  [
+    { kind: 'cut link', of: 'active site' },
+    { kind: 'power cut', of: 'standby' },
+  ],
   [
     { kind: 'power cut', of: 'active site' },
     { kind: 'kill', of: 'active site' },

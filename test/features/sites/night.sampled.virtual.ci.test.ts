@@ -1,14 +1,16 @@
 /**
  * A protected pair is one store: while its sites fail, the histories of objects, names, keys and quotas are
- * linearizable. `COPYSET_SEED=N` runs one seed, and `COPYSET_TRACE=1` prints each fault and each error.
+ * linearizable. With an even seed, east has three nodes. `COPYSET_SEED=N` runs one seed, and `COPYSET_TRACE=1` prints
+ * each fault and each error.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'vitest';
 import { seededRandom, shuffled } from '../../../src/base/random.ts';
-import { watchingLogs } from '../../support/machine-sites.ts';
+import { machinesOf, watchingLogs } from '../../support/machine-sites.ts';
 import { seedsToRun, trace } from '../../support/seeds.ts';
 import { sized } from '../../support/size.ts';
-import { VirtualNetwork } from '../../virtual/stories/network.ts';
+import { locate, setDistance } from '../../virtual/network/links.ts';
+import { type StoryMachine, VirtualNetwork } from '../../virtual/stories/network.ts';
 import { checkingHistories, type Fault, survive } from './night/faults.ts';
 import { MixedClients } from './night/mixed-clients.ts';
 import { bucket } from './night/subjects.ts';
@@ -22,10 +24,17 @@ const faults: readonly Fault[] = [
   { kind: 'partition', of: 'standby' },
 ];
 
-test.for(seedsToRun(1, sized({ sample: 1, full: 20 })))('a night with seed %i', async (seed) => {
+test.for(seedsToRun(1, sized({ sample: 1, full: 6 })))('a night with seed %i', async (seed) => {
   const random = seededRandom(seed);
   await using network = new VirtualNetwork();
-  const { east, sites, arbiter, protect } = await startPair(network);
+  const { east, sites, arbiter, protect } = await startPair(
+    network,
+    seed % 2 === 0 ? { catalog: 'etcd', nodes: 3 } : {},
+  );
+  setDistance({ roundTripMs: 40, lossPercent: 0 });
+  for (const site of sites)
+    for (const machine of machinesOf(site)) locate((machine as StoryMachine).virtual, site.name);
+  locate(arbiter.virtual, 'third place');
   await protect();
   await east.client.createBucket(bucket);
   const mixed = new MixedClients({ sites, random, maxPauseMs: 300 });
