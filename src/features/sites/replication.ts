@@ -113,8 +113,8 @@ export const needsArbiter =
 export type ForcedOptions = CallOptions & { readonly force?: boolean | undefined };
 
 export type TakeOverOptions = ForcedOptions & {
-  /** `copyset failback` can then return the bucket, as it can after every forced failover. */
-  readonly isTemporary?: boolean | undefined;
+  /** The call is a step of the failover of a whole site, which `copyset failback` can undo, like every forced one. */
+  readonly isOfSite?: boolean | undefined;
   /** Lets a planned move abort the open uploads that this site lacks. The default is `force`. */
   readonly abortsUploads?: boolean | undefined;
 };

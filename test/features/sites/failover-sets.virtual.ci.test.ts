@@ -1,4 +1,5 @@
 /** A protected pair fails over as a whole, and no site answers without proof of being current. */
+import { cp, rm } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { S3Client } from '../../support/client.ts';
@@ -182,7 +183,9 @@ test('a home whose released standby is forced to take over stops serving the who
   const { east, west } = await startWith(network, ['one', 'two']);
   await network.cut([east.machine], [west.machine]);
   await east.client.put('one', 'key', current);
-  expect(await copyset(west, 'failover one --force')).toMatchObject({ code: 0 });
+  expect((await copyset(west, 'failover one --force')).out).toContain('copyset failover --from east');
+  expect(await copyset(west, 'failover --from east --force')).toMatchObject({ code: 0 });
+  await west.client.put('two', 'key', current);
   await sleep(4_000);
   expect([await statusOf(east, 'GET', 'one/key'), await statusOf(east, 'GET', 'two/key')]).toEqual([503, 503]);
 });
@@ -221,4 +224,24 @@ test('a set whose writes wait for the standby still fails over if its home dies 
   await sleep(15_000);
   await east.machine.killPrograms();
   await west.client.put('runs', 'key', current);
+});
+
+test('an active site that was restored from an old copy misses no newer bucket', async () => {
+  await using network = new VirtualNetwork();
+  const { east } = await startWith(network, ['runs']);
+  const copy = `${east.dir}-copy`;
+  await east.machine.killPrograms();
+  await cp(east.dir, copy, { recursive: true });
+  await east.start();
+  await sleep(8_000);
+  await east.client.createBucket('newer');
+  await east.client.put('newer', 'key', current);
+  await sleep(3_000);
+  await east.machine.killPrograms();
+  await rm(east.dir, { recursive: true });
+  await cp(copy, east.dir, { recursive: true });
+  await east.start();
+  const reads: Promise<number>[] = [];
+  for (; reads.length < 12; await sleep(1_000)) reads.push(statusOf(east, 'GET', 'newer/key'));
+  expect(new Set(await Promise.all(reads)).difference(new Set([503]))).toEqual(new Set([200]));
 });

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { CopysetError, toCopysetError } from '../../../src/base/errors.ts';
 import { bodyOf } from '../../support/bodies.ts';
-import { type RolesStory, tellRoles } from './roles-story.ts';
+import { type RolesStory, tellRoles, writesSetOfA } from './roles-story.ts';
 import { emptyDisks } from './site.ts';
 import { bucket } from './world.ts';
 
@@ -180,6 +180,7 @@ async function crashDuringTakeover(sites: RolesStory) {
   await sites.clock.sleep(2_000);
   arbiter.commit = async (change) => {
     const result = await commit(change);
+    if (!writesSetOfA(change)) return result;
     arbiter.commit = commit;
     b.crash();
     return new Promise(() => result);

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
-import { type RolesStory, tellRoles } from './roles-story.ts';
+import { type RolesStory, tellRoles, writesSetOfA } from './roles-story.ts';
 import { bucket } from './world.ts';
 
 const force = { force: true };
@@ -193,6 +193,7 @@ describe('a claim whose site has not taken over', () => {
     const [claimed, answered] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
     await sites.clock.sleep(2_000);
     arbiter.commit = async (change) => {
+      if (!writesSetOfA(change)) return await commit(change);
       arbiter.commit = commit;
       const result = await commit(change);
       claimed.resolve();
@@ -204,7 +205,7 @@ describe('a claim whose site has not taken over', () => {
     return answered.resolve;
   }
 
-  test('is overwritten once that site has newer roles, and is useless from then on', () =>
+  test('is overwritten once that site has heard a higher count, and is useless from then on', () =>
     tellRoles(automatic, async (sites) => {
       const answer = await claimSlowly(sites);
       sites.heal();

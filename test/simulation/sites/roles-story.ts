@@ -2,6 +2,7 @@
 import { present } from '../../../src/base/assert.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
 import type { RoleChange } from '../../../src/features/sites/replication.ts';
+import type { Commit } from '../../../src/store/kv/kv.ts';
 import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
 import type { ObjectStore, WriteCondition } from '../../../src/store/object/store.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
@@ -67,6 +68,11 @@ export class RolesStory extends Story {
     this.network.isolated.clear();
     this.withoutArbiter.clear();
   }
+}
+
+/** Whether the commit to the arbiter writes the record of the set whose home is site a. */
+export function writesSetOfA({ put = [] }: Commit): boolean {
+  return put.some(({ key }) => Buffer.from(key).toString().endsWith('/a/b'));
 }
 
 type Options = Omit<WorldOptions, 'seed'> & { readonly roles?: RoleChange };

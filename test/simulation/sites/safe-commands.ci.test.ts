@@ -147,7 +147,7 @@ test('a bucket that returns to its former home gets its former standby back, onc
     await expect(sites.replication().takeOver(bucket)).rejects.toThrow('site b would be its standby again');
     await sites.site('b').start();
     await sites.settled('a', 'b', 'c');
-    await sites.replication().takeOver(bucket, { isTemporary: true });
+    await sites.replication().takeOver(bucket, { isOfSite: true });
     await sites.settled('a', 'b', 'c');
     expect(await sites.status('a')).toMatchObject({ formerHome: undefined, standby: { site: 'b', state: 'ready' } });
   }));

@@ -39,7 +39,7 @@ import { askForCopies, describeCopy } from './copies.ts';
 import { requireFit } from './fitness.ts';
 import { type MoveOptions, moveHere } from './move-home.ts';
 import { incomplete, raiseEpoch } from './raise-epoch.ts';
-import { findSuccessor, mayBeOutdated, overruleSet, seizeSet } from './sets/force.ts';
+import { findSuccessor, mayBeOutdated, overruleSet, refusePartOfSet, seizeSet } from './sets/force.ts';
 import { sidesWith } from './sets/records.ts';
 import { adoptNewerRoles, changeSites, findUnchanged } from './store-roles.ts';
 
@@ -72,11 +72,12 @@ export function previewTakeOver(parts: SiteParts, name: string, options: CallOpt
 
 /** See `Replication.takeOver`. It surveys the sites again after each step, until this site is the home. */
 export async function takeOver(parts: SiteParts, name: string, request: TakeOverOptions) {
-  const { force, isTemporary, abortsUploads = force === true, ...options } = request;
+  const { force, isOfSite: isTemporary, abortsUploads = force === true, ...options } = request;
   const plans: TakeOver[] = [];
   const step = async (record: BucketRecord) => {
     const found = await survey(parts, record, options);
     const plan = await describe(parts, found, options);
+    if (plan.kind === 'forced' && isTemporary !== true) await refusePartOfSet(parts, found.bucket, options);
     if (plan.kind === 'forced' && force !== true) throw homeCannotHandOver(found.bucket);
     plans.push(plan);
     const wasForced = plans.some(({ kind }) => kind === 'forced');

@@ -93,7 +93,7 @@ async function run(parts: FailoverParts, task: Task, options: CallOptions): Prom
   switch (what) {
     case 'bucket': {
       await waitForCopy(parts, name, ({ sites }) => sites?.dropped === undefined, options);
-      const takeOver = await parts.replication.takeOver(name, { ...options, force, abortsUploads, isTemporary: true });
+      const takeOver = await parts.replication.takeOver(name, { ...options, force, abortsUploads, isOfSite: true });
       // The bucket may have failed over with its set, in the step of another one.
       return force && takeOver.kind === 'none' ? {} : { kind: takeOver.kind, takeOver };
     }

@@ -46,6 +46,8 @@ export function isAhead({ heardCount }: SetsRecord, { count }: SetsRecord): bool
 }
 
 export const countStep = 2;
+/** The old home may have raised its count unheard, and a takeover must put the standby ahead of that too. */
+export const takeoverStep = 1_000;
 
 /** Returns the name of the active site, if this site and `site` are a protected pair. */
 export function activeOf({ self, sites, partner }: GroupView, site: string, { active }: Term): string | undefined {

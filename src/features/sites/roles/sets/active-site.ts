@@ -9,7 +9,7 @@ import { activeOf } from '../../protocol/core/sets.ts';
 import { question } from '../../protocol/messages.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import type { ActiveMove } from '../../replication.ts';
-import { exchangeSets } from './exchange.ts';
+import { exchangeSets, isSilent } from './exchange.ts';
 import { overruleSet, seizeSet } from './force.ts';
 import { changeSets, readPair, sidesWith } from './records.ts';
 
@@ -48,7 +48,7 @@ export async function becomeActive(parts: SiteParts, move: ActiveMove, options: 
   const endMs = clock.monotonicMs() + maxWaitMs;
   for (let pair = await readPair(parts, options); pair !== undefined; pair = await readPair(parts, options)) {
     const sides = await sidesWith(parts, pair.partner, options);
-    if (move === 'forced' && (await exchangeSets(sides, {}, options).catch(throwIfBug)) === undefined) {
+    if (move === 'forced' && (await isSilent(sides, options))) {
       if (!pair.isActive) await seizeSet(sides, options);
       return await overruleSet(sides, options);
     }

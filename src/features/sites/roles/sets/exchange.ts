@@ -1,6 +1,7 @@
 /** The call in which two sites show each other their records of the sets. Each adopts the later term. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { deadline } from '../../../../base/clock.ts';
+import { throwIfBug } from '../../../../base/errors.ts';
 import { flagField, recordField, uintField } from '../../../../store/catalog/codec/fields.ts';
 import { optional, required } from '../../../../store/catalog/codec/record.ts';
 import { classOf } from '../../../../store/catalog/records/bucket.ts';
@@ -42,6 +43,10 @@ export async function exchangeSets(sides: Sides, request: Request, options: Call
   const { sets: theirs, ...flags } = await ask(to, showSets, { ...request, term, active, isTemporary }, limit);
   const { record: own } = await changeSets(sides, (now) => laterTerm(sides, theirs, now), options);
   return { theirs, own, ...flags };
+}
+
+export async function isSilent(sides: Sides, options: CallOptions): Promise<boolean> {
+  return (await exchangeSets(sides, {}, options).catch(throwIfBug)) === undefined;
 }
 
 function laterTerm({ group }: Sides, heard: Term, own: Term): Term | undefined {

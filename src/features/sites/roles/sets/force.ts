@@ -1,15 +1,17 @@
 /** What a forced failover means for the sets. The operator asserts that the other site is down. */
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { mapBounded } from '../../../../base/async/promises.ts';
-import { throwIfBug } from '../../../../base/errors.ts';
+import { CopysetError, throwIfBug } from '../../../../base/errors.ts';
+import { cmd } from '../../../../base/shell.ts';
 import type { SetsRecord } from '../../../../store/catalog/records/failover-sets.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import { releasesLostStandby } from '../../protocol/core/change-roles.ts';
-import { activeOf, countStep, setOf, targetSetOf } from '../../protocol/core/sets.ts';
+import { activeOf, countStep, setOf, takeoverStep, targetSetOf } from '../../protocol/core/sets.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { ignorePassing } from '../agree.ts';
 import { raiseEpoch } from '../raise-epoch.ts';
 import { isClaim, mayClaim, readEntry } from './arbiter.ts';
+import { isSilent } from './exchange.ts';
 import { changeSets, isReady, membersOf, ownSet, readSets, type Sides, sidesWith, theirSet } from './records.ts';
 import { releaseSet } from './release.ts';
 import { asActive, bucketsAtOnce, finishTakingOver, nextEpoch, takeOverSet } from './take-over-set.ts';
@@ -41,8 +43,23 @@ export async function findSuccessor(parts: SiteParts, { sites }: ReplicatedBucke
 }
 
 /**
+ * Rejects with `precondition_failed` if a forced failover of this bucket would leave the rest of its set in a site that
+ * is down. Those buckets would be served nowhere, and only the plan for a whole site shows what they lose.
+ */
+export async function refusePartOfSet(parts: SiteParts, { name, sites }: ReplicatedBucket, options: CallOptions) {
+  const set = setOf(sites);
+  if (set?.standby !== sites.self || (await membersOf(parts, set, options)).length < 2) return;
+  const sides = await sidesWith(parts, set.home, options);
+  const entry = await readEntry(sides, set, options).catch(throwIfBug);
+  const own = (await readSets(parts.context.kv, set.home, options)).record;
+  if (mayClaim(entry?.record, own) || !(await isSilent(sides, options))) return;
+  const problem = `Bucket ${name} fails over only together with the other buckets of site ${set.home}`;
+  throw new CopysetError('precondition_failed', `${problem}. Run ${cmd`copyset failover --from ${set.home}`} instead`);
+}
+
+/**
  * Takes over the other site's set if this site has everything. Otherwise it only makes that site stop, and the caller
- * must raise the epochs. In a pair, this site becomes the active one either way.
+ * must raise the epochs. In a pair, this site becomes the active one if the other is down.
  */
 export async function seizeSet(sides: Sides, options: CallOptions): Promise<void> {
   const { parts, group, site } = sides;
@@ -61,7 +78,13 @@ export async function seizeSet(sides: Sides, options: CallOptions): Promise<void
     const count = Math.max(own.heardCount, entry.record?.count ?? 0);
     if (await entry.replace({ state: 'overruled', count, epoch })) break;
   }
-  await changeSets(sides, (own) => ({ heardCount: own.heardCount + countStep, ...asActive(sides, own) }), options);
+  // A home that answers keeps its other buckets, and so stays active.
+  const isDown = await isSilent(sides, options);
+  const seize = (own: SetsRecord) => ({
+    heardCount: own.heardCount + takeoverStep,
+    ...(isDown && asActive(sides, own)),
+  });
+  await changeSets(sides, seize, options);
 }
 
 /**

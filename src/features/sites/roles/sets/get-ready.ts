@@ -7,6 +7,7 @@ import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import { haveSameRoles } from '../../protocol/core/roles.ts';
 import { haveSameTerm, isAhead, isSameSet, setOf } from '../../protocol/core/sets.ts';
 import type { Copy } from '../../protocol/messages.ts';
+import { confirmAt } from '../catch-up.ts';
 import { askForCopies, copiesAtOnce } from '../copies.ts';
 import { syncNames } from '../names/sync.ts';
 import { adoptNewerRoles } from '../store-roles.ts';
@@ -28,7 +29,8 @@ export async function getReady(sides: Sides, { count }: SetsRecord, options: Cal
   const copies = await copiesIn(sides, before, options);
   const after = new Map((await membersOf(parts, ownSet(sides), options)).map((bucket) => [bucket.id, bucket]));
   // A bucket that is created or deleted meanwhile waits for the standby by itself.
-  const isSettled = ({ id, sites }: ReplicatedBucket) => after.has(id) && sites.isDeleting !== true;
+  const isSettled = ({ id, sites }: ReplicatedBucket) =>
+    after.has(id) && (sites.isDeleting ?? sites.isUnconfirmed) !== true;
   const isThere = ({ id, sites }: ReplicatedBucket) => {
     const copy = copies.get(id);
     return copy?.state === 'following' && haveSameRoles(copy.roles, sites);
@@ -36,6 +38,8 @@ export async function getReady(sides: Sides, { count }: SetsRecord, options: Cal
   const known = new Set([...before.map(({ id }) => id), ...after.keys()]);
   const stale = copies.values().find(({ id, roles }) => !known.has(id) && isSameSet(setOf(roles), ownSet(sides)));
   if (stale !== undefined || !before.filter(isSettled).every(isThere)) return stale?.name;
+  // A standby that was restored has the right roles, but not all writes.
+  await mapBounded(before.filter(isSettled), copiesAtOnce, (bucket) => confirmAt({ parts, bucket, site }, options));
 
   const { theirs, own } = await exchangeSets(sides, { count }, options);
   if (theirs.heardCount !== count || theirs.isTakingOver === true || !haveSameTerm(own, theirs)) return undefined;

@@ -7,7 +7,7 @@ import { releasesLostStandby } from '../../protocol/core/change-roles.ts';
 import { activeOf, countStep, isAhead } from '../../protocol/core/sets.ts';
 import { releaseBucket } from '../lost-standby.ts';
 import { type ArbiterRecord, isForeign, leaseMs, maxSilenceMs, readEntry } from './arbiter.ts';
-import { exchangeSets, whyNotServing } from './exchange.ts';
+import { exchangeSets, isSilent, whyNotServing } from './exchange.ts';
 import { getReady, meet } from './get-ready.ts';
 import { changeSets, isReady, membersOf, ownSet, readSets, type Sides } from './records.ts';
 import { releaseSet } from './release.ts';
@@ -99,7 +99,7 @@ export class HomeKeeper {
     await releaseSet(parts, site, options);
     const awaited = impatient.filter(({ sites }) => sites.standby?.state !== 'behind');
     if (awaited.length === 0 || silentMs() < maxSilenceMs) return;
-    if ((await exchangeSets(sides, {}, options).catch(throwIfBug)) !== undefined) return;
+    if (!(await isSilent(sides, options))) return;
     await mapBounded(awaited, bucketsAtOnce, (bucket) =>
       releaseBucket({ parts, bucket, site }, options).catch(throwIfBug),
     );

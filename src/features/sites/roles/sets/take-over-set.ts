@@ -10,7 +10,7 @@ import { mapBounded } from '../../../../base/async/promises.ts';
 import { isCopysetError } from '../../../../base/errors.ts';
 import type { SetsRecord, Term } from '../../../../store/catalog/records/failover-sets.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
-import { activeOf, countStep } from '../../protocol/core/sets.ts';
+import { activeOf, countStep, takeoverStep } from '../../protocol/core/sets.ts';
 import { raiseEpoch } from '../raise-epoch.ts';
 import { type Entry, leaseMs } from './arbiter.ts';
 import { changeSets, isReady, membersOf, readSets, type Sides, theirSet } from './records.ts';
@@ -21,8 +21,12 @@ export const bucketsAtOnce = 16;
 export async function takeOverSet(sides: Sides, entry: Entry, own: SetsRecord, options: CallOptions): Promise<boolean> {
   const { heardCount: count } = own;
   if (!(await entry.replace({ state: 'claimed', count, epoch: await nextEpoch(sides, entry, options) }))) return false;
-  const begin = (now: SetsRecord) =>
-    now.heardCount === count && now.isTakingOver !== true && { isTakingOver: true, ...asActive(sides, now) };
+  const begin = (now: SetsRecord): Partial<SetsRecord> | false => {
+    if (now.heardCount !== count || now.isTakingOver === true) return false;
+    // The old home is not ready for the buckets and names that this site is about to get.
+    const disarmed = now.state !== 'released' && ({ state: 'releasing', count: now.count + countStep } as const);
+    return { isTakingOver: true, ...disarmed, ...asActive(sides, now) };
+  };
   if ((await changeSets(sides, begin, options)).record.isTakingOver !== true) return false;
   await finishTakingOver(sides, options);
   return true;
@@ -62,7 +66,8 @@ export async function finishTakingOver(sides: Sides, options: CallOptions): Prom
     const left = (await membersOf(parts, theirSet(sides), options)).filter(isReady);
     await mapBounded(left, bucketsAtOnce, raise);
     if (left.length > 0) continue;
-    const end = (now: SetsRecord) => isRunning(now) && { isTakingOver: undefined, heardCount: heardCount + countStep };
+    const end = (now: SetsRecord) =>
+      isRunning(now) && { isTakingOver: undefined, heardCount: heardCount + takeoverStep };
     if ((await changeSets(sides, end, options)).isChanged)
       parts.log.warn('This site has taken over the failover set of another site.', { site });
   }
