@@ -1,12 +1,11 @@
 /** A protected pair fails over as a whole, and no site answers without proof of being current. */
-import { cp, rm } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { S3Client } from '../../support/client.ts';
 import type { SiteNode } from '../../support/machine-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { VirtualNetwork } from '../../virtual/stories/network.ts';
-import { ofEast, ofWest, patiently, rolesAt, startPair, statusOf } from './protected-pair.ts';
+import { backUp, ofEast, ofWest, patiently, rolesAt, startPair, statusOf } from './protected-pair.ts';
 
 const allowing = (fields: object) =>
   JSON.stringify({ Version: '2012-10-17', Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*', ...fields }] });
@@ -229,18 +228,12 @@ test('a set whose writes wait for the standby still fails over if its home dies 
 test('an active site that was restored from an old copy misses no newer bucket', async () => {
   await using network = new VirtualNetwork();
   const { east } = await startWith(network, ['runs']);
-  const copy = `${east.dir}-copy`;
-  await east.machine.killPrograms();
-  await cp(east.dir, copy, { recursive: true });
-  await east.start();
+  const restore = await backUp(east);
   await sleep(8_000);
   await east.client.createBucket('newer');
   await east.client.put('newer', 'key', current);
   await sleep(3_000);
-  await east.machine.killPrograms();
-  await rm(east.dir, { recursive: true });
-  await cp(copy, east.dir, { recursive: true });
-  await east.start();
+  await restore();
   const reads: Promise<number>[] = [];
   for (; reads.length < 12; await sleep(1_000)) reads.push(statusOf(east, 'GET', 'newer/key'));
   expect(new Set(await Promise.all(reads)).difference(new Set([503]))).toEqual(new Set([200]));

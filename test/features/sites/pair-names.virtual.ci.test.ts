@@ -7,7 +7,7 @@ import { followAdvice } from '../../support/advice.ts';
 import { type SiteNode, type SitePlan, watchingLogs } from '../../support/machine-sites.ts';
 import { runWithText } from '../../support/run-command.ts';
 import { VirtualNetwork } from '../../virtual/stories/network.ts';
-import { ofEast, ofWest, patiently, rolesAt, startPair, statusOf } from './protected-pair.ts';
+import { backUp, ofEast, ofWest, patiently, rolesAt, startPair, statusOf } from './protected-pair.ts';
 
 async function copyset({ dir }: SiteNode, line: string): Promise<string> {
   const { out, err } = await runWithText(line.split(' '), { COPYSET_DIR: dir });
@@ -301,4 +301,66 @@ test('two buckets of one name that a forced failover has made keep no other buck
   for (const node of both)
     await expect.poll(() => copyset(node, 'status'), patiently).toContain('means another bucket');
   expect([await keysIn(east, 'twin'), await keysIn(west, 'twin')]).toEqual([['eastern'], ['western']]);
+});
+
+test.each(['east', 'west'] as const)(
+  'if site %s starts from an old copy, the names stay as they were',
+  async (lost) => {
+    await using network = new VirtualNetwork();
+    const pair = await startReadyPair(network);
+    const { east, both } = pair;
+    await east.client.createBucket('gone');
+    await write(east, 'gone', 'key');
+    const restore = await backUp(pair[lost]);
+    await sleep(15_000);
+    await east.client.createBucket('empty');
+    await east.client.delete('gone', 'key');
+    expect(await statusOf(east, 'DELETE', 'gone')).toBe(204);
+    await sleep(3_000);
+    await restore();
+    await sleep(20_000);
+    await untilRoles(both, 'empty', lost === 'east' ? ofWest : ofEast);
+    for (const node of both) expect(await namesAt(node)).toEqual(['base', 'empty']);
+  },
+);
+
+test('a deletion that waits for its standby does not stop listings', async () => {
+  await using network = new VirtualNetwork();
+  const { east, cutLink } = await startReadyPair(network);
+  const names = Array.from({ length: 12 }, (_, at) => `strict-${at}`);
+  for (const name of names) {
+    await east.client.createBucket(name);
+    await east.admin.replicateBucket({ bucket: name, keepsLostStandby: true });
+  }
+  await sleep(5_000);
+  const deleting: Promise<number>[] = [];
+  // The deletions begin one after the other, so the cut meets each step of the protocol.
+  for (const name of names) {
+    deleting.push(statusOf(east, 'DELETE', name));
+    await sleep(1);
+  }
+  await cutLink();
+  expect(await Promise.all(deleting)).toContain(503);
+  await sleep(30_000);
+  expect(await namesAt(east)).toContain('base');
+});
+
+test('a bucket that was only in the lost site does not count as missing', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, protect } = await startPair(network);
+  for (const bucket of ['base', 'scratch']) await east.client.createBucket(bucket);
+  await copyset(east, 'bucket replicate scratch --stop');
+  await protect();
+  await untilRoles([east, west], 'base', ofEast);
+  await east.machine.killPrograms();
+  await untilRoles([west], 'base', 'home west, standby east behind, automatic');
+  expect(await statusOf(west, 'GET', 'scratch/key')).toBe(409);
+});
+
+test('a burst of new buckets leaves the pair protected', async () => {
+  await using network = new VirtualNetwork();
+  const { east, sites } = await startReadyPair(network, { catalog: 'etcd', nodes: 3 });
+  await Promise.all(Array.from({ length: 48 }, (_, at) => east.client.createBucket(`run-${at}`)));
+  expect(new Set((await east.replication()).map(({ standby }) => standby?.state))).toEqual(new Set(['ready']));
+  for (const { log } of sites[0].nodes) expect(log).not.toContain('is unprotected');
 });

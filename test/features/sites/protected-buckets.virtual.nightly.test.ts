@@ -170,8 +170,6 @@ test("the group's home stays in a cut between living sites, and moves if it is l
   await network.heal();
   await sleep(10_000);
   await network.cut([east.machine], [west.machine, arbiter]);
-  await sleep(55_000);
-  expect(await homeAt(west)).toBe('east');
   await expect.poll(() => homeAt(west), patiently).toBe('west');
   await network.heal();
   await expect.poll(() => homeAt(east), patiently).toBe('west');

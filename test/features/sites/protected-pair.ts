@@ -1,4 +1,5 @@
 /** Two sites and an arbiter on virtual machines, for the stories about `copyset site protect`. */
+import { cp, rm } from 'node:fs/promises';
 import { expect } from 'vitest';
 import type { StartOptions } from '../../../src/server/library/start-server.ts';
 import { startEtcd } from '../../../tools/engines/etcd.ts';
@@ -49,6 +50,20 @@ export async function rolesAt({ admin }: SiteNode, bucket: string): Promise<stri
 
 export const ofEast = 'home east, standby west ready, automatic';
 export const ofWest = 'home west, standby east ready, automatic';
+
+/** Copies the data directory of a site of one machine. The result starts the site again from that copy. */
+export async function backUp(node: SiteNode): Promise<() => Promise<void>> {
+  const copy = `${node.dir}-copy`;
+  await node.machine.killPrograms();
+  await cp(node.dir, copy, { recursive: true, filter: (path) => !path.endsWith('.sock') });
+  await node.start();
+  return async () => {
+    await node.machine.killPrograms();
+    await rm(node.dir, { recursive: true });
+    await cp(copy, node.dir, { recursive: true });
+    await node.start();
+  };
+}
 
 export async function statusOf({ client }: SiteNode, method: string, bucket: string): Promise<number> {
   return (await client.ask({ method, target: `/${bucket}` })).status;

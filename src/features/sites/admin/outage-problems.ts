@@ -88,9 +88,12 @@ function describeOutage(site: string, facts: OutageFacts): Issue {
     blocked.length > 0 && `Writes to ${nameBuckets(blocked)} fail, because it is the standby.`,
     isGroupHome && "It is the group's home, so access keys can only be disabled or removed.",
     stranded.length > 0 && `It has ${nameAttachments(stranded)}.`,
-    (isGroupHome || canMoveSome) &&
+    isGroupHome &&
       member?.standby !== undefined &&
-      `Site ${member.standby} takes over by itself once the arbiter, too, has heard nothing from it for a minute.`,
+      `Site ${member.standby} takes that role once it is the active site.`,
+    canMoveSome &&
+      member?.standby !== undefined &&
+      `Site ${member.standby} takes those over once the arbiter, too, has heard nothing from it for a minute.`,
     undecided.length > 0 && `Conditional writes and locks in ${nameBuckets(undecided)} wait for it.`,
     unreadable.length > 0 && `Reads of ${nameBuckets(unreadable)} wait for it.`,
     unprotected.length > 0 &&

@@ -14,10 +14,12 @@ import { deleteInPair } from '../roles/delete-bucket.ts';
 import { createBucket } from '../roles/names/create-bucket.ts';
 import { lookUpName } from '../roles/names/messages.ts';
 import { type NameParts, proveOrAsk } from '../roles/names/partner.ts';
-import { fetchCopy, listInPair, settling } from '../roles/names/read-names.ts';
+import { fetchCopy, listInPair, refuseIfReserved, settling } from '../roles/names/read-names.ts';
+import { nameIsElsewhere } from '../roles/names/reservations.ts';
 import { belongsToPair } from '../roles/protect.ts';
 import type { RoleExchange } from '../roles/role-exchange.ts';
 import { withoutProof } from '../roles/sets/leases.ts';
+import type { Pair } from '../roles/sets/records.ts';
 
 type Parts = NameParts & { readonly exchange: RoleExchange };
 
@@ -47,24 +49,29 @@ export function headInPair(parts: Parts, head: ObjectStore['headBucket']): Objec
   return async (name, options) => {
     const call = { signal: options?.signal };
     let pause: ReturnType<typeof settling> | undefined;
-    for (let isProven = false; ;) {
+    for (let proven: Pair | undefined; ;) {
       try {
         const info = await head(name, options);
         if (info.isUnsettled !== true) return info;
       } catch (error) {
-        if (isProven || parts.exchange.isAlone || !isCopysetError(error, 'not_found')) throw error;
+        if (parts.exchange.isAlone || !isCopysetError(error, 'not_found')) throw error;
+        if (proven !== undefined) {
+          await refuseIfReserved(parts, proven, name, call);
+          throw error;
+        }
         const { pair, answer } = await proveOrAsk(parts, { question: lookUpName, request: { name } }, call);
         if (pair === undefined) throw error;
         if (answer !== undefined) {
+          if (answer.isOnlyThere === true) throw nameIsElsewhere(name, pair.partner, 'site.not_home');
           if (answer.bucket === undefined) throw error;
           if (!(await fetchCopy(parts, answer.bucket, pair.partner, call))) throw withoutProof(pair.partner);
         }
-        isProven = true;
+        proven = pair;
         continue;
       }
       pause ??= settling(parts, call);
       await pause(name);
-      isProven = false;
+      proven = undefined;
     }
   };
 }

@@ -47,7 +47,7 @@ export async function deleteInPair(parts: SiteParts, bucket: ReplicatedBucket, o
     throw needsSite(site, new CopysetError('site.unreachable', 'It does not answer'));
   const mark = async (own: BucketSites) => {
     requireHome({ ...bucket, sites: own });
-    await requireRemovable(kv, bucket, options);
+    await requireRemovable(kv, (await findSame(kv, bucket, options))?.record ?? bucket, options);
     const noLocks = await requireNoLocks(kv, bucket, options);
     const sites = { ...own, isDeleting: true, changeCount: own.changeCount + 1 };
     return { sites, also: { expect: [emptyRange(versionsIn(bucket.id)), noLocks] } };

@@ -7,10 +7,10 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import type { BackgroundJob, JobRules, Round } from '../../../base/jobs/runner.ts';
+import { readKeptBucket } from '../../../store/catalog/deleted-buckets.ts';
 import { isPlaceholder } from '../../../store/catalog/placeholders.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import {
-  isReplica,
   isReplicated,
   isUnsettled,
   type ReplicatedBucket,
@@ -19,7 +19,7 @@ import {
 } from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { ask, type GroupView } from '../peers.ts';
-import { haveSameRoles, takesBack } from '../protocol/core/roles.ts';
+import { compareRoles, haveSameRoles, takesBack } from '../protocol/core/roles.ts';
 import { type Copy, readHead, reportProgress } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { independentCopy, nameTaken } from '../protocol/problems.ts';
@@ -27,7 +27,7 @@ import { acceptOffer } from './accept-offer.ts';
 import { ignorePassing } from './agree.ts';
 import { askForCopies, copiesAtOnce } from './copies.ts';
 import { checkFloor, checkPosition } from './detect-restore.ts';
-import { removeIfEmpty } from './names/deleted-copies.ts';
+import { noteIfDeleted } from './names/deleted-copies.ts';
 import { isPaired } from './names/read-names.ts';
 import { keepOutsideSet, listOwnNames } from './names/reservations.ts';
 import { readNotes, syncNames } from './names/sync.ts';
@@ -144,8 +144,8 @@ export class RoleExchange {
   }
 
   /**
-   * Exchanges the names if either site may have news, and removes the empty copies that their home lacks. The buckets
-   * were read before the copies, so the other site has deleted a bucket that is missing there, or has never had it.
+   * Exchanges the names if either site may have news. The buckets were read before the copies, so the other site has
+   * deleted a bucket that is missing there, or has never had it.
    */
   async #compareNames(
     site: string,
@@ -157,18 +157,18 @@ export class RoleExchange {
     const isPartner = (await parts.readGroup(options))?.partner === site;
     const ids = new Set(copies.map(({ id }) => id));
     const lacking = shared.filter((bucket) => !ids.has(bucket.id) && isPaired(bucket, site));
-    const missing = lacking.filter(isReplica);
+    const known = new Set(shared.map(({ id }) => id));
+    for (const copy of copies) if (isPartner && !known.has(copy.id)) await noteIfDeleted(parts, site, copy, options);
     // After a forced failover, both sites may have gone on alone, and created the same name.
     const theirs = new Set(copies.filter(({ roles }) => roles.home === site).map(({ name }) => name));
     const twins = lacking.filter(({ name, sites }) => theirs.has(name) && sites.isEntering !== true);
     const names = isPartner ? JSON.stringify(await listOwnNames(parts, site, options)) : undefined;
     const nowMs = parts.context.clock.monotonicMs();
     const isDue = isPartner && (names !== this.#sent?.names || nowMs - (this.#sent?.atMs ?? 0) > namesPauseMs);
-    const differs = isPartner && missing.length + twins.length > 0;
+    const differs = isPartner && lacking.length > 0;
     if (!isDue && !differs && (await readNotes(parts, site, options)).length === 0) return;
     if (!(await syncNames(parts, site, options)) || !isPartner) return;
     this.#sent = { names, atMs: nowMs };
-    for (const bucket of missing) await removeIfEmpty(parts, bucket, options).catch(ignorePassing);
     for (const bucket of twins) await keepOutsideSet(parts, bucket, options).catch(ignorePassing);
   }
 }
@@ -201,6 +201,9 @@ async function createReplica(
   const self = (await parts.readGroup(options))?.self;
   if (self === undefined || !roles.replicas.includes(self.name) || roles.isDeleting === true) return;
   if (existing !== undefined && isUnsettled(existing)) return;
+  // A home that was restored has forgotten the deletion.
+  const deleted = (await readKeptBucket(parts.context.kv, id, options))?.sites;
+  if (deleted !== undefined && compareRoles(roles, deleted) < 0) return;
   const home = { peers: parts.peers, site: roles.home };
   const isTaken = existing !== undefined && !(existing.sites && takesBack(roles, existing.sites));
   if (isTaken && !(await isPlaceholder(parts.context.kv, existing, options))) {

@@ -9,7 +9,12 @@ import { CopysetError } from '../../../base/errors.ts';
 import type { JobRules, JobRunner } from '../../../base/jobs/runner.ts';
 import { dayMs } from '../../../base/units.ts';
 import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
-import { type ReplicatedBucket, readLinkReports, waitsToWrite } from '../../../store/catalog/replicated.ts';
+import {
+  isUnsettled,
+  type ReplicatedBucket,
+  readLinkReports,
+  waitsToWrite,
+} from '../../../store/catalog/replicated.ts';
 import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { ignorePassing, type Partner } from './agree.ts';
@@ -94,6 +99,8 @@ class Reports {
 async function checkStandby(standby: Partner, reports: Reports, options: CallOptions): Promise<void> {
   const { report, isOverdue } = await reports.read(standby, options);
   if (!isOverdue && report?.problem === undefined && report?.isScanning !== true) return;
+  // The standby has no copy of such a bucket, and its creation or deletion releases a standby that fails.
+  if (isUnsettled((await findUnchanged(standby.parts.context.kv, standby.bucket, options)).record)) return;
   const probe = async (call: CallOptions) => {
     await confirmAt(standby, call).catch(explainNeed(standby));
     // A standby that answers but cannot call this site confirms an idle log, and yet can fetch no data.

@@ -7,7 +7,21 @@ import { checksumOf, examples, linesOf, releasesWith } from './examples.ts';
 import { fixedBytes } from './fixed-bytes.ts';
 import { examineRecords, type StoredRecord } from './records.ts';
 
-const stored = linesOf('records.jsonl').map((line) => JSON.parse(line) as StoredRecord);
+/**
+ * These messages between sites are never stored, and have changed with failover sets. Sites that share a set stop for
+ * that upgrade, and the others have never sent the fields that are gone.
+ */
+const retired: Readonly<Record<string, string>> = {
+  'copies request': 'needsAllBuckets',
+  'delete-copy request': 'onlyChecks',
+  'request for a deleted bucket': '',
+  'answer about a deleted bucket': '',
+};
+const isRetired = ({ name, tags }: StoredRecord) => retired[name] === '' || (retired[name] ?? '') in tags;
+
+const stored = linesOf('records.jsonl')
+  .map((line) => JSON.parse(line) as StoredRecord)
+  .filter((record) => !isRetired(record));
 const { decoded, missing } = examineRecords(stored);
 const advice = 'Add the examples with `npm run baseline -- records`';
 

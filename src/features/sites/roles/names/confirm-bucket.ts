@@ -49,7 +49,7 @@ export function announce(
   const tell = async (call: CallOptions) => {
     // The partner may still have an earlier bucket of that name.
     const notes = await readNotes(parts, site, call);
-    if (notes.length > 0) await syncNames(parts, site, call);
+    if (notes.some(({ name }) => name === request.bucket.name)) await syncNames(parts, site, call);
     const { outcome } = await ask({ peers: parts.peers, site }, announceBucket, request, { ...call, reachMs });
     if (outcome === 'taken' && notes.length > 0) throw unsettled(request.bucket.name);
     return outcome;

@@ -9,8 +9,10 @@
  * A bucket that stays in this site has no roles. The partner reserves its name before the commit.
  */
 import type { CallOptions } from '../../../../base/async/abort.ts';
+import { Semaphore } from '../../../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../../../base/errors.ts';
 import { type BucketId, newId } from '../../../../base/ids.ts';
+import { memoize } from '../../../../base/memoize.ts';
 import { addBucket, bucketExists } from '../../../../store/catalog/buckets.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
 import { reservationKey } from '../../../../store/catalog/records/pair-names.ts';
@@ -30,6 +32,9 @@ import { fetchCopy, needsNoProof, readName, settling } from './read-names.ts';
 import { hasReservationsOf, nameIsElsewhere } from './reservations.ts';
 import { syncNames } from './sync.ts';
 
+/** Creations contend for the same few records, so a burst of them would delay the standby until it is released. */
+const placesOf = memoize((_: NameParts['leases']) => new Semaphore('creations of buckets', 8, 1_000));
+
 type Request = ReturnType<typeof requestBucket.request.decode>;
 
 export type Creation = Request & {
@@ -48,6 +53,7 @@ export async function createBucket(parts: NameParts, creation: Creation, options
   const own = partner === undefined ? undefined : await readName(parts, name, options);
   // A site serves the buckets outside the sets even while it is cut off.
   if (own !== undefined && needsNoProof(own, partner ?? '')) throw bucketExists(name);
+  using _place = await placesOf(parts.leases).acquire(1, options);
   for (const pause = settling(parts, options); ; await pause(name)) {
     const asking = { question: lookUpName, request: { name }, needsActive: true };
     const { pair, answer } = await proveOrAsk(parts, asking, options);

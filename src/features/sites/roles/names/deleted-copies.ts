@@ -2,21 +2,28 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import { isCopysetError } from '../../../../base/errors.ts';
 import { KiB } from '../../../../base/units.ts';
-import { type Deleting, isEmpty, removeBucket } from '../../../../store/catalog/buckets.ts';
+import { type Deleting, removeBucket } from '../../../../store/catalog/buckets.ts';
+import { readKeptBucket } from '../../../../store/catalog/deleted-buckets.ts';
 import { planVersions, removing } from '../../../../store/catalog/plan-versions.ts';
 import type { BucketRecord } from '../../../../store/catalog/records/bucket.ts';
-import type { BucketSites } from '../../../../store/catalog/records/bucket-sites.ts';
-import { type DeletionNote, reservationCodec, reservationKey } from '../../../../store/catalog/records/pair-names.ts';
+import {
+  type DeletionNote,
+  deletionNoteCodec,
+  deletionNoteKey,
+  reservationCodec,
+  reservationKey,
+} from '../../../../store/catalog/records/pair-names.ts';
 import { versionCodec, versionsIn } from '../../../../store/catalog/records/version.ts';
 import { isReplicated, type ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
-import { emptyRange, readRecord, transact, unchanged } from '../../../../store/catalog/stored.ts';
+import { readRecord, transact, unchanged } from '../../../../store/catalog/stored.ts';
 import { recordKeyUse } from '../../../../store/catalog/used-keys.ts';
 import { resumeWrites } from '../../../../store/catalog/versions.ts';
+import { forcedRoles } from '../../protocol/core/change-roles.ts';
 import { compareRoles, onlyRoles } from '../../protocol/core/roles.ts';
 import { planKeeping } from '../../protocol/keep-removed.ts';
-import type { BucketName } from '../../protocol/messages.ts';
+import type { BucketName, Copy } from '../../protocol/messages.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
-import { changeSites, findSame, storeSites } from '../store-roles.ts';
+import { findSame, storeSites } from '../store-roles.ts';
 
 /** A removal takes up to nine operations, and the commit stores its record again. */
 const perCommit = { versions: 10, bytes: 256 * KiB };
@@ -74,18 +81,20 @@ export async function removeCondemned(
 }
 
 /**
- * Removes an empty copy that its home lacks. An offer can arrive after the deletion of its bucket, and that copy would
- * keep the set from getting ready. A copy with versions stays, because the home may have been restored or rebuilt.
+ * Leaves a note for `site` if this site has deleted the bucket of which that one lists a copy. That happens if an offer
+ * arrives after the deletion, and if that site was restored. A bucket that this site merely lacks proves nothing.
  */
-export async function removeIfEmpty(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
-  const mark = async (own: BucketSites) => {
-    if (!(await isEmpty(parts.context.kv, bucket, options))) return undefined;
-    const sites = { ...own, isDeleting: true, changeCount: own.changeCount + 1 };
-    return { sites, also: { expect: [emptyRange(versionsIn(bucket.id))] } };
-  };
-  if (!(await isEmpty(parts.context.kv, bucket, options))) return;
-  const marked = await changeSites(parts, bucket, mark, options);
-  if (marked.sites.isDeleting === true) await removeCopy(parts, marked, options);
+export async function noteIfDeleted(parts: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
+  const { kv } = parts.context;
+  const { name, id } = copy;
+  const last = (await readKeptBucket(kv, id, options))?.sites;
+  if (last?.isDeleting !== true || copy.roles.isDeleting === true || compareRoles(copy.roles, last) >= 0) return;
+  // Only a replica's copy can be condemned, so a restored home must first lose its role.
+  const failover = { inherited: undefined, survivors: [], ticket: '', isLossless: false };
+  const roles = last.home === site ? { ...forcedRoles(last, failover), isDeleting: true } : last;
+  if (roles.standby?.site !== site) return;
+  const value = deletionNoteCodec.encode({ name, id, roles: onlyRoles(roles) });
+  await kv.commit({ put: [{ key: deletionNoteKey(id), value }], isEssential: true }, options);
 }
 
 /**

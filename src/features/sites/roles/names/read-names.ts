@@ -5,6 +5,7 @@
 import type { CallOptions } from '../../../../base/async/abort.ts';
 import type { BucketPage } from '../../../../store/catalog/buckets.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../../store/catalog/records/bucket.ts';
+import { reservationKey } from '../../../../store/catalog/records/pair-names.ts';
 import { isHome, isUnsettled, unsettled } from '../../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../../store/catalog/stored.ts';
 import { listedBucket } from '../../../../store/object/info.ts';
@@ -14,11 +15,15 @@ import { targetSetOf } from '../../protocol/core/sets.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { acceptOffer } from '../accept-offer.ts';
 import { ignorePassing } from '../agree.ts';
+import type { Pair } from '../sets/records.ts';
 import { listNames, lookUpName } from './messages.ts';
-import { maxWaitMs, type NameParts, proveOrAsk, requireActive } from './partner.ts';
+import { maxWaitMs, type NameParts, proveOrAsk, requireActive, whenAlone } from './partner.ts';
+import { nameIsElsewhere } from './reservations.ts';
 import { syncNames } from './sync.ts';
 
 const pollMs = { first: 5, max: 100 };
+/** A deletion that may go on without the standby has ended after this time. */
+const maxDeletionMs = 12_000;
 
 /** Returns a function that pauses for a bucket that is being created or deleted, and rejects if that takes too long. */
 export function settling({ context: { clock } }: SiteParts, { signal }: CallOptions) {
@@ -61,6 +66,14 @@ export async function fetchCopy(parts: SiteParts, bucket: BucketRecord, partner:
   return (await readName(parts, bucket.name, options))?.id === bucket.id;
 }
 
+/** Rejects if the partner has a bucket of this name that stays there, so that no client takes it for missing. */
+export async function refuseIfReserved(parts: SiteParts, pair: Pair, name: string, options: CallOptions) {
+  const isReserved = async () => (await parts.context.kv.get(reservationKey(name), options)) !== undefined;
+  if (!(await isReserved())) return;
+  if (whenAlone(pair) === undefined) await syncNames(parts, pair.partner, options).catch(ignorePassing);
+  if (await isReserved()) throw nameIsElsewhere(name, pair.partner, 'site.not_home');
+}
+
 /** Lists the page, or resolves with undefined if this site is in no pair. */
 export async function listInPair(parts: NameParts, page: BucketPage, options: CallOptions) {
   const { prefix, after, limit } = page;
@@ -97,12 +110,15 @@ function byName(left: { readonly name: string }, right: { readonly name: string 
 class PageReading {
   readonly #read: () => Promise<readonly BucketRecord[]>;
   readonly #pause: (name: string) => Promise<void>;
+  readonly #isLate: () => boolean;
   /** The buckets of the last read. One is unsettled only if its name was so in every read. */
   #known: Map<string, BucketRecord> | undefined;
 
   constructor(parts: SiteParts, page: BucketPage, options: CallOptions) {
     this.#read = async () => (await parts.context.buckets.all(options)).filter((bucket) => isIn(page, bucket));
     this.#pause = settling(parts, options);
+    const endMs = parts.context.clock.monotonicMs() + maxDeletionMs;
+    this.#isLate = () => parts.context.clock.monotonicMs() >= endMs;
   }
 
   /** Each call needs its own proof. Resolves with undefined after a pause if it must be called again. */
@@ -112,7 +128,9 @@ class PageReading {
       isUnsettled(bucket) && before !== undefined ? (before.get(bucket.name) ?? []) : bucket,
     );
     this.#known = new Map(buckets.map((bucket) => [bucket.name, bucket]));
-    const open = buckets.find(isUnsettled);
+    // Such a deletion waits for a standby that is away, and whose lease has ended. So no site says that it is done.
+    const isStuck = ({ sites }: BucketRecord) => sites?.isDeleting === true && this.#isLate();
+    const open = buckets.find((bucket) => isUnsettled(bucket) && !isStuck(bucket));
     if (open === undefined) return buckets;
     await this.#pause(open.name);
     return undefined;

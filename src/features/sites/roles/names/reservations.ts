@@ -91,9 +91,13 @@ export async function keepOutsideSet(parts: SiteParts, bucket: BucketRecord, opt
 }
 
 /** Unlike `already_exists`, this error does not mean that the client can use the bucket here. */
-export function nameIsElsewhere(name: string, site: string): CopysetError {
+export function nameIsElsewhere(
+  name: string,
+  site: string,
+  code: 'request.invalid' | 'site.not_home' = 'request.invalid',
+): CopysetError {
   const problem = `Site ${site} has a bucket named ${name} that is only there, and a name is one bucket in the pair`;
-  return new CopysetError('request.invalid', `${problem}. Use that site, or choose another name`, {
+  return new CopysetError(code, `${problem}. Use that site, or choose another name`, {
     details: { s3: 'BucketAlreadyExists' },
   });
 }

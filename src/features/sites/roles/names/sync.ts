@@ -22,7 +22,7 @@ import { listOwnNames, storeReservations } from './reservations.ts';
 
 type News = ReturnType<typeof exchangeNames.request.decode>;
 
-const notesPerCall = 64;
+const notesPerCall = 512;
 /** A site removes the versions of deleted buckets for this long in each call. */
 const maxRemovalMs = 3_000;
 const maxCallMs = 20_000;
