@@ -3,7 +3,7 @@
 import { accessKeyIdRules, isAccessKeyId, isSecretKey, secretKeyRules } from '../../base/access-key-syntax.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { sh } from '../../base/shell.ts';
 import { areSameLimits } from '../../base/team.ts';
 import type { AccessKeyService, AccessKeyStatus, NewAccessKey } from '../../clients/admin/contract.ts';
@@ -24,7 +24,7 @@ import type { Kv } from '../../store/kv/kv.ts';
 import { newAccessKey } from '../../store/startup/directory/root-key.ts';
 import { changedLimits, changesLimits, refuseLimitsOfChild } from './limit-changes.ts';
 import { replaceRootKey } from './replace-root-key.ts';
-import { findOtherHome, removeEverywhere, requireConfirmed } from './revoke.ts';
+import { findOtherHome, removeEverywhere, requireConfirmed, requireCurrentKeys } from './revoke.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'group' | 'admittedNodes'>;
@@ -50,6 +50,7 @@ export function accessKeyService(parts: Parts): AccessKeyService {
       refuseRole(parent);
       refuseLimitsOfChild(parent, input);
       parseKeyPolicy(policy);
+      await requireCurrentKeys(parts, options);
       const { accessKeyId, secretAccessKey } = givenKey(input, account().key) ?? newAccessKey(random);
       if (input.accessKeyId !== undefined) await refuseTrustedId(kv, accessKeyId, options);
       const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });
@@ -144,7 +145,10 @@ export async function setKey(
     ...(policy === undefined ? {} : { policy }),
     ...(enabled === undefined ? {} : switchKey(old, { enabled, nowMs })),
   });
-  const record = await changeAccessKey(group.keyCatalog, accessKeyId, change, options);
+  const record = await changeAccessKey(group.keyCatalog, accessKeyId, change, options).catch(async (error: unknown) => {
+    if (isCopysetError(error, 'not_found')) await requireCurrentKeys(parts, options);
+    throw error;
+  });
   if (policy !== undefined || enabled === false) await requireConfirmed(parts, accessKeyId, options);
   else await group.confirmKeys(options);
   return record;

@@ -14,6 +14,11 @@ export async function findOtherHome({ group }: Parts, options: CallOptions): Pro
   return status?.self === status?.home ? undefined : status?.home;
 }
 
+/** At the group's home, rejects with `site.unreachable` if its partner in a protected pair may have replaced it. */
+export async function requireCurrentKeys(parts: Parts, options: CallOptions): Promise<void> {
+  if ((await findOtherHome(parts, options)) === undefined) await parts.group.confirmKeys(options);
+}
+
 /** Rejects with `site.unreachable` unless all sites have this site's last change of the key within ten seconds. */
 export async function requireConfirmed({ group }: Parts, accessKeyId: string, options: CallOptions): Promise<void> {
   throwIfUnconfirmed(await group.findUnconfirmed(accessKeyId, options), accessKeyId, "at the group's home");
@@ -36,6 +41,7 @@ export async function removeEverywhere(parts: Parts, accessKeyId: string, option
     if (!isCopysetError(error, 'not_found')) throw error;
     if (await parts.group.hasChanged(accessKeyId, options)) return [];
     // The home may have a key that this site has never seen.
+    await requireCurrentKeys(parts, options);
     if ((await findOtherHome(parts, options)) === undefined) throw error;
     const sites = await parts.group.findUnconfirmed(accessKeyId, options);
     if (sites.length > 0) {

@@ -21,7 +21,7 @@ import { type AccessKeyRecord, isRoleId, roleId, roleName } from '../../store/ca
 import { newAccessKey } from '../../store/startup/directory/root-key.ts';
 import { checkName, setKey } from './access-key-service.ts';
 import { changedLimits } from './limit-changes.ts';
-import { removeEverywhere, requireConfirmed } from './revoke.ts';
+import { removeEverywhere, requireConfirmed, requireCurrentKeys } from './revoke.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'group' | 'signOn' | 'kubernetes'>;
@@ -57,6 +57,7 @@ export function roleService(parts: Parts): RoleService {
     createRole: async ({ name, policy, ...given }, options = {}) => {
       checkName(name);
       parseKeyPolicy(policy);
+      await requireCurrentKeys(parts, options);
       await checkKeys(parts, given, options);
       const [id, trust] = [roleId(name), changedTrust(parts, nobody, given)];
       const { modifiedAtMs: createdAtMs } = stamps.next();

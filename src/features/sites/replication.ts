@@ -257,7 +257,7 @@ export type Replication = {
   /** Says what the partner in a protected pair has left to this site. */
   partnerState(options?: CallOptions): Promise<PartnerState | undefined>;
   /**
-   * At the group's home, resolves when the partner has the changes of keys, or when this site may go on without it.
+   * At the group's home, resolves when the partner has the same keys, or when this site may go on without it.
    * Rejects with `site.unreachable` if neither happens within seconds.
    */
   confirmKeys(options?: CallOptions): Promise<void>;

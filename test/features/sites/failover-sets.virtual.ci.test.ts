@@ -99,7 +99,9 @@ test('an active site that is cut off acknowledges no key, and serves no read onc
   expect(await statusOf(east, 'GET', 'runs/key')).toBe(503);
   await creating;
   await expect.poll(async () => (await west.admin.listSites({})).home, patiently).toBe('west');
-  expect(await readWith(east, await west.admin.createKey({ name: 'later', policy }))).toBe(503);
+  const later = await west.admin.createKey({ name: 'later', policy });
+  expect(await readWith(east, later)).toBe(503);
+  await expect(east.admin.removeKey({ accessKeyId: later.accessKeyId })).rejects.toThrow('has not confirmed');
 });
 
 test('a takeover that is interrupted ends for all buckets, and the old home acknowledges nothing', async () => {

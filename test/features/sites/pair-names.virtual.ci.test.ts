@@ -269,9 +269,9 @@ test('two buckets of one name from before the pair stay outside the set, until a
 
 test('a bucket whose home is not the active site is deleted only with that site', async () => {
   await using network = new VirtualNetwork();
-  const { east, west, protect } = await startPair(network);
-  await west.client.createBucket('western');
-  await protect();
+  const { east, west } = await startReadyPair(network);
+  await east.client.createBucket('western');
+  await west.admin.takeOverBucket({ bucket: 'western' });
   await untilRoles([east, west], 'western', ofWest);
   await network.cut([east.machine], [west.machine]);
   await sleep(10_000);

@@ -30,7 +30,7 @@ test('the buckets of both sites get a standby, unless they opt out', async () =>
   expect(await copyset(west, 'site protect')).toContain('Run the command at site east');
   await protect();
   const roles = () => Promise.all(['old', 'copied', 'western', 'scratch'].map((bucket) => rolesAt(west, bucket)));
-  await expect.poll(roles, patiently).toEqual([ofEast, ofEast, ofWest, undefined]);
+  await expect.poll(roles, patiently).toEqual([ofEast, ofEast, ofEast, undefined]);
   await expect.poll(() => rolesAt(west, 'strict'), patiently).toBe(ofEast);
   const waiting = (await east.admin.listReplication()).filter(({ keepsLostStandby }) => keepsLostStandby);
   expect(waiting.map(({ bucket }) => bucket)).toEqual(['strict']);
@@ -215,7 +215,7 @@ test('a site that returns finds the buckets that were created meanwhile at once'
   expect(await Promise.all(names.map((name) => statusOf(east, 'HEAD', name)))).toEqual(names.map(() => 200));
 });
 
-test('buckets that both sites have created at their start get one home, which is the site with the data', async () => {
+test('buckets that both sites have created at their start become one bucket, which has the data', async () => {
   await using network = new VirtualNetwork();
   const [eastern, western] = [{ buckets: 'empty,east,west' }, { buckets: 'empty,east,west,own' }];
   const { east, west, protect } = await startPair(network, { options: eastern }, western);
@@ -224,7 +224,7 @@ test('buckets that both sites have created at their start get one home, which is
   await protect();
   for (const node of [east, west]) {
     const roles = () => Promise.all(['empty', 'east', 'west', 'own'].map((bucket) => rolesAt(node, bucket)));
-    await expect.poll(roles, patiently).toEqual([ofEast, ofEast, ofWest, ofWest]);
+    await expect.poll(roles, patiently).toEqual([ofEast, ofEast, ofEast, ofEast]);
     for (const bucket of ['east', 'west']) expect(await node.client.list(bucket)).toMatchObject([{ key: 'key' }]);
     await expect.poll(() => issuesAt(node), patiently).toEqual([]);
   }

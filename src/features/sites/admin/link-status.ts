@@ -9,6 +9,7 @@ import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-
 import { type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
 import {
   isReplicated,
+  isUnsettled,
   isWriter,
   type ReplicatedBucket,
   readersOf,
@@ -20,6 +21,7 @@ import {
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { warnAboutBacklogs } from '../link/backlog-warnings.ts';
 import { pendingOf } from '../link/record-progress.ts';
+import { releasesLostStandby } from '../protocol/core/change-roles.ts';
 import { isInLog, type SourceState } from '../protocol/log/trim-log.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { remedyOf } from '../protocol/problems.ts';
@@ -35,7 +37,9 @@ export async function readStatus(
   keepers: SetKeepers,
   options: CallOptions,
 ): Promise<BucketReplicationStatus[]> {
-  const buckets = await parts.context.buckets.where(isReplicated, options);
+  // The link of a bucket that is being created or deleted looks broken. That ends within seconds, unless it must wait.
+  const isPassing = (bucket: ReplicatedBucket) => isUnsettled(bucket) && releasesLostStandby(bucket.sites);
+  const buckets = (await parts.context.buckets.where(isReplicated, options)).filter((bucket) => !isPassing(bucket));
   const sources = await mapBounded(buckets, bucketsAtOnce, (bucket) => readSource(parts, bucket, options));
   const withLogs = sources.filter((source): source is SourceState => source.head !== undefined);
   const warnings = warnAboutBacklogs(parts, withLogs);

@@ -39,10 +39,10 @@ export class PairKeys {
   async confirm(options: CallOptions): Promise<void> {
     const { clock } = this.#parts.context;
     const beganMs = clock.monotonicMs();
-    for (let partner = await this.#findLacking(options); partner !== undefined;) {
+    for (let partner = await this.#findDoubt(options); partner !== undefined;) {
       const waitedMs = clock.monotonicMs() - beganMs;
       if (waitedMs >= maxProofWaitMs) {
-        const message = `Site ${partner} has not confirmed the change, so a failover may undo it`;
+        const message = `Site ${partner} has not confirmed this site's keys, so a failover may undo a change of them`;
         const hint = 'see `copyset status`, and check with `copyset key ls` in the active site whether it has arrived';
         throw new CopysetError('site.unreachable', message, { details: { hint } });
       }
@@ -50,7 +50,7 @@ export class PairKeys {
       if (waitedMs >= maxSilenceMs && (await readPair(this.#parts, options))?.isActive === true)
         await tryRelease(this.#parts, partner, options);
       await clock.sleep(pollMs, options);
-      partner = await this.#findLacking(options);
+      partner = await this.#findDoubt(options);
     }
   }
 
@@ -82,6 +82,14 @@ export class PairKeys {
       await context.clock.sleep(pollMs, options);
     }
     return { partner, isConfirmed: true };
+  }
+
+  /** Works like `#findLacking`, but also names a partner that may have changed keys without this site. */
+  async #findDoubt(options: CallOptions): Promise<string | undefined> {
+    const partner = (await readPair(this.#parts, options))?.partner;
+    if (partner === undefined) return undefined;
+    const hasProof = await this.#parts.leases.holds(partner, 'names', { ...options, waitMs: 0 });
+    return hasProof || (await refreshKeys(this.#parts, partner, options)) ? await this.#findLacking(options) : partner;
   }
 
   /** Resolves with the partner's name unless the changes that this site has made would survive a failover. */
