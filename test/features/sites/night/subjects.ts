@@ -28,7 +28,7 @@ export type Fact = Pick<Operation, 'kind' | 'value' | 'onlyIf'> & { readonly reg
 
 export type Request = {
   readonly title: string;
-  send(entrance: Entrance): Promise<Answer>;
+  readonly send: (entrance: Entrance) => Promise<Answer>;
   /** What each answer proves, by its code. Any other answer is an error. */
   readonly proves: Readonly<Record<string, (text: string) => readonly Fact[]>>;
   /** What may have happened after an error. */
