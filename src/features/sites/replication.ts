@@ -137,7 +137,7 @@ export type RoleChange = {
   readonly suspendsStandby?: boolean | undefined;
   /** The bucket stays in this site, instead of waiting for `copyset failback`. */
   readonly forgetsFormer?: boolean | undefined;
-  /** The active site of the pair takes the bucket once it is the ready standby. */
+  /** The active site of the pair takes the bucket whenever it is the ready standby. */
   readonly movesToActive?: boolean | undefined;
   /** Whether a protected pair leaves the bucket alone. */
   readonly hasOptedOut?: boolean | undefined;

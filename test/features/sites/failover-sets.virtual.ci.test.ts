@@ -210,10 +210,13 @@ test('the active site gets the buckets that the other one had before, or created
 test('the first active site is the one whose buckets fail over already', async () => {
   await using network = new VirtualNetwork();
   const { east, west, protect } = await startPair(network);
+  await east.client.createBucket('plain');
   await west.client.createBucket('runs');
   await west.admin.replicateBucket({ bucket: 'runs', sites: ['east'], standby: 'east', failsOverAutomatically: true });
   await protect();
-  await expect.poll(() => activeAt(east), patiently).toBe('west');
+  await sleep(20_000);
+  const [active, plain] = [await activeAt(east), await rolesAt(east, 'plain')];
+  expect([active, plain]).toEqual(['west', ofWest]);
 });
 
 test('a set whose writes wait for the standby still fails over if its home dies after the link', async () => {

@@ -364,3 +364,35 @@ test('a burst of new buckets leaves the pair protected', async () => {
   expect(new Set((await east.replication()).map(({ standby }) => standby?.state))).toEqual(new Set(['ready']));
   for (const { log } of sites[0].nodes) expect(log).not.toContain('is unprotected');
 });
+
+test('the set gets ready after more deletions than one commit can hold', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, both } = await startReadyPair(network);
+  await west.machine.killPrograms();
+  await write(east, 'base', 'key');
+  for (let at = 0; at < 110; at++) {
+    await east.client.createBucket('temporary');
+    expect(await statusOf(east, 'DELETE', 'temporary')).toBe(204);
+  }
+  await west.start();
+  await untilRoles(both, 'base', ofEast);
+});
+
+test('a restored site keeps what it has acknowledged alone in a bucket that was deleted', async () => {
+  await using network = new VirtualNetwork();
+  const { east, west, both } = await startReadyPair(network);
+  await east.client.createBucket('gone');
+  const restore = await backUp(east);
+  await untilRoles(both, 'gone', ofEast);
+  for (const readsLatest of [true, false, true, false])
+    await east.admin.replicateBucket({ bucket: 'gone', readsLatest, force: true });
+  expect(await statusOf(east, 'DELETE', 'gone')).toBe(204);
+  await sleep(3_000);
+  await west.machine.killPrograms();
+  await restore();
+  await copyset(east, 'bucket replicate gone --standby none --force');
+  await write(east, 'gone', 'precious');
+  await west.start();
+  await sleep(30_000);
+  expect(await keysIn(east, 'gone')).toEqual(['precious']);
+});

@@ -59,3 +59,17 @@ test('a set is not ready while its restored standby lacks a write', () =>
       await expect(sites.text('b', 'large')).rejects.toMatchObject({ code: 'site.not_home' });
     await sites.settled('a', 'b');
   }));
+
+test('a takeover does not slow down when the new home releases its own set meanwhile', () =>
+  tellRoles({ replicas: ['b'], roles }, async (sites) => {
+    const names = Array.from({ length: 60 }, (_, at) => `more-${at}`);
+    for (const name of names) {
+      await sites.store().createBucket(name);
+      await sites.replication().replicate(name, { sites: ['b'], ...roles });
+    }
+    const statuses = () => sites.replication('b').status();
+    await sites.until('all are ready', async () => (await statuses()).every((each) => each.standby?.state === 'ready'));
+    sites.site('b').maxCatalogDelayMs = 200;
+    sites.home.crash();
+    await sites.until('the failover', async () => (await statuses()).every(({ home }) => home === 'b'), 16_000);
+  }));

@@ -50,15 +50,19 @@ export async function gatherBuckets(parts: SiteParts, { self }: GroupView, optio
   const { partner, isActive, sets } = pair;
   const theirs = await membersOf(parts, { home: partner, standby: self.name }, options);
   if (isActive) {
+    const move = { ...options, isTemporary: sets.record.isTemporary === true, abortsUploads: false };
     for (const bucket of theirs.filter((each) => each.sites.movesToActive === true && isReady(each)))
-      await moveHere(parts, bucket, { ...options, isTemporary: false, abortsUploads: false }).catch(throwIfBug);
+      await moveHere(parts, bucket, move).catch(throwIfBug);
     return;
   }
   // The first active site was chosen by its number, and may have none of the buckets of an earlier release.
-  if (sets.record.term > 0 || theirs.length > 0) return;
+  const isPlaced = ({ sites }: ReplicatedBucket) => sites.movesToActive !== true;
+  if (sets.record.term > 0 || theirs.some(isPlaced)) return;
   const members = await membersOf(parts, { home: self.name, standby: partner }, options);
-  const own = members.filter(({ sites }) => sites.movesToActive !== true);
-  if (own.length === 0 || sets.record.state !== 'ready') return;
+  const own = members.filter(isPlaced);
+  // A bucket that an operator has just moved here must not pull all others after it.
+  const wasMoved = theirs.length > 0 && own.some(({ sites }) => sites.inherited !== undefined);
+  if (own.length === 0 || wasMoved || sets.record.state !== 'ready') return;
   const move = own.some(({ sites }) => sites.former?.home === partner) ? 'planned' : 'for-good';
   await becomeActive(parts, move, options).catch(throwIfBug);
 }
@@ -84,10 +88,7 @@ async function protect(
   const { partner } = group;
   // A standby that an operator has chosen promises that no write goes without it, and the pair keeps that promise.
   const keepsLostStandby = sites?.standby !== undefined;
-  const pair = await readPair(parts, options);
-  // After a failover, the bucket follows the others when they return.
-  const movesToActive = pair?.isActive === false || pair?.sets.record.isTemporary === true;
-  const roles = { standby: partner, failsOverAutomatically: true, keepsLostStandby, movesToActive };
+  const roles = { standby: partner, failsOverAutomatically: true, keepsLostStandby, movesToActive: true };
   const change = { ...roles, sites: [...(sites?.replicas ?? []), partner] };
   const check = (now: BucketRecord) => {
     if (now.sites?.changeCount !== sites?.changeCount || now.sites?.epoch !== sites?.epoch) throw rolesChanged(name);

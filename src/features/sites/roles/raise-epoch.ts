@@ -17,8 +17,8 @@ type Conditions = {
   readonly isLossless: boolean;
   /** The epoch that the arbiter knows. The new epoch must be higher, even if this site has never had those roles. */
   readonly lastEpoch?: number | undefined;
-  /** What the commit must expect if the bucket fails over with its set. */
-  readonly claim?: Expectation;
+  /** Reads what each attempt must expect if the bucket fails over with its set. */
+  readonly claim?: () => Promise<Expectation>;
 };
 
 /** Resolves with the bucket's new record. */
@@ -41,7 +41,7 @@ export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, condition
     return {
       sites,
       startsOver: own.hold === 'restored',
-      also: { expect: [asRead(key, link), ...(claim ? [claim] : [])] },
+      also: { expect: [asRead(key, link), ...(claim ? [await claim()] : [])] },
     };
   };
   return changeSites(parts, bucket, plan, options);

@@ -7,7 +7,6 @@
 import type { CallOptions } from '../../../base/async/abort.ts';
 import { mapBounded } from '../../../base/async/promises.ts';
 import type { BackgroundJob, JobRules, Round } from '../../../base/jobs/runner.ts';
-import { readKeptBucket } from '../../../store/catalog/deleted-buckets.ts';
 import { isPlaceholder } from '../../../store/catalog/placeholders.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
 import {
@@ -19,7 +18,7 @@ import {
 } from '../../../store/catalog/replicated.ts';
 import { readRecord } from '../../../store/catalog/stored.ts';
 import { ask, type GroupView } from '../peers.ts';
-import { compareRoles, haveSameRoles, takesBack } from '../protocol/core/roles.ts';
+import { haveSameRoles, takesBack } from '../protocol/core/roles.ts';
 import { type Copy, readHead, reportProgress } from '../protocol/messages.ts';
 import type { SiteParts } from '../protocol/parts.ts';
 import { independentCopy, nameTaken } from '../protocol/problems.ts';
@@ -27,7 +26,7 @@ import { acceptOffer } from './accept-offer.ts';
 import { ignorePassing } from './agree.ts';
 import { askForCopies, copiesAtOnce } from './copies.ts';
 import { checkFloor, checkPosition } from './detect-restore.ts';
-import { noteIfDeleted } from './names/deleted-copies.ts';
+import { findForgottenDeletion, noteIfDeleted } from './names/deleted-copies.ts';
 import { isPaired } from './names/read-names.ts';
 import { keepOutsideSet, listOwnNames } from './names/reservations.ts';
 import { readNotes, syncNames } from './names/sync.ts';
@@ -195,15 +194,14 @@ async function compareCopy(parts: SiteParts, site: string, copy: Copy, options: 
  */
 async function createReplica(
   parts: SiteParts,
-  { copy: { name, id, roles }, existing }: { readonly copy: Copy; readonly existing: BucketRecord | undefined },
+  { copy, existing }: { readonly copy: Copy; readonly existing: BucketRecord | undefined },
   options: CallOptions,
 ): Promise<void> {
+  const { name, id, roles } = copy;
   const self = (await parts.readGroup(options))?.self;
   if (self === undefined || !roles.replicas.includes(self.name) || roles.isDeleting === true) return;
   if (existing !== undefined && isUnsettled(existing)) return;
-  // A home that was restored has forgotten the deletion.
-  const deleted = (await readKeptBucket(parts.context.kv, id, options))?.sites;
-  if (deleted !== undefined && compareRoles(roles, deleted) < 0) return;
+  if ((await findForgottenDeletion(parts, copy, options)) !== undefined) return;
   const home = { peers: parts.peers, site: roles.home };
   const isTaken = existing !== undefined && !(existing.sites && takesBack(roles, existing.sites));
   if (isTaken && !(await isPlaceholder(parts.context.kv, existing, options))) {

@@ -88,7 +88,7 @@ const roleFields = {
    * unprotected. Invariant: the field is set only with automatic failover.
    */
   isEntering: optional(32, flagField),
-  /** A pair has protected the bucket in the site that is not active, so the active site takes it once it is ready. */
+  /** Nobody has chosen the home of this bucket of a pair, so it follows the active site. Every move clears the flag. */
   movesToActive: optional(33, flagField),
   /** The home is deleting the bucket, and accepts no writes. See features/sites/roles/delete-bucket.ts. */
   isDeleting: optional(31, flagField),

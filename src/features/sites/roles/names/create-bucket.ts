@@ -53,7 +53,6 @@ export async function createBucket(parts: NameParts, creation: Creation, options
   const own = partner === undefined ? undefined : await readName(parts, name, options);
   // A site serves the buckets outside the sets even while it is cut off.
   if (own !== undefined && needsNoProof(own, partner ?? '')) throw bucketExists(name);
-  using _place = await placesOf(parts.leases).acquire(1, options);
   for (const pause = settling(parts, options); ; await pause(name)) {
     const asking = { question: lookUpName, request: { name }, needsActive: true };
     const { pair, answer } = await proveOrAsk(parts, asking, options);
@@ -130,9 +129,13 @@ async function tryCreating(
     const advice = 'Delete one, or create an unprotected bucket in the active site';
     throw new CopysetError('request.too_large', `${problem}. ${advice}`, { details: { reason: 'buckets' } });
   }
+  using _place = await placesOf(parts.leases).acquire(1, options);
+  // The record of the sets changes every second, and the commit expects it.
+  const now = await readPair(parts, options);
+  if (now?.isActive !== true || now.sets.record.term !== pair.sets.record.term) return undefined;
   return hasRoom && creation.staysHere !== true
-    ? await createProtected(parts, pair, { ...creation, bucket }, options)
-    : await createLocal(parts, pair, { ...creation, bucket }, options);
+    ? await createProtected(parts, now, { ...creation, bucket }, options)
+    : await createLocal(parts, now, { ...creation, bucket }, options);
 }
 
 /** The partner may have deleted its bucket since it last sent its names, or may never have sent them. */
@@ -158,6 +161,7 @@ async function createProtected(parts: NameParts, pair: Pair, creation: Creation,
     lineage: newId<string>(parts.context.random),
     standby: { site: partner, state: isAlone ? 'behind' : 'ready' },
     failsOverAutomatically: true,
+    movesToActive: true,
     // After a failover, the bucket follows the others when they return.
     former: pair.sets.record.isTemporary === true ? { home: partner, standby: self.name } : undefined,
     readsLatest: creation.readsLatest || undefined,

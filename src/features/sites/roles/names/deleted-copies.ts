@@ -19,7 +19,7 @@ import { readRecord, transact, unchanged } from '../../../../store/catalog/store
 import { recordKeyUse } from '../../../../store/catalog/used-keys.ts';
 import { resumeWrites } from '../../../../store/catalog/versions.ts';
 import { forcedRoles } from '../../protocol/core/change-roles.ts';
-import { compareRoles, onlyRoles } from '../../protocol/core/roles.ts';
+import { compareRoles, isAwaitedStandby, onlyRoles } from '../../protocol/core/roles.ts';
 import { planKeeping } from '../../protocol/keep-removed.ts';
 import type { BucketName, Copy } from '../../protocol/messages.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
@@ -81,14 +81,22 @@ export async function removeCondemned(
 }
 
 /**
- * Leaves a note for `site` if this site has deleted the bucket of which that one lists a copy. That happens if an offer
- * arrives after the deletion, and if that site was restored. A bucket that this site merely lacks proves nothing.
+ * Resolves with this site's last roles of the bucket if it has deleted that, and the other site's copy can have no
+ * later write. That happens if an offer arrives after the deletion, and if the other site was restored.
  */
+export async function findForgottenDeletion({ context }: SiteParts, { id, roles }: Copy, options: CallOptions) {
+  const last = (await readKeptBucket(context.kv, id, options))?.sites;
+  if (last?.isDeleting !== true || roles.isDeleting === true || compareRoles(roles, last) >= 0) return undefined;
+  // A restored home that has gone on without this site may have acknowledged writes.
+  return roles.home === last.self || isAwaitedStandby(roles, last.self) ? last : undefined;
+}
+
+/** Leaves a note for `site` if that lists a bucket whose deletion it has forgotten. */
 export async function noteIfDeleted(parts: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
   const { kv } = parts.context;
   const { name, id } = copy;
-  const last = (await readKeptBucket(kv, id, options))?.sites;
-  if (last?.isDeleting !== true || copy.roles.isDeleting === true || compareRoles(copy.roles, last) >= 0) return;
+  const last = await findForgottenDeletion(parts, copy, options);
+  if (last === undefined) return;
   // Only a replica's copy can be condemned, so a restored home must first lose its role.
   const failover = { inherited: undefined, survivors: [], ticket: '', isLossless: false };
   const roles = last.home === site ? { ...forcedRoles(last, failover), isDeleting: true } : last;

@@ -12,7 +12,7 @@ import {
   deletionNoteCodec,
   deletionNoteKey,
 } from '../../../../store/catalog/records/pair-names.ts';
-import { scanRecords } from '../../../../store/catalog/stored.ts';
+import { commitEach, scanRecords } from '../../../../store/catalog/stored.ts';
 import { answering, ask, type PeerMethod } from '../../peers.ts';
 import type { SiteParts } from '../../protocol/parts.ts';
 import { reachMs } from '../catch-up.ts';
@@ -72,8 +72,8 @@ async function hearNews(parts: SiteParts, site: string, news: News, options: Cal
   const { reserved, deleted } = news;
   if (deleted.some(({ roles }) => roles.home !== site || roles.isDeleting !== true))
     throw new CopysetError('site.refused', `Site ${site} reported the deletion of a bucket whose home it was not`);
-  if (news.removed.length > 0)
-    await kv.commit({ delete: news.removed.map(deletionNoteKey), isEssential: true }, options);
+  const delivered = news.removed.map((id) => ({ delete: [deletionNoteKey(id)], isEssential: true }));
+  await commitEach(kv, delivered, options);
   const removed: BucketId[] = [];
   const condemned: DeletionNote[] = [];
   // All copies are condemned first, so that a large one does not keep the others in use.

@@ -10,7 +10,7 @@ import type { Copy } from '../../protocol/messages.ts';
 import { confirmAt } from '../catch-up.ts';
 import { askForCopies, copiesAtOnce } from '../copies.ts';
 import { syncNames } from '../names/sync.ts';
-import { adoptNewerRoles } from '../store-roles.ts';
+import { adoptNewerRoles, findSame } from '../store-roles.ts';
 import { isForeign, readEntry } from './arbiter.ts';
 import { exchangeSets } from './exchange.ts';
 import { changeSets, isReady, membersOf, ownSet, readSets, type Sides } from './records.ts';
@@ -39,7 +39,12 @@ export async function getReady(sides: Sides, { count }: SetsRecord, options: Cal
   const stale = copies.values().find(({ id, roles }) => !known.has(id) && isSameSet(setOf(roles), ownSet(sides)));
   if (stale !== undefined || !before.filter(isSettled).every(isThere)) return stale?.name;
   // A standby that was restored has the right roles, but not all writes.
-  await mapBounded(before.filter(isSettled), copiesAtOnce, (bucket) => confirmAt({ parts, bucket, site }, options));
+  const confirm = (bucket: ReplicatedBucket) =>
+    confirmAt({ parts, bucket, site }, options).catch(async (error: unknown) => {
+      const now = (await findSame(parts.context.kv, bucket, options))?.record;
+      if (now !== undefined && now.sites?.isDeleting !== true) throw error;
+    });
+  await mapBounded(before.filter(isSettled), copiesAtOnce, confirm);
 
   const { theirs, own } = await exchangeSets(sides, { count }, options);
   if (theirs.heardCount !== count || theirs.isTakingOver === true || !haveSameTerm(own, theirs)) return undefined;
@@ -62,7 +67,7 @@ export async function meet(sides: Sides, options: CallOptions): Promise<void> {
   // Without the arbiter, the set stays `releasing`, and the home gets its leases from the standby.
   const entry = await readEntry(sides, ownSet(sides), options).catch(throwIfBug);
   const first = await exchangeSets(sides, { isForFailover: true }, options);
-  const isRestored = entry?.record?.state === 'ready' && entry.record.count > first.own.count;
+  const isRestored = entry?.record?.state === 'ready' && isAhead(first.theirs, first.own);
   // The standby has the writes that this site has forgotten.
   if (isRestored && first.wouldTakeOver === true && first.theirs.heardCount >= entry.record.count) return;
   const count = Math.max(first.own.count, first.theirs.heardCount, entry?.record?.count ?? 0) + 1;

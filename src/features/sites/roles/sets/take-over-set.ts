@@ -11,6 +11,7 @@ import { isCopysetError } from '../../../../base/errors.ts';
 import type { SetsRecord, Term } from '../../../../store/catalog/records/failover-sets.ts';
 import type { ReplicatedBucket } from '../../../../store/catalog/replicated.ts';
 import { activeOf, countStep, takeoverStep } from '../../protocol/core/sets.ts';
+import { rolesChanged } from '../../protocol/problems.ts';
 import { raiseEpoch } from '../raise-epoch.ts';
 import { type Entry, leaseMs } from './arbiter.ts';
 import { changeSets, isReady, membersOf, readSets, type Sides, theirSet } from './records.ts';
@@ -55,9 +56,13 @@ export async function finishTakingOver(sides: Sides, options: CallOptions): Prom
   const isRunning = (now: SetsRecord) => now.isTakingOver === true && now.heardCount === heardCount;
   await clock.sleep(leaseMs, options);
   const raise = async (bucket: ReplicatedBucket) => {
-    const sets = await readSets(kv, site, options);
-    if (!isRunning(sets.record)) return;
-    const conditions = { survivors: [], isLossless: true, claim: sets.unchanged };
+    // The record also changes when this site releases its own set.
+    const claim = async () => {
+      const { record, unchanged } = await readSets(kv, site, options);
+      if (!isRunning(record)) throw rolesChanged(bucket.name);
+      return unchanged;
+    };
+    const conditions = { survivors: [], isLossless: true, claim };
     await raiseEpoch(parts, bucket, conditions, options).catch((error: unknown) => {
       if (!isCopysetError(error, 'conflict', 'not_found')) throw error;
     });
