@@ -113,6 +113,8 @@ export async function startSite(network: SiteNetwork, plan: SitePlan): Promise<S
       'root-access-key-id': key.accessKeyId,
       'root-secret-key-file': join(machine.local, 'secret'),
       'block-bytes': '1MiB',
+      // The balancer of a pair must know the address of a site of one machine.
+      'balancer-host': kind === 'sqlite' && arbiter !== undefined ? machine.address : undefined,
       // Garbage collection must not take blocks that a replica still needs, however eager it is.
       'collect-period': '3s',
       'keep-deleted': '0ms',

@@ -13,6 +13,7 @@ import { patiently } from '../../../store/cluster/machines/site.ts';
 import { CopysetProgram } from '../../../support/dev-process.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
 import { machinesOf, type Site, startSite } from '../../../support/machine-sites.ts';
+import { sized } from '../../../support/size.ts';
 import { type Pair, untilProtected } from './faults.ts';
 import { bucket } from './subjects.ts';
 
@@ -37,7 +38,9 @@ export async function startPlaces(stack: AsyncDisposableStack): Promise<Places> 
     'admin-listen': '0.0.0.0:9003',
     'trusted-proxies': [clients.address],
   };
-  const plan = { catalog: 'etcd', nodes: 3, arbiter: launchSingleEtcd(arbiter), options } as const;
+  // Six nodes with their databases and the job need more than two cores.
+  const nodes = sized({ sample: 1, full: 3 });
+  const plan = { catalog: nodes > 1 ? 'etcd' : 'sqlite', nodes, arbiter: launchSingleEtcd(arbiter), options } as const;
   const [east, west] = await Promise.all([
     startSite(ofEast, { ...plan, name: 'east' }),
     startSite(ofWest, { ...plan, name: 'west' }),
