@@ -77,7 +77,7 @@ export class PairKeys {
     const endMs = context.clock.monotonicMs() + maxProofWaitMs;
     while ((await this.#findLacking(options)) !== undefined) {
       // A site without proof serves only buckets that do not fail over, and does so with the keys that it has.
-      const hasProof = await leases.holds(partner, 'names', { ...options, waitMs: 0 });
+      const hasProof = await leases.holds(partner, 'names', { ...options, waitMs: maxAskMs });
       if (!hasProof || context.clock.monotonicMs() >= endMs) return { partner, isConfirmed: false };
       await context.clock.sleep(pollMs, options);
     }
@@ -88,7 +88,7 @@ export class PairKeys {
   async #findDoubt(options: CallOptions): Promise<string | undefined> {
     const partner = (await readPair(this.#parts, options))?.partner;
     if (partner === undefined) return undefined;
-    const hasProof = await this.#parts.leases.holds(partner, 'names', { ...options, waitMs: 0 });
+    const hasProof = await this.#parts.leases.holds(partner, 'names', { ...options, waitMs: maxAskMs });
     return hasProof || (await refreshKeys(this.#parts, partner, options)) ? await this.#findLacking(options) : partner;
   }
 
