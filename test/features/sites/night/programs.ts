@@ -70,6 +70,10 @@ const preamble = `import os, time, failed_attempts, s3fs
 s3fs.S3FileSystem.default_block_size = 5 * 2**20
 # DCP would flush all disks of the machine after each file that it sends to S3.
 os.sync = lambda: None
+# DCP cannot pickle an exception of Python 3.14, and would hide it.
+import traceback, torch.distributed.checkpoint.utils as dcp_utils
+wrap_exception = dcp_utils._wrap_exception
+dcp_utils._wrap_exception = lambda error: traceback.print_exception(error) or wrap_exception(error)
 `;
 
 /** Each checkpoint gets three parts, each step takes some time, and the end does not wait long for a lost site. */
