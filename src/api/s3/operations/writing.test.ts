@@ -158,3 +158,15 @@ test.each([
   const got = await s3Api.get('/bucket/digest', [['x-amz-checksum-mode', 'enabled']]);
   expect(got.headers.get(name)).toBe(value);
 });
+
+test('an upload that is repeated without its body gets an error that clients retry, and stores nothing', async () => {
+  const headers = [
+    ['content-encoding', 'aws-chunked'],
+    ['x-amz-decoded-content-length', '5'],
+    ['x-amz-trailer', 'x-amz-checksum-crc32'],
+  ] as const;
+  const payload = 'STREAMING-UNSIGNED-PAYLOAD-TRAILER';
+  const answer = await s3Api.ask({ method: 'PUT', target: '/bucket/used-up', body: '', headers, payload });
+  expect(errorCode(answer)).toBe('ServiceUnavailable');
+  expect((await s3Api.get('/bucket/used-up')).status).toBe(404);
+});

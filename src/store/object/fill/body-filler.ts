@@ -136,6 +136,7 @@ export class BodyFiller implements Filler, ByteSink, WatchedUpload {
     if (!this.#hasEnded && this.wantedBytes > 0)
       this.#hasEnded = (await this.#source.receive(this, this.#options)) === 'ended';
     if (!this.#hasEnded) return;
+    if (this.receivedBytes === 0 && (this.#declaredBytes ?? 0) > 0) throw missingBody();
     if (this.receivedBytes < (this.#declaredBytes ?? 0))
       throw wrongLength(`the body ended after ${this.receivedBytes} of ${this.#declaredBytes} bytes`);
     this.#encryptor?.endBody(block);
@@ -167,6 +168,17 @@ export class BodyFiller implements Filler, ByteSink, WatchedUpload {
 function shorterEnd({ block, unitBytes }: Filling): number | undefined {
   const bytes = unitBytes === undefined ? Infinity : alignUp(block.filledBytes + 1, unitBytes);
   return bytes < block.maxBytes ? bytes : undefined;
+}
+
+/**
+ * After a lost connection, aiohttp repeats a PUT with a body that it has already used up. The S3 clients above it
+ * rewind the body and try again after a 503, but give up after IncompleteBody.
+ */
+function missingBody(): CopysetError {
+  const details = { reason: 'incomplete-body', s3: 'ServiceUnavailable' };
+  return new CopysetError('request.invalid', 'the request has declared a body, but has none; send it again', {
+    details,
+  });
 }
 
 function wrongLength(problem: string): CopysetError {
