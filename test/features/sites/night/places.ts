@@ -39,7 +39,7 @@ export async function startPlaces(stack: AsyncDisposableStack): Promise<Places> 
     'trusted-proxies': [clients.address],
   };
   // Six nodes with their databases and the job need more than two cores.
-  const nodes = sized({ sample: 1, full: 3 });
+  const nodes = sized({ sample: 1, full: 3 }) > 1 ? 3 : 1;
   const plan = { catalog: nodes > 1 ? 'etcd' : 'sqlite', nodes, arbiter: launchSingleEtcd(arbiter), options } as const;
   const [east, west] = await Promise.all([
     startSite(ofEast, { ...plan, name: 'east' }),

@@ -33,7 +33,7 @@ import { hasReservationsOf, nameIsElsewhere } from './reservations.ts';
 import { syncNames } from './sync.ts';
 
 /** Creations contend for the same few records, so a burst of them would delay the standby until it is released. */
-const placesOf = memoize((_: NameParts['leases']) => new Semaphore('creations of buckets', 8, 1_000));
+const placesOf = memoize<NameParts['leases'], Semaphore>(() => new Semaphore('creations of buckets', 8, 1_000));
 
 type Request = ReturnType<typeof requestBucket.request.decode>;
 
