@@ -15,6 +15,7 @@ import { patiently } from '../../store/cluster/machines/site.ts';
 import { S3Client } from '../../support/client.ts';
 import { type Site, watchingLogs } from '../../support/machine-sites.ts';
 import { seedsToRun, trace } from '../../support/seeds.ts';
+import { sized } from '../../support/size.ts';
 import { installTorch } from './checkpoints/job.ts';
 import { checkingHistories, type Fault, survive, untilProtected } from './night/faults.ts';
 import { MixedClients } from './night/mixed-clients.ts';
@@ -129,7 +130,8 @@ describeClient('the night', await findTools(), (tools) => {
   test('the job and the writers survive, and all histories are linearizable', { timeout: 900_000 }, async () => {
     const [seed = 0] = seedsToRun(1, 1);
     await using stack = new AsyncDisposableStack();
-    const places = await startPlaces(stack);
+    // Six nodes with their databases and the job need more than two cores.
+    const places = await startPlaces(stack, sized({ sample: 1, full: 3 }) > 1 ? 3 : 1);
     onTestFinished(() => trace(`HAProxy has printed:\n${places.clients.log}`));
     const ca = await readFile(places.certificate, 'utf8');
     const mixed = new MixedClients({ sites: places.sites, random: seededRandom(seed), maxPauseMs: 800, ca });

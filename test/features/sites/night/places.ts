@@ -13,7 +13,6 @@ import { patiently } from '../../../store/cluster/machines/site.ts';
 import { CopysetProgram } from '../../../support/dev-process.ts';
 import { command, joinGroup } from '../../../support/linked-sites.ts';
 import { machinesOf, type Site, startSite } from '../../../support/machine-sites.ts';
-import { sized } from '../../../support/size.ts';
 import { type Pair, untilProtected } from './faults.ts';
 import { bucket } from './subjects.ts';
 
@@ -26,7 +25,8 @@ export type Places = Pair & {
   readonly certificate: string;
 };
 
-export async function startPlaces(stack: AsyncDisposableStack): Promise<Places> {
+/** `nodes` is the size of each site. */
+export async function startPlaces(stack: AsyncDisposableStack, nodes: 1 | 3): Promise<Places> {
   const create = async () => stack.use(await Network.create());
   const [ofEast, ofWest, network] = [await create(), await create(), await create()];
   // torchrun must be able to resolve the name of its machine.
@@ -38,8 +38,6 @@ export async function startPlaces(stack: AsyncDisposableStack): Promise<Places> 
     'admin-listen': '0.0.0.0:9003',
     'trusted-proxies': [clients.address],
   };
-  // Six nodes with their databases and the job need more than two cores.
-  const nodes = sized({ sample: 1, full: 3 }) > 1 ? 3 : 1;
   const plan = { catalog: nodes > 1 ? 'etcd' : 'sqlite', nodes, arbiter: launchSingleEtcd(arbiter), options } as const;
   const [east, west] = await Promise.all([
     startSite(ofEast, { ...plan, name: 'east' }),
