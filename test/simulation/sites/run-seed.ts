@@ -146,7 +146,14 @@ class Story {
     const world = this.#world;
     const { home, history } = world;
     await replicateTo(world, world.replicas);
+    // A standby has the uploads that faults have left open, with their parts and their share of its quota.
+    await world.inSite(home, async ({ store }) => {
+      const query = { prefix: '', delimiter: '', after: undefined, limit: 1_000 };
+      for (const { key, id } of (await store.listUploads(bucket, query)).uploads)
+        await store.abortUpload({ bucket, key, id });
+    });
     await world.until('all sites are equal', () => areInSync(world));
+    await world.until('the standby has no upload', () => countRecords(world.site('b'), 'upload') === 0);
     for (const site of world.sites.values()) await checkBlocks(world, site);
     if (this.#hasCarriers) this.#checkCarriers();
     await this.#checkQuota(world.site('b'));
