@@ -1,9 +1,11 @@
 import { availableParallelism } from 'node:os';
 import { defineConfig } from 'vitest/config';
 import { safetyFlags } from './bin/runtime.mjs';
-import { findTestFiles, hasLabel, isSystemTest } from './tools/test/selection.ts';
+import { findTestFiles, knownTags, type TestFile } from './tools/test/selection.ts';
 
 const isFullSize = process.env.TEST_SIZE === 'full';
+
+const files = findTestFiles();
 
 const setupFiles = {
   quick: [],
@@ -13,11 +15,12 @@ const setupFiles = {
 };
 
 /** Projects run one after another, by their `groupOrder`. */
-function project(name: keyof typeof setupFiles, groupOrder: number, include: string[], timeoutMinutes: number) {
+function project(name: TestFile['project'], groupOrder: number, timeoutMinutes: number) {
   const timeoutMs = (isFullSize ? 60 : timeoutMinutes) * 60_000;
   return {
     name,
-    include,
+    include: files.filter((file) => file.project === name).map(({ path }) => path),
+    tags: knownTags.map((tag) => ({ name: tag })),
     sequence: { groupOrder },
     pool: 'forks',
     env: { COPYSET_POISON_MEMORY: '1' },
@@ -32,22 +35,16 @@ function project(name: keyof typeof setupFiles, groupOrder: number, include: str
   };
 }
 
-const files = Object.groupBy(findTestFiles(), (path) => {
-  if (!isSystemTest(path)) return 'quick';
-  if (hasLabel(path, 'virtual')) return 'virtual';
-  return hasLabel(path, 'alone') ? 'alone' : 'system';
-});
-
 export default defineConfig({
   test: {
     // Many tests wait for real servers, so three files run at once even on two cores. At full size, one is enough.
     maxWorkers: isFullSize ? 1 : Math.max(3, availableParallelism() - 1),
     projects: [
-      { test: { ...project('quick', 1, files.quick ?? [], 1), isolate: false } },
+      { test: { ...project('quick', 1, 1), isolate: false } },
       // The limit is well above that of `until`, so that a wait fails with its own error and is not repeated.
-      { test: project('system', 2, files.system ?? [], 10) },
-      { test: project('virtual', 2, files.virtual ?? [], 10) },
-      { test: { ...project('alone', 3, files.alone ?? [], 10), maxWorkers: 1 } },
+      { test: project('system', 2, 10) },
+      { test: project('virtual', 2, 10) },
+      { test: { ...project('alone', 3, 10), maxWorkers: 1 } },
     ],
   },
 });

@@ -1,4 +1,4 @@
-/** The size of the tests in files named `*.sampled.*`: how many seeds, rounds or objects they use. */
+/** How many seeds, rounds or objects a test uses. `npm run test:long` runs the test files that import this one. */
 
 /**
  * Returns `full` in `npm run test:long`, and `sample` in every other run.

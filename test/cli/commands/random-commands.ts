@@ -33,7 +33,7 @@ export async function runRandomCommands(seed: number): Promise<void> {
       const outcome = { code, hadFaults: injected.length > 0 };
       judge(command, { before, after: await stateOf(box) }, outcome);
     } catch (cause) {
-      throw new Error(`${story}\nReplay: ${replayWith(seed, 'test/cli/commands/random-commands.sampled.ci.test.ts')}`, {
+      throw new Error(`${story}\nReplay: ${replayWith(seed, 'test/cli/commands/random-commands.ci.test.ts')}`, {
         cause,
       });
     }

@@ -1,4 +1,4 @@
-/** Renames a repository, and changes its visibility. interrupted-moves.sampled.nightly.test.ts interrupts moves. */
+/** Renames a repository, and changes its visibility. interrupted-moves.nightly.test.ts interrupts moves. */
 import { expect, test } from 'vitest';
 import { allow, configPath, hubRequests, model, publicPolicy } from './read-requests.ts';
 import { storeRepository } from './stored-repository.ts';

@@ -1,4 +1,4 @@
-/** more-failures.sampled.virtual.nightly.test.ts has the other failures. `COPYSET_TRACE=1` prints each step. */
+/** more-failures.virtual.nightly.test.ts has the other failures. `COPYSET_TRACE=1` prints each step. */
 import { test } from 'vitest';
 import { VirtualNetwork } from '../../virtual/stories/network.ts';
 import { etcdMembers } from './machines/databases.ts';

@@ -1,4 +1,8 @@
-/** Loads and runs the image with the commands of docs/operating/install.md, and uses it with boto3. */
+/**
+ * Loads and runs the image with the commands of docs/operating/install.md, and uses it with boto3.
+ *
+ * @module-tag release
+ */
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

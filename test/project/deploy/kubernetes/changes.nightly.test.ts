@@ -1,4 +1,8 @@
-/** Installs the examples of values.yaml, and gives the running release values that are wrong or affect clients. */
+/**
+ * Installs the examples of values.yaml, and gives the running release values that are wrong or affect clients.
+ *
+ * @module-tag alone
+ */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';

@@ -1,6 +1,8 @@
 /**
  * The first steps of a few runs with real processes: one with three sites, a fleet and differences, and one for
  * each kind of cluster.
+ *
+ * @module-tag alone
  */
 
 import { rm } from 'node:fs/promises';

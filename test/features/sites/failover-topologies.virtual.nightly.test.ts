@@ -1,6 +1,6 @@
 /**
  * Automatic and forced failovers. `COPYSET_SEED=N` chooses other faults and requests, and
- * `COPYSET_TRACE=1` prints each step. failover.sampled.ci.test.ts has a failover between real processes.
+ * `COPYSET_TRACE=1` prints each step. failover.ci.test.ts has a failover between real processes.
  */
 import { expect, test } from 'vitest';
 import { seededRandom, shuffled } from '../../../src/base/random.ts';

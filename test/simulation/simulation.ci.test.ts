@@ -9,7 +9,7 @@ const timeoutMs = sized({ sample: 300_000, full: 6 * 3_600_000 });
 test(
   `${seeds} stores live through kills, power cuts, lost volumes and failing calls, and lose nothing`,
   async () => {
-    await runSeeds(oneMachine, seeds, 'test/simulation/simulation.sampled.ci.test.ts');
+    await runSeeds(oneMachine, seeds, 'test/simulation/simulation.ci.test.ts');
   },
   timeoutMs,
 );
@@ -17,7 +17,7 @@ test(
 test(
   'stores with coded buckets do so too',
   async () => {
-    await runSeeds(codedMachine, sized({ sample: 1, full: 500 }), 'test/simulation/simulation.sampled.ci.test.ts');
+    await runSeeds(codedMachine, sized({ sample: 1, full: 500 }), 'test/simulation/simulation.ci.test.ts');
   },
   timeoutMs,
 );

@@ -9,7 +9,7 @@ const timeoutMs = sized({ sample: 300_000, full: 3 * 3_600_000 });
 test(
   `${seeds} groups of sites live through partitions, crashes and restores, and end equal`,
   async () => {
-    await runSeeds(severalSites, seeds, 'test/simulation/sites/sites.sampled.ci.test.ts');
+    await runSeeds(severalSites, seeds, 'test/simulation/sites/sites.ci.test.ts');
   },
   timeoutMs,
 );

@@ -1,6 +1,8 @@
 /**
  * Installs the npm package, the wheel and the website by the commands of their pages. The system is a minimal Debian
  * without a network, the sources or a compiler. It gets only Node, npm, Python and the wheels that ours depends on.
+ *
+ * @module-tag release
  */
 import { mkdtemp, readFile, realpath, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,8 @@
-/** Follows docs/operating/build-a-site.md on three empty Debian systems with systemd, each in a container. */
+/**
+ * Follows docs/operating/build-a-site.md on three empty Debian systems with systemd, each in a container.
+ *
+ * @module-tag release
+ */
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,8 @@
-/** The Debian package with a real systemd in a container: installed as documented, upgraded, rolled back, removed. */
+/**
+ * The Debian package with a real systemd in a container: installed as documented, upgraded, rolled back, removed.
+ *
+ * @module-tag release
+ */
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

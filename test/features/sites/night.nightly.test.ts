@@ -2,6 +2,8 @@
  * Sites are destroyed and cut off while a training job saves a checkpoint, and nobody runs a command. Meanwhile, other
  * clients change buckets, keys and quotas, and read through both sites. After each round, the test prints the longest
  * pauses and every error that a client has seen. `COPYSET_TRACE=1` prints each step.
+ *
+ * @module-tag alone
  */
 import { readFile } from 'node:fs/promises';
 import { expect, onTestFinished, test } from 'vitest';

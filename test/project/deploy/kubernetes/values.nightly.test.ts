@@ -1,4 +1,8 @@
-/** The chart's job applies the values of one release through its life, and `helm test` judges the site. */
+/**
+ * The chart's job applies the values of one release through its life, and `helm test` judges the site.
+ *
+ * @module-tag alone
+ */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';

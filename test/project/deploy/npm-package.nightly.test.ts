@@ -1,4 +1,8 @@
-/** Installs the npm package into an empty project, and uses it as a user would. */
+/**
+ * Installs the npm package into an empty project, and uses it as a user would.
+ *
+ * @module-tag release
+ */
 import { execFile } from 'node:child_process';
 import { glob, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,8 @@
-/** Installs the Helm chart in each of its modes. */
+/**
+ * Installs the Helm chart in each of its modes.
+ *
+ * @module-tag alone
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

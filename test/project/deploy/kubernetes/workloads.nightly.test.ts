@@ -1,4 +1,8 @@
-/** Pods get credentials from their service accounts, and the chart's scheduler places them. The YAML is the guides'. */
+/**
+ * Pods get credentials from their service accounts, and the chart's scheduler places them. The YAML is the guides'.
+ *
+ * @module-tag alone
+ */
 import { globSync, readFileSync } from 'node:fs';
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,8 @@
-/** The packaged Helm chart renders valid manifests, and rejects values that cannot work. */
+/**
+ * The packaged Helm chart renders valid manifests, and rejects values that cannot work.
+ *
+ * @module-tag release
+ */
 import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';

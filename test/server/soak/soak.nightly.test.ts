@@ -1,4 +1,8 @@
-/** `TEST_SOAK_MINUTES=30` sets the time of all deployments together. */
+/**
+ * `TEST_SOAK_MINUTES=30` sets the time of all deployments together.
+ *
+ * @module-tag alone
+ */
 import { randomInt } from 'node:crypto';
 import { test } from 'vitest';
 import { seedsToRun } from '../../support/seeds.ts';

@@ -4,6 +4,8 @@
  *
  * The volume `single` has the only copy of its blocks, so that no repair can hide a loss. The volumes `left` and
  * `right` mirror each other, so that the repair both reads from HDFS and writes to it.
+ *
+ * @module-tag alone
  */
 
 import { createHash } from 'node:crypto';

@@ -9,7 +9,7 @@ const timeoutMs = sized({ sample: 300_000, full: 3 * 3_600_000 });
 test(
   `${seeds} groups of sites live through concurrent writes, moves and failovers, and end equal`,
   async () => {
-    await runSeeds(failovers, seeds, 'test/simulation/failover/failover.sampled.ci.test.ts');
+    await runSeeds(failovers, seeds, 'test/simulation/failover/failover.ci.test.ts');
   },
   timeoutMs,
 );

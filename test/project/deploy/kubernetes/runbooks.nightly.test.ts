@@ -1,6 +1,8 @@
 /**
  * Installs the chart with buckets, keys and a fleet, and runs the commands of kubernetes-runbooks.md while a client
  * writes. It prints the failed requests of each runbook.
+ *
+ * @module-tag alone
  */
 import { spawn } from 'node:child_process';
 import { readFileSync, realpathSync } from 'node:fs';

@@ -1,4 +1,8 @@
-/** Crowds of clients are delayed, but neither fail nor cost a node its lease. */
+/**
+ * Crowds of clients are delayed, but neither fail nor cost a node its lease.
+ *
+ * @module-tag alone
+ */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';

@@ -7,7 +7,7 @@ import { checkSequences, reporter, tell } from './check-sequences.ts';
 import { sequences } from './operations.ts';
 import { runSequence } from './run-sequence.ts';
 
-const file = 'test/api/s3/model/s3-model.sampled.test.ts';
+const file = 'test/api/s3/model/s3-model.test.ts';
 
 const count = sized({ sample: 40, full: 5_000 });
 

@@ -3,7 +3,7 @@ import { sized } from '../../support/size.ts';
 import { runSeeds } from '../run-seeds.ts';
 import { codedNodes, runSeed, severalNodes } from './run-seed.ts';
 
-const file = 'test/simulation/nodes/nodes.sampled.ci.test.ts';
+const file = 'test/simulation/nodes/nodes.ci.test.ts';
 /** The sample has one seed for each kind of site. */
 const seeds = sized({ sample: 6, full: 2_000 });
 const timeoutMs = sized({ sample: 300_000, full: 6 * 3_600_000 });

@@ -97,7 +97,7 @@ test.each(seedsToRun(1, sized({ sample: 3, full: 60 })))(
     const hub = Uploader.of(api, random.integer(2) === 0 ? undefined : await api.createKey('narrow', narrow));
     await hub.create();
     const model = new Model(hub, random, (await hub.read())?.commit ?? '');
-    const replay = replayWith(seed, 'test/features/hub/random-changes.sampled.test.ts');
+    const replay = replayWith(seed, 'test/features/hub/random-changes.test.ts');
     for (let step = 0; step < 25; step++) {
       const action = pick(random, ['commit', 'commit', 'commit', 'commit', 'changeRef', 'changeRef', 'prune'] as const);
       await model[action](`Step ${step}`);
