@@ -259,7 +259,7 @@ export const modules: Readonly<Record<string, Module>> = {
   },
   'api/s3': {
     imports: ['clients/s3/sigv4', 'clients/hub/format', 'clients/admin', 'store/access', 'store/object', 'api/openid'],
-    purpose: ['The S3 API on top of the object API.', 'It includes the two HTTP servers that serve it.'],
+    purpose: ['The S3 API on top of the object API.', 'It includes the HTTP server that serves it.'],
   },
   'api/admin': {
     imports: [

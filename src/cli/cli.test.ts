@@ -164,8 +164,8 @@ function jsonLines(text: string): unknown[] {
 
 describe('status', () => {
   test.each([
-    [{ serving: 2, wanted: 2 }, 'HTTP server: fast, 2 threads (selected automatically)'],
-    [{ serving: 0, wanted: 1 }, 'HTTP server: fast, 0 of 1 thread (selected automatically)'],
+    [{ serving: 2, wanted: 2 }, 'Data threads: 2'],
+    [{ serving: 0, wanted: 1 }, 'Data threads: 0 of 1'],
   ])('says how many threads serve: %j', async (serving, line) => {
     threads = serving;
     expect((await run('status --details')).out).toContain(line);
@@ -177,7 +177,7 @@ describe('status', () => {
     expect(code, 'there is a problem').toBe(3);
     expect(out).toContain('New buckets: 3 copies, write quorum 2. Under-replicated blocks: 17');
     expect(out).toContain('Stored: 10 GiB in all replicas, which take 20 GiB with the copies of the storage engines');
-    expect(out).toContain('HTTP server: fast (selected automatically)');
+    expect(out).not.toMatch(/Data threads|sendfile/);
     expect(out).toMatch(/Memory for transfers: 0 B of 256(\.0)? MiB used/);
     expect(out).toContain('Unfinished uploads: 16 MiB in 2 parts\n');
     expect(out).toMatch(/^a +active {2}disk {3}1,234 {2}5\.0 GiB/m);

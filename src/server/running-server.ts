@@ -59,8 +59,6 @@ type OwnOptions = {
   readonly cache: readonly string[];
   /** The address of the S3 API. Port 0 selects a free port. */
   readonly listen: ListenAddress;
-  /** Which implementation of the HTTP server serves the S3 API. */
-  readonly s3Front: 'auto' | 'fast' | 'portable';
   /** The number of data threads. With 0, the main thread serves the S3 API; `auto` depends on the number of cores. */
   readonly threads: number | 'auto';
   readonly verifyReads: 'window' | 'always';

@@ -7,6 +7,7 @@ import type { Address, Certificate, HttpServer } from '../api/s3/http/http-serve
 import { defaultS3Limits, minHeldBytes, type S3Limits } from '../api/s3/limits.ts';
 import { type ForwardedOptions, forwardedByEdges, forwardedS3 } from '../api/s3/server.ts';
 import { systemClock } from '../base/clock.ts';
+import { libc } from '../base/libc.ts';
 import { fixedBytes, maxDefaultThreads } from '../base/memory-needs.ts';
 import { GiB } from '../base/units.ts';
 import type { FrontStatus } from '../clients/admin/front-status.ts';
@@ -40,10 +41,7 @@ type ReloadableS3Server = RunningS3Server & Pick<HttpServer, 'setCertificate'>;
 
 type ListenSettings = Pick<ServerOptions, 'listen' | 'tls' | 'threads' | 'memoryBytes'>;
 type ApiSettings = HubSettings &
-  Pick<
-    ServerOptions,
-    's3Front' | 'hostDomains' | 'trustedProxies' | 'region' | 'signatureV2' | 'signOn' | 'kubernetes'
-  >;
+  Pick<ServerOptions, 'hostDomains' | 'trustedProxies' | 'region' | 'signatureV2' | 'signOn' | 'kubernetes'>;
 
 type ServeS3Options = {
   readonly account: { readonly key: AccessKey; readonly accountId: string };
@@ -70,8 +68,8 @@ type ClientParts = Pick<ServeS3Options, 'monitoring' | 'limits' | 'blockThreads'
 export async function serveS3(parts: ServeS3Options): Promise<RunningS3Server> {
   const { dataKey, storage, monitoring, blockThreads, sites, edges, mirror, limits, console, options } = parts;
   const { key, accountId } = parts.account;
-  const { s3Front: httpServer, hostDomains: domains, trustedProxies, region, signatureV2 } = options;
-  const front = { httpServer, domains, trustedProxies, region, signatureV2, hubBuckets: hubBucketsOf(options) };
+  const { hostDomains: domains, trustedProxies, region, signatureV2 } = options;
+  const front = { domains, trustedProxies, region, signatureV2, hubBuckets: hubBucketsOf(options) };
   const issuers = { signOn: options.signOn, kubernetes: options.kubernetes };
   const settings = { ...front, issuers, key, accountId, dataKey, console, mirror: mirror?.settings };
   const store = storeOf({ storage, sites, mirror });
@@ -161,7 +159,7 @@ async function serveInMainThread(parts: ClientParts, settings: S3Settings): Prom
     setCertificate: server.setCertificate,
     setAccount: (account) => server.setAccount(account),
     address: server.address,
-    status: () => ({ ...server.status, threads: { serving: 0, wanted: 0 }, memory: memoryOf(context) }),
+    status: () => statusOf(context, settings, { serving: 0, wanted: 0 }),
     problem: () => undefined,
     drain: (deadlineMs) => server.drain(deadlineMs),
   };
@@ -192,14 +190,16 @@ async function serveInThreads(
     setCertificate: (certificate) => server.setCertificate(certificate),
     setAccount: (account) => server.setAccount(account),
     address: server.address,
-    status: () => ({ ...server.status, threads: { serving: server.serving, wanted }, memory: memoryOf(context) }),
+    status: () => statusOf(context, settings, { serving: server.serving, wanted }),
     problem: () => (server.serving === 0 ? 'no data thread is running; see the log' : undefined),
     drain: (deadlineMs) => server.drain(deadlineMs),
   };
 }
 
-function memoryOf({ memory }: ObjectContext): FrontStatus['memory'] {
-  return { usedBytes: memory.inUse, limitBytes: memory.capacity };
+function statusOf({ memory }: ObjectContext, { tls }: S3Settings, threads: FrontStatus['threads']): FrontStatus {
+  // TLS cannot use `sendfile`, so it loses nothing if the system call is not available.
+  const lacksSendfile = libc === undefined && tls === undefined;
+  return { lacksSendfile, threads, memory: { usedBytes: memory.inUse, limitBytes: memory.capacity } };
 }
 
 /** With fewer cores, extra threads only cost memory and CPU time. */

@@ -212,7 +212,7 @@ async function openContext(
 
 function s3SettingsOf(options: EdgeServerOptions, edge: S3Settings['edge'], view: ServedView) {
   const { region, trustedProxies, hostDomains: domains } = options;
-  const front = { httpServer: 'auto', signatureV2: 'on', region, trustedProxies, domains } as const;
+  const front = { signatureV2: 'on', region, trustedProxies, domains } as const;
   return { ...front, hubBuckets: hubBucketsOf(options), edge, view, accountId: view.accountId, dataKey: undefined };
 }
 

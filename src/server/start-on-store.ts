@@ -4,12 +4,12 @@
  */
 import type { MessagePort } from 'node:worker_threads';
 import { bucketRules } from '../api/s3/bucket-rules.ts';
-import type { Address, Certificate, HttpServerChoice, HttpServerStatus } from '../api/s3/http/http-server.ts';
+import type { Address, Certificate, HttpServer } from '../api/s3/http/http-server.ts';
 import type { RequestRecord } from '../api/s3/http/request-record.ts';
 import type { HubApi } from '../api/s3/hub-api.ts';
 import type { S3Limits } from '../api/s3/limits.ts';
 import type { S3Api, S3ApiOptions } from '../api/s3/s3-api.ts';
-import { type S3Options, type S3Server, startS3 } from '../api/s3/server.ts';
+import { type S3Options, startS3 } from '../api/s3/server.ts';
 import { present } from '../base/assert.ts';
 import { systemClock } from '../base/clock.ts';
 import type { AuditEntry, AuditRoom } from '../base/observe/audit.ts';
@@ -35,7 +35,6 @@ export type S3Settings = ServedAccount & {
   /** Set if this server is an edge, which knows only its own access key. */
   readonly edge?: (EdgeSecret & { readonly publicMaxAgeMs: number }) | undefined;
   readonly dataKey: Uint8Array | undefined;
-  readonly httpServer: HttpServerChoice;
   readonly domains: readonly string[];
   readonly trustedProxies?: readonly string[] | undefined;
   readonly region: string;
@@ -50,7 +49,7 @@ export type S3Settings = ServedAccount & {
 
 type ThreadOptions = Pick<S3Options, 'log' | 'audit' | 'listen' | 'waiting' | 'isReady' | 'limits'>;
 
-export type StoreS3Server = S3Server & {
+export type StoreHttpServer = HttpServer & {
   /** Makes later requests use these settings. */
   setAccount(account: ServedAccount): void;
 };
@@ -59,7 +58,7 @@ export async function startOnStore(
   store: ObjectStore,
   settings: S3Settings,
   threadOptions: ThreadOptions,
-): Promise<StoreS3Server> {
+): Promise<StoreHttpServer> {
   const { api, setAccount } = apiOnStore(store, settings);
   return Object.assign(await startS3({ ...api, ...threadOptions }), { setAccount });
 }
@@ -129,7 +128,7 @@ export type ThreadCommand =
   | { readonly kind: 'certificate'; readonly certificate: Certificate };
 
 export type ThreadReport =
-  | { readonly kind: 'listening'; readonly address: Address; readonly status: HttpServerStatus }
+  | { readonly kind: 'listening' }
   | { readonly kind: 'failed'; readonly error: SerializedError }
   | { readonly kind: 'answered'; readonly record: SerializedRecord }
   | { readonly kind: 'time'; readonly team: string; readonly ms: number }

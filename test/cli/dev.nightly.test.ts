@@ -131,9 +131,9 @@ describe('with default settings', () => {
     };
   });
 
-  test('selects the fast HTTP front and native BLAKE3', async () => {
+  test('uses sendfile and native BLAKE3', async () => {
     expect(await dev.status()).toMatchObject({
-      front: { kind: 'fast', reason: 'selected automatically' },
+      front: { lacksSendfile: false },
       hashEngine: 'native',
     });
     expect((await fetch(dev.ready.endpoint)).status).toBe(403);
@@ -160,12 +160,6 @@ describe('with default settings', () => {
     expect([second.code, second.out]).toEqual([2, '']);
     expect(second.err).toContain(listen);
   });
-});
-
-test('uses the configured HTTP front, and says so', async () => {
-  await using dev = await startDev(folder, '--s3-front', 'portable');
-  expect((await dev.status()).front).toMatchObject({ kind: 'portable', reason: 'as configured' });
-  expect((await fetch(dev.ready.endpoint)).status).toBe(403);
 });
 
 test('listens on an IPv6 address and any free port', async () => {

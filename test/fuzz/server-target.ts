@@ -1,5 +1,4 @@
-/** A fuzz target that sends each input to both HTTP servers, each of which has a store of its own in memory. */
-import assert from 'node:assert/strict';
+/** A fuzz target that sends each input to the S3 API of a store in memory. */
 import { seededRandom } from '../../src/base/random.ts';
 import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';
 import { startMemoryStorage } from '../support/memory-storage.ts';
@@ -24,25 +23,12 @@ export function scriptWith(...reads: readonly string[]): Connections {
 }
 
 export function serverTarget({ seeds, prepare }: Options): FuzzTarget {
-  const servers = [new Server('fast', prepare), new Server('portable', prepare)];
+  const server = new Server(prepare);
   return {
     seeds,
-    async check(input) {
-      const [fast = [], portable = []] = await Promise.all(servers.map((server) => server.send(input)));
-      for (const [connection, responses] of fast.entries()) assertAgreement(responses, portable[connection] ?? []);
-      return fast.flat().map(({ status }) => status);
-    },
-    close: async () => void (await Promise.all(servers.map((server) => server.stop()))),
+    check: async (input) => (await server.send(input)).flat().map(({ status }) => status),
+    close: () => server.stop(),
   };
-}
-
-/** Either server may close a connection earlier than the other, depending on how much of a request has arrived. */
-function assertAgreement(fast: readonly Message[], portable: readonly Message[]): void {
-  const common = Math.min(fast.length, portable.length);
-  const outcomes = (responses: readonly Message[]) =>
-    responses.slice(0, common).map(({ status, body }) => `${status} ${/<Code>(\w+)</.exec(body)?.[1] ?? ''}`);
-  const bodies = [fast, portable].map((responses) => responses.map(({ body }) => body.slice(0, 400)).join('\n'));
-  assert.deepEqual(outcomes(fast), outcomes(portable), `The two HTTP servers disagree:\n${bodies.join('\n\n')}`);
 }
 
 /** Planning a layout takes longer than all the rest of a start, so each server gets a copy of this catalog. */
@@ -55,12 +41,10 @@ type Running = { readonly api: TestS3Api; readonly connections: Connections; rea
 
 /** Starts again after each input that has changed the store, so that a finding can be repeated from its input alone. */
 class Server {
-  readonly #kind: 'fast' | 'portable';
   readonly #prepare: Options['prepare'];
   #running: Running | undefined;
 
-  constructor(kind: 'fast' | 'portable', prepare: Options['prepare']) {
-    this.#kind = kind;
+  constructor(prepare: Options['prepare']) {
     this.#prepare = prepare;
   }
 
@@ -82,7 +66,7 @@ class Server {
   async #start(): Promise<Running> {
     const kv = new MemoryKv({ random: seededRandom(1) });
     for (const { key, value } of emptyCatalog) await kv.commit({ put: [{ key, value }] });
-    const api = await startTestS3Api({ httpServer: this.#kind, kv, isFormatted: true });
+    const api = await startTestS3Api({ kv, isFormatted: true });
     const connections = await this.#prepare(api);
     return { api, connections, revision: (await api.storage.kv.status()).revision };
   }

@@ -61,12 +61,12 @@ async function check(dev: DevProcess): Promise<void> {
   expect([status, body.equals(all.subarray(1_000_000, 5_000_000))]).toEqual([206, true]);
 }
 
-test.each(['auto', 'portable'])('without native packages, in memory, with the HTTP server "%s"', async (front) => {
-  await using dev = await start(['--s3-front', front], { under });
+test('without native packages, in memory', async () => {
+  await using dev = await start([], { under });
   await fill(dev);
   await check(dev);
-  const { hashEngine, front: serving } = await dev.status();
-  expect([hashEngine, serving.reason.includes('koffi')]).toEqual(['WASM', front === 'auto']);
+  const { hashEngine, front } = await dev.status();
+  expect([hashEngine, front.lacksSendfile]).toEqual(['WASM', true]);
 });
 
 test.runIf(process.platform === 'linux')('without them, a data thread does not keep discarded blocks', async () => {
@@ -90,7 +90,7 @@ test('a store can be moved to a machine without them and back', async () => {
     if (turn === 0) await fill(dev);
     await check(dev);
     const { front } = await dev.status();
-    expect(front.reason.includes('koffi')).toBe(turn === 1 || libc === undefined);
+    expect(front.lacksSendfile).toBe(turn === 1 || libc === undefined);
     expect(await dev.end()).toBe(0);
   }
 });

@@ -45,8 +45,7 @@ export const status: StoreStatus = {
   cacheTiers: [],
   endpoint: 'http://127.0.0.1:9000',
   front: {
-    kind: 'fast',
-    reason: 'selected automatically',
+    lacksSendfile: false,
     threads: { serving: 0, wanted: 0 },
     memory: { usedBytes: 0, limitBytes: 2 ** 28 },
   },

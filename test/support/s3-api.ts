@@ -1,8 +1,8 @@
 import { bucketRules } from '../../src/api/s3/bucket-rules.ts';
-import type { Address } from '../../src/api/s3/http/http-server.ts';
+import type { Address, HttpServer } from '../../src/api/s3/http/http-server.ts';
 import type { RequestRecord } from '../../src/api/s3/http/request-record.ts';
 import { defaultRegion } from '../../src/api/s3/operation.ts';
-import { type S3Options, type S3Server, startS3 } from '../../src/api/s3/server.ts';
+import { type S3Options, startS3 } from '../../src/api/s3/server.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import { createLog } from '../../src/base/observe/log.ts';
 import { seededRandom } from '../../src/base/random.ts';
@@ -35,11 +35,11 @@ export type Ask = {
 
 export class TestS3Api {
   readonly storage: MemoryStorage;
-  readonly server: S3Server;
+  readonly server: HttpServer;
   readonly records: RequestRecord[];
   readonly #certificate: string | undefined;
 
-  constructor(storage: MemoryStorage, server: S3Server, records: RequestRecord[], certificate?: string) {
+  constructor(storage: MemoryStorage, server: HttpServer, records: RequestRecord[], certificate?: string) {
     this.#certificate = certificate;
     this.storage = storage;
     this.server = server;
@@ -142,16 +142,7 @@ export class TestS3Api {
 
 export type TestS3ApiOptions = Pick<
   S3Options,
-  | 'limits'
-  | 'domains'
-  | 'accessOf'
-  | 'corsOf'
-  | 'httpServer'
-  | 'signatureV2'
-  | 'tls'
-  | 'trustedProxies'
-  | 'hubBuckets'
-  | 'audit'
+  'limits' | 'domains' | 'accessOf' | 'corsOf' | 'signatureV2' | 'tls' | 'trustedProxies' | 'hubBuckets' | 'audit'
 > & {
   readonly port?: number;
   readonly clock?: S3Options['clock'];
@@ -198,7 +189,7 @@ export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<Te
 type TestS3ApiParts = Pick<S3Options, 'store' | 'clock' | 'log'> & { readonly waiting: () => number };
 type TestS3ApiChoices = Omit<TestS3ApiOptions, 'port' | 'clock' | 'kv' | 'isFormatted' | 'memory'>;
 
-function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: TestS3ApiChoices): Promise<S3Server> {
+function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: TestS3ApiChoices): Promise<HttpServer> {
   return startS3({
     ...parts,
     credentials: storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store: parts.store }),
@@ -219,11 +210,11 @@ function servesByThreads({ accessOf, corsOf, audit, clock }: TestS3ApiOptions): 
 
 function startByThreads(
   { log, ...parts }: TestS3ApiParts & { readonly listen: Address },
-  { httpServer = 'auto', domains = [], limits = {}, signatureV2 = 'on', ...more }: TestS3ApiChoices,
+  { domains = [], limits = {}, signatureV2 = 'on', ...more }: TestS3ApiChoices,
 ) {
   const silent = createLog({ level: 'error', clock: parts.clock, write: () => undefined });
   const identity = { key: testKey, accountId: testAccountId, dataKey: undefined, region: defaultRegion };
-  const settings = { ...identity, httpServer, domains, signatureV2, ...more };
+  const settings = { ...identity, domains, signatureV2, ...more };
   return startDataThreads({ ...parts, settings, limits, threads: 1, record: log, log: silent });
 }
 

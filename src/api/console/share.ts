@@ -10,9 +10,9 @@ import { issueTemporaryCredentials } from '../../store/access/temporary-credenti
 import { checkBucketName, checkKey } from '../../store/object/names.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
 import { maxExpiresSeconds } from '../s3/signature/presigned.ts';
+import { attachment } from './browser-transport.ts';
 import type { ConsoleParts } from './parts.ts';
 import type { User } from './sessions.ts';
-import { attachment } from './transfers.ts';
 import type { Visit } from './visit.ts';
 
 /**

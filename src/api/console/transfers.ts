@@ -9,19 +9,17 @@ import { TeamPlaces } from '../../base/async/team-places.ts';
 import { hex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { idBytes, type RequestId } from '../../base/ids.ts';
-import { percentDecode, splitTarget, uriEncode } from '../../clients/s3/sigv4/canonical.ts';
+import { splitTarget } from '../../clients/s3/sigv4/canonical.ts';
 import type { HeaderPair } from '../../clients/s3/sigv4/sign.ts';
 import { allowSlowBody } from '../admin/http/listener.ts';
 import { newQueues } from '../s3/http/admission.ts';
 import { Exchange } from '../s3/http/exchange.ts';
 import { HttpDate } from '../s3/http/http-date.ts';
-import { PortableTransport } from '../s3/http/portable-transport.ts';
 import type { ExchangeContext } from '../s3/http/running-request.ts';
-import type { ReplyHead } from '../s3/http/transport.ts';
 import { defaultS3Limits, minHeldBytes } from '../s3/limits.ts';
-import { parseQuery, type RequestHead } from '../s3/request.ts';
+import { parseQuery } from '../s3/request.ts';
 import { S3Api } from '../s3/s3-api.ts';
-import type { Client } from '../s3/trusted-proxies.ts';
+import { BrowserTransport } from './browser-transport.ts';
 import type { ConsoleParts } from './parts.ts';
 import type { Sessions, User } from './sessions.ts';
 
@@ -33,12 +31,6 @@ const limits = { ...defaultS3Limits, heldResponseBytes, heldDocumentBytes };
 
 const requestHeaders = /^(content-.*|transfer-encoding|range|if-.*|cache-control|expires|x-amz-.*|x-copyset-.*)$/;
 const signatureHeaders = /^x-amz-(date|security-token|content-sha256)$/;
-const responseHeaders =
-  /^(content-(length|range)|accept-ranges|etag|last-modified|retry-after|date|connection|x-amz-.*|x-copyset-.*)$/;
-/** The uploader of an object has chosen these. The page gets them under another name, on which no browser acts. */
-const storedHeaders = /^(content-(type|encoding|disposition|language)|cache-control|expires)$/;
-/** Browsers run nothing in these types. */
-const passiveTypes = /^(image\/(png|jpeg|gif|webp|avif|bmp)|(audio|video)\/[\w.-]+|text\/plain|application\/json)$/;
 /** What a browser may use a response for, as it says in Sec-Fetch-Dest. A `document` becomes a download. */
 const destinations: readonly string[] = ['empty', 'document', 'image', 'audio', 'video'];
 
@@ -75,7 +67,7 @@ export class Transfers {
       .filter(([name]) => requestHeaders.test(name) && !signatureHeaders.test(name))
       .map(([name, value]): HeaderPair => [name, String(value)]);
     const head = this.#sessions.sign(user, { method: request.method ?? '', target, headers });
-    const transport = new BrowserTransport(user, response, { ...this.#context, head });
+    const transport = new BrowserTransport(request, response, { ...this.#context, head, client: user.client });
     // A transfer has no deadline. Like the S3 port, it needs a minimum rate, and ends if the browser is silent.
     allowSlowBody(request);
     response.setTimeout(limits.idleTimeoutMs, () => {
@@ -105,41 +97,4 @@ function targetOf({ url, request: { method, headers } }: User): string {
   if (path === '/' && (method !== 'GET' || parseQuery(query).has('Action')))
     throw new CopysetError('request.invalid', 'The path / can only list the buckets');
   return target;
-}
-
-class BrowserTransport extends PortableTransport {
-  override readonly head: RequestHead;
-  readonly client: Client;
-
-  constructor(user: User, response: ServerResponse, { head, clock }: ExchangeContext & { readonly head: RequestHead }) {
-    super(user.request, response, { clock, limits, expectsContinue: false });
-    this.head = head;
-    this.client = user.client;
-  }
-
-  override begin({ status, headers }: ReplyHead): void {
-    const passed = Object.entries(headers).flatMap(([name, value]) => {
-      if (storedHeaders.test(name)) return [[`x-copyset-stored-${name}`, value]];
-      return responseHeaders.test(name) ? [[name, value]] : [];
-    });
-    const own = {
-      'content-type': harmlessType(headers['content-type'] ?? '', this.head.method),
-      'content-disposition': attachment(this.head.target),
-      'content-security-policy': "sandbox; default-src 'none'; frame-ancestors 'none'",
-    };
-    super.begin({ status, headers: { ...Object.fromEntries(passed), ...own } });
-  }
-}
-
-/** The response to HEAD has no body that a browser could interpret, so it keeps the object's type. */
-function harmlessType(type: string, method: string): string {
-  if (method === 'HEAD' && type !== '') return type;
-  const essence = type.replace(/;.*/, '').trim().toLowerCase();
-  return passiveTypes.test(essence) ? essence : 'application/octet-stream';
-}
-
-/** The value of Content-Disposition that saves an object under the last segment of its key (RFC 6266). */
-export function attachment(target: string): string {
-  const path = Buffer.from(percentDecode(splitTarget(target).path) ?? []).toString();
-  return `attachment; filename*=UTF-8''${uriEncode(path.split('/').at(-1) || 'download', { keepSlash: false })}`;
 }

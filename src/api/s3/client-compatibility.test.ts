@@ -1,4 +1,4 @@
-/** What common S3 clients rely on, with both HTTP servers. */
+/** What common S3 clients rely on. */
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -12,11 +12,11 @@ function md5(bytes: Uint8Array): string {
   return createHash('md5').update(bytes).digest('hex');
 }
 
-describe.each(['fast', 'portable'] as const)('with the %s HTTP server', (httpServer) => {
+describe('common S3 clients', () => {
   let s3Api: TestS3Api;
 
   beforeAll(async () => {
-    s3Api = await startTestS3Api({ httpServer });
+    s3Api = await startTestS3Api();
     await s3Api.put('/bucket/digits', '0123456789');
   });
 
@@ -182,7 +182,7 @@ describe.each(['fast', 'portable'] as const)('with the %s HTTP server', (httpSer
   });
 
   test('presigned URLs in Signature Version 2 can be disabled', async () => {
-    await using strict = await startTestS3Api({ httpServer, signatureV2: 'off' });
+    await using strict = await startTestS3Api({ signatureV2: 'off' });
     const expires = Math.floor(Date.now() / 1000) + 60;
     const connection = await strict.connect();
     connection.sendHead('GET', presignV2(testKey, { method: 'GET', path: '/bucket', expires }), [['host', 'test']]);

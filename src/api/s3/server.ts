@@ -1,24 +1,14 @@
-/** Starts the S3 API with the configured HTTP server. */
+/** Starts the S3 API. */
 
 import { hex } from '../../base/bytes.ts';
-import { CopysetError } from '../../base/errors.ts';
 import { idBytes, type RequestId } from '../../base/ids.ts';
-import { libc } from '../../base/libc.ts';
 import type { Random } from '../../base/random.ts';
 import type { Credentials } from '../../store/access/credentials.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
 import { checkFromEdge } from './edge-requests.ts';
 import { startFastHttpServer } from './http/fast/http-server.ts';
-import { Llhttp } from './http/fast/request-parser.ts';
 import { serveForwarded } from './http/forwarded-server.ts';
-import type {
-  Certificate,
-  HttpServer,
-  HttpServerChoice,
-  HttpServerOptions,
-  HttpServerStatus,
-} from './http/http-server.ts';
-import { startPortableHttpServer } from './http/portable-server.ts';
+import type { Certificate, HttpServer, HttpServerOptions } from './http/http-server.ts';
 import type { S3Log } from './http/request-record.ts';
 import { defaultS3Limits, type S3Limits } from './limits.ts';
 import { S3Api, type S3ApiOptions } from './s3-api.ts';
@@ -37,27 +27,13 @@ export type S3Options = Omit<S3ApiOptions, 'limits'> & {
   /** If a certificate is given, the server speaks HTTPS instead of HTTP. */
   readonly tls?: Certificate | undefined;
   readonly console?: HttpServerOptions['console'];
-  /** The HTTP server to use. The default is `auto`. */
-  readonly httpServer?: HttpServerChoice;
 };
 
-export type S3Server = HttpServer & { readonly status: HttpServerStatus };
-
-export async function startS3(options: S3Options): Promise<S3Server> {
-  const { random, httpServer = 'auto', waiting = () => 0 } = options;
+export async function startS3(options: S3Options): Promise<HttpServer> {
+  const { random, waiting = () => 0 } = options;
   const limits = { ...defaultS3Limits, ...options.limits };
   const s3Api = new S3Api({ ...options, limits });
-  const newRequestId = requestIds(random);
-  const serverOptions = { ...options, limits, s3Api, waiting, newRequestId };
-  const parser = httpServer === 'portable' ? undefined : loadParser();
-  // TLS cannot use `sendfile`, so it loses nothing if the system call is not available.
-  const lacksSendfile = libc === undefined && options.tls === undefined;
-  const status = chooseHttpServer(httpServer, parser instanceof Llhttp ? undefined : parser, !lacksSendfile);
-  const server =
-    parser instanceof Llhttp
-      ? await startFastHttpServer(parser, serverOptions)
-      : await startPortableHttpServer(serverOptions);
-  return Object.assign(server, { status });
+  return await startFastHttpServer({ ...options, limits, s3Api, waiting, newRequestId: requestIds(random) });
 }
 
 export type ForwardedOptions = Omit<S3Options, 'listen' | 'random'>;
@@ -91,33 +67,4 @@ function requestIds(random: Random): () => RequestId {
     digits = digits.slice(2 * idBytes) || hex(random.bytes(256 * idBytes)).toUpperCase();
     return digits.slice(0, 2 * idBytes) as RequestId;
   };
-}
-
-const withoutFiles =
-  '; it uses more CPU time for downloads, because koffi (an optional dependency for Linux) is missing';
-
-/** Chooses the HTTP server. `obstacle` is the reason why the fast server cannot run, or undefined if it can run. */
-export function chooseHttpServer(
-  choice: HttpServerChoice,
-  obstacle: string | undefined,
-  sendsFiles = true,
-): HttpServerStatus {
-  const sending = sendsFiles ? '' : withoutFiles;
-  if (choice === 'portable') return { kind: 'portable', reason: 'as configured' };
-  if (obstacle === undefined)
-    return { kind: 'fast', reason: `${choice === 'fast' ? 'as configured' : 'selected automatically'}${sending}` };
-  if (choice === 'auto') return { kind: 'portable', reason: `the fast HTTP server cannot run: ${obstacle}` };
-  throw new CopysetError(
-    'unsupported',
-    `the fast HTTP server cannot run: ${obstacle}; use --s3-front auto or portable`,
-  );
-}
-
-/** The parser of the fast server, or the reason why it is not available. */
-function loadParser(): Llhttp | string {
-  try {
-    return new Llhttp();
-  } catch (cause) {
-    return `its parser cannot be loaded (${(cause as Error).message.split('\n')[0]})`;
-  }
 }

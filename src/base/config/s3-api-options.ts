@@ -27,11 +27,6 @@ export const s3ApiOptions = {
   tlsCert: optional(path, 'certificate of the S3 API with its chain (PEM); with it, the S3 API uses HTTPS'),
   tlsKey: optional(path, 'private key of the certificate (PEM)'),
   tlsClientCa: optional(path, 'authorities (PEM) that sign client certificates; with it, every client needs one'),
-  s3Front: option(
-    oneOf('auto', 'fast', 'portable'),
-    'auto',
-    'which HTTP server the S3 API uses: `fast` (raw sockets), `portable` (node:http) or `auto` (`fast` if it can run)',
-  ),
   threads: option(
     orAuto(integer(0, 64)),
     'auto',

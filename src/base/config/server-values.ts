@@ -27,7 +27,6 @@ export const serverOptionNames = [
   'differences',
   'cache',
   'listen',
-  's3Front',
   'threads',
   'verifyReads',
   'readAhead',

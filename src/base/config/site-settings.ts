@@ -38,7 +38,6 @@ export const scopes: Readonly<Record<keyof ServerValues, Scope>> = {
   differences: 'preset',
   cache: 'preset',
   listen: 'machine',
-  s3Front: 'machine',
   threads: 'machine',
   verifyReads: 'site',
   readAhead: 'preset',

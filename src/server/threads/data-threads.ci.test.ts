@@ -62,7 +62,6 @@ const settings = {
   key: testKey,
   accountId: testAccountId,
   dataKey: undefined,
-  httpServer: 'auto',
   domains: [],
   region: 'us-east-1',
   signatureV2: 'on',
@@ -119,7 +118,7 @@ describe('data threads', () => {
   test('share the connections, and all serve the same objects', async () => {
     const records: string[] = [];
     const started = await start(2, { record: ({ operation = '' }) => void records.push(operation) });
-    expect([started.serving, started.status.kind]).toEqual([2, 'fast']);
+    expect(started.serving).toBe(2);
     await put(started);
     const read = await Promise.all(Array.from({ length: 8 }, () => get(started)));
     for (const bytes of read) expect(Buffer.compare(bytes, content)).toBe(0);
@@ -152,8 +151,8 @@ describe('data threads', () => {
   });
 
   test('report why they cannot listen, and none is left running', async () => {
-    const refused = start(2, { limits: { maxHeadBytes: -1 }, settings: { ...settings, httpServer: 'portable' } });
-    await expect(refused).rejects.toThrow('maxHeaderSize');
+    const refused = start(2, { settings: { ...settings, tls: { cert: 'no certificate', key: 'no key' } } });
+    await expect(refused).rejects.toThrow('PEM');
   });
 
   test('that are stopped during their start end afterwards, because they may be loading native code', async () => {

@@ -3,13 +3,7 @@
  * distributes the connections. A thread that ends unexpectedly is replaced.
  */
 import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads';
-import {
-  type Address,
-  type Certificate,
-  type HttpServer,
-  type HttpServerStatus,
-  reserveAddress,
-} from '../../api/s3/http/http-server.ts';
+import { type Address, type Certificate, type HttpServer, reserveAddress } from '../../api/s3/http/http-server.ts';
 import type { S3Audit } from '../../api/s3/http/request-audit.ts';
 import type { S3Log } from '../../api/s3/http/request-record.ts';
 import { defaultS3Limits, minHeldBytes, type S3Limits } from '../../api/s3/limits.ts';
@@ -82,7 +76,6 @@ export class DataThreads implements HttpServer {
   readonly threads = new Set<DataThread>();
   readonly #stopping = new AbortController();
   readonly #backgroundTasks: Promise<void>[] = [];
-  #status: HttpServerStatus = { kind: 'portable', reason: 'no thread is listening' };
   #serving = 0;
   #certificate: Certificate | undefined;
   #account: ServedAccount | undefined;
@@ -93,10 +86,6 @@ export class DataThreads implements HttpServer {
     this.address = address;
   }
 
-  get status(): HttpServerStatus {
-    return this.#status;
-  }
-
   /** The number of listening threads. */
   get serving(): number {
     return this.#serving;
@@ -104,8 +93,7 @@ export class DataThreads implements HttpServer {
 
   async open(): Promise<void> {
     const threads = Array.from({ length: this.#options.threads }, () => this.#start());
-    const listening = await Promise.all(threads.map((thread) => thread.listening));
-    this.#status = (listening[0] as Listening).status;
+    await Promise.all(threads.map((thread) => thread.listening));
     this.#backgroundTasks.push(...threads.map((thread) => this.#supervise(thread)), this.#publishWaiting());
   }
 
@@ -201,8 +189,6 @@ export class DataThreads implements HttpServer {
   }
 }
 
-type Listening = Omit<Extract<ThreadReport, { kind: 'listening' }>, 'kind'>;
-
 /** Controls one data thread. When the thread ends for any reason, everything that it used in the store is released. */
 export class DataThread {
   /** The port at which the thread serves block connections. */
@@ -213,7 +199,7 @@ export class DataThread {
   readonly #calls: StoreServer;
   readonly #worker: Worker;
   readonly #commands: Outbox<ThreadCommand>;
-  readonly #listening = Promise.withResolvers<Listening>();
+  readonly #listening = Promise.withResolvers<void>();
   readonly #drained = Promise.withResolvers<void>();
   readonly #gone = Promise.withResolvers<CopysetError>();
   readonly #ended = Promise.withResolvers<void>();
@@ -247,7 +233,7 @@ export class DataThread {
   }
 
   /** Rejects if the thread cannot listen. */
-  get listening(): Promise<Listening> {
+  get listening(): Promise<void> {
     return this.#listening.promise;
   }
 
@@ -293,7 +279,7 @@ export class DataThread {
   #take(report: ThreadReport): void {
     switch (report.kind) {
       case 'listening':
-        this.#listening.resolve(report);
+        this.#listening.resolve();
         break;
       case 'failed':
         this.#failure = deserializeError(report.error);

@@ -3,7 +3,7 @@
  * store runs in the main thread.
  */
 import { parentPort, workerData } from 'node:worker_threads';
-import type { S3Server } from '../../api/s3/server.ts';
+import type { HttpServer } from '../../api/s3/http/http-server.ts';
 import { reportThreadTime } from '../../base/async/thread-time.ts';
 import { addBallast } from '../../base/block-memory.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -11,7 +11,7 @@ import type { AuditLog } from '../../base/observe/audit.ts';
 import { AuditGate } from '../../base/observe/audit-gate.ts';
 import { serveBlockSockets } from '../../store/rpc/blocks/block-sockets.ts';
 import {
-  type StoreS3Server,
+  type StoreHttpServer,
   serializeRecord,
   startOnStore,
   type ThreadCommand,
@@ -39,7 +39,7 @@ try {
     else if (command.kind === 'room') gate.set(command.room, command.isFull);
     else void drain(server, command.deadlineMs);
   });
-  reports.add({ kind: 'listening', address: server.address, status: server.status });
+  reports.add({ kind: 'listening' });
 } catch (error) {
   reports.add({ kind: 'failed', error: serializeError(error) });
 }
@@ -53,7 +53,7 @@ function open({
   limits,
   auditsWrites,
   ...settings
-}: ThreadData): Promise<StoreS3Server> {
+}: ThreadData): Promise<StoreHttpServer> {
   for (const each of [port, blocks]) each.on('message', addBallast);
   serveBlockSockets(blocks);
   const waitingHere = new Int32Array(waiting);
@@ -67,7 +67,7 @@ function open({
   });
 }
 
-async function drain(server: S3Server, deadlineMs: number): Promise<void> {
+async function drain(server: HttpServer, deadlineMs: number): Promise<void> {
   await server.drain(deadlineMs);
   timeReports[Symbol.dispose]();
   reports.add({ kind: 'drained' });

@@ -17,12 +17,12 @@ const unsupported = Object.entries(sdk)
 /** What operations need in their path or query. The SDK ignores what an operation does not have. */
 const input = { Bucket: 'bucket', Key: 'key', Id: 'id', AnnotationName: 'name', RequestRoute: 'r', RequestToken: 't' };
 
-describe.each(['fast', 'portable'] as const)('with the %s HTTP server', (httpServer) => {
+describe('unsupported operations', () => {
   let s3: TestS3Api;
   let client: sdk.S3Client;
 
   beforeAll(async () => {
-    s3 = await startTestS3Api({ httpServer });
+    s3 = await startTestS3Api();
     await s3.put('/bucket/key', 'content', [
       ['x-amz-tagging', 'a=b'],
       ['x-amz-meta-c', 'd'],

@@ -116,9 +116,9 @@ async function openRefusedTls(port: number): Promise<{ socket: Socket; records: 
 }
 
 describe.runIf(existsSync(statistics))('one turn reads little', () => {
-  describe.each(['fast', 'portable'] as const)('in the %s server', (httpServer) => {
+  describe('in the HTTP server', () => {
     test('of the tiny chunks of a refused request', async () => {
-      await using s3Api = await startTestS3Api({ httpServer, limits });
+      await using s3Api = await startTestS3Api({ limits });
       const socket = open(s3Api.server.address.port);
       socket.write(unsignedHead('transfer-encoding: chunked'));
       await once(socket, 'data');
@@ -137,7 +137,7 @@ describe.runIf(existsSync(statistics))('one turn reads little', () => {
         ],
       },
     ] as const)('of an upload in tiny chunks of $framing', async ({ payload, headers }) => {
-      await using s3Api = await startTestS3Api({ httpServer, limits });
+      await using s3Api = await startTestS3Api({ limits });
       const socket = open(s3Api.server.address.port);
       socket.write(signedHead(s3Api, { payload, headers: [...headers, ['expect', '100-continue']] }));
       expect(String(await once(socket, 'data'))).toContain('100 Continue');
@@ -148,7 +148,7 @@ describe.runIf(existsSync(statistics))('one turn reads little', () => {
       { kind: 'records of one byte', next: (records: Records) => records.data('x') },
       { kind: 'updates of keys', next: (records: Records) => records.keyUpdate() },
     ])('of TLS $kind', async ({ next }) => {
-      await using s3Api = await startTestS3Api({ httpServer, limits, tls: testCertificate });
+      await using s3Api = await startTestS3Api({ limits, tls: testCertificate });
       const { socket, records } = await openRefusedTls(s3Api.server.address.port);
       const repeat = (length: number, make: () => Buffer) => Buffer.concat(Array.from({ length }, make));
       const bulk = repeat(bulkBytes / (16 * KiB), () => records.data('x'.repeat(16 * KiB)));

@@ -40,9 +40,9 @@ async function putWithoutBody(s3Api: TestS3Api, target: string) {
   return errorCode({ text: body.toString() }) ?? status;
 }
 
-describe.each(['fast', 'portable'] as const)('the %s HTTP server', (httpServer) => {
+describe('the HTTP server', () => {
   test.each([4, 2] as const)('refuses invalid header names in a presigned URL of version %i', async (version) => {
-    await using s3Api = await startTestS3Api({ httpServer });
+    await using s3Api = await startTestS3Api();
     for (const name of badNames)
       expect(await putWithoutBody(s3Api, signers[version](`x-amz-meta-${name}`)), name).toBe('InvalidArgument');
     expect(await s3Api.keys()).toEqual([]);
@@ -50,7 +50,7 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server', (httpServer) 
   });
 
   test('serves and copies an object whose record has invalid headers, and omits those', async () => {
-    await using s3Api = await startTestS3Api({ httpServer });
+    await using s3Api = await startTestS3Api();
     await s3Api.put('/bucket/key', 'hello');
     const metadata = { ...Object.fromEntries(badNames.map((name) => [name, 'v'])), good: 'a\r\nb' };
     await overwriteRecord(s3Api.storage.context.kv, 'key', { metadata, cacheControl: 'a\r\nx-forged: b' });
@@ -65,7 +65,7 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server', (httpServer) 
   });
 });
 
-test.each(badNames)('the fast HTTP server does not write the header name %j', (name) => {
+test.each(badNames)('the HTTP server does not write the header name %j', (name) => {
   const framing = { isChunked: false, isLast: false, keepAliveTimeoutMs: 1000 };
   expect(() => formatReplyHead({ status: 200, headers: { [name]: 'v' } }, framing)).toThrow('invalid character');
 });

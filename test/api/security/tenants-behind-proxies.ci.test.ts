@@ -53,7 +53,7 @@ describe.skipIf(missing)(`two tenants behind a proxy${missing ? `, skipped: ${mi
       rm(path, { recursive: true, force: true }),
     );
     const directory = join(folder, 'store');
-    const server = running.use(await startUpstream(directory, '--s3-front', 'fast'));
+    const server = running.use(await startUpstream(directory));
     const root = running.use(new S3Client(server.ready));
     const [attacker, victim] = [
       await addTenant(directory, root, 'attacker'),

@@ -15,8 +15,8 @@ import { ask, connectTo, createKey, send, signFor } from './raw-site.ts';
 const atHome = [['x-copyset-read', 'home']] as const;
 
 describe.each([
-  { name: 'the fast server', usesTls: false, threads: 0 },
-  { name: 'the fast server with TLS in a data thread', usesTls: true, threads: 1 },
+  { name: 'plain HTTP', usesTls: false, threads: 0 },
+  { name: 'TLS in a data thread', usesTls: true, threads: 1 },
 ])('a replica with $name', ({ usesTls, threads }) => {
   const running = new AsyncDisposableStack();
   let a: TestSite;

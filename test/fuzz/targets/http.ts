@@ -1,4 +1,4 @@
-/** Raw bytes for both HTTP servers. The bucket is public, so requests without a signature have an effect. */
+/** Raw bytes for the HTTP server. The bucket is public, so requests without a signature have an effect. */
 import { serverTarget } from '../server-target.ts';
 import { latin1 } from '../target.ts';
 

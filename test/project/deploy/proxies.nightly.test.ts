@@ -24,8 +24,8 @@ describe.skipIf(missing)(`proxies${missing ? `, skipped: ${missing}` : ''}`, () 
   const clients: Record<string, S3Client> = {};
 
   async function startServer(name: string): Promise<DevProcess> {
-    // The portable HTTP server needs memory for downloads, so it can refuse them.
-    const server = await startUpstream(join(folder, name), '--memory-bytes', '128MiB', '--s3-front', 'portable');
+    // A verified download needs memory, so the server can refuse it.
+    const server = await startUpstream(join(folder, name), '--memory-bytes', '128MiB', '--verify-reads', 'always');
     using direct = new PlainClient(server.ready);
     await direct.put('bucket', 'name', Buffer.from(name));
     await direct.put('bucket', 'large', bytesOf({ seed: 2, bytes: 8 * MiB }));

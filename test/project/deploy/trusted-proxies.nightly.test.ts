@@ -34,14 +34,10 @@ async function statusOf(url: string, localAddress: string, headers = {}): Promis
 const missing = [whyNoProxies(), process.platform !== 'linux' && 'needs Linux'].filter(Boolean);
 
 describe.skipIf(missing.length > 0)(['trusted proxies', ...missing].join(', skipped: '), () => {
-  test.each([
-    ['fast', '0'],
-    ['portable', '0'],
-    ['fast', '2'],
-  ])('in front of the %s HTTP server with %s threads', async (server, threads) => {
+  test.each(['0', '2'])('in front of a server with %s threads', async (threads) => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-trusted-'));
     onTestFinished(() => rm(folder, { recursive: true, force: true }));
-    const options = ['--s3-front', server, '--threads', threads, '--trusted-proxies', proxy, '--audit-writes', 'on'];
+    const options = ['--threads', threads, '--trusted-proxies', proxy, '--audit-writes', 'on'];
     await using dev = await startDev(join(folder, 'store'), ...options);
     using direct = new S3Client(dev.ready);
     await direct.createBucket('bucket');

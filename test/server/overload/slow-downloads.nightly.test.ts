@@ -17,15 +17,11 @@ const limits = {
   minBytesPerSecond: defaultS3Limits.minBytesPerSecond * speedUp,
 };
 
-test.each([
-  { httpServer: 'fast', hasTls: false },
-  { httpServer: 'fast', hasTls: true },
-  { httpServer: 'portable', hasTls: true },
-] as const)('a download at the documented rate is served ($httpServer, TLS: $hasTls)', async (each) => {
+test.each([false, true])('a download at the documented rate is served (TLS: %s)', async (hasTls) => {
   const reference = await readFile(new URL('../../../docs/reference/s3.md', import.meta.url), 'utf8');
   const documentedKiB = Number(/\| slow downloads \|[^|]*? below (\d+) KiB\/s/.exec(reference)?.[1]);
-  const tls = each.hasTls ? testCertificate : undefined;
-  await using s3Api = await startTestS3Api({ httpServer: each.httpServer, limits, tls });
+  const tls = hasTls ? testCertificate : undefined;
+  await using s3Api = await startTestS3Api({ limits, tls });
   const body = bodyOf(Buffer.alloc(12 * MiB, 'a'));
   await s3Api.storage.store.put('bucket', 'key', { body, headers: { metadata: {} } });
 

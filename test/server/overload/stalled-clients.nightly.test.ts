@@ -71,18 +71,11 @@ async function tlsArguments(folder: string): Promise<string[]> {
   return ['--tls-cert', cert, '--tls-key', key];
 }
 
-/** The portable server leaves TLS to Node, so it runs only with TLS, which needs more memory. */
-const servers = [
-  { server: 'fast', hasTls: false },
-  { server: 'fast', hasTls: true },
-  { server: 'portable', hasTls: true },
-];
-
 /** Returns the root's target, and a list for the sockets that must be closed after the test. */
-async function startServer({ server, hasTls }: (typeof servers)[number]) {
+async function startServer({ hasTls }: { readonly hasTls: boolean }) {
   const folder = await mkdtemp(join(tmpdir(), 'copyset-stalled-'));
   const directory = join(folder, 'store');
-  const options = ['--s3-front', server, '--memory-bytes', `${budgetMiB}MiB`];
+  const options = ['--memory-bytes', `${budgetMiB}MiB`];
   const dev = await startDev(directory, ...options, ...(hasTls ? await tlsArguments(folder) : []));
   const sockets: Socket[] = [];
   onTestFinished(async () => {
@@ -103,10 +96,10 @@ async function peakMiBOf(pid: number): Promise<number> {
   return Number(/VmHWM:\s+(\d+)/.exec(await readFile(`/proc/${pid}/status`, 'utf8'))?.[1]) / 1024;
 }
 
-test.skipIf(process.platform !== 'linux').each(servers)(
-  '200 stalled connections do not stop another key ($server server, TLS: $hasTls)',
-  async ({ server, hasTls }) => {
-    const { folder, directory, sockets, root } = await startServer({ server, hasTls });
+test.skipIf(process.platform !== 'linux').each([{ hasTls: false }, { hasTls: true }])(
+  '200 stalled connections do not stop another key (TLS: $hasTls)',
+  async ({ hasTls }) => {
+    const { folder, directory, sockets, root } = await startServer({ hasTls });
     using client = new S3Client(root);
     await client.createBucket('data');
     await client.put('data', 'large', bytesOf({ seed: 1, bytes: 64 * MiB }));
@@ -121,9 +114,7 @@ test.skipIf(process.platform !== 'linux').each(servers)(
     }
     await client.putParts('data', 'parts', [filler]);
     const peakMiB = await peakMiBOf(root.pid);
-    console.log(
-      `${server} server, TLS: ${hasTls}: at most ${peakMiB.toFixed(0)} MiB with a budget of ${budgetMiB} MiB`,
-    );
+    console.log(`TLS: ${hasTls}: at most ${peakMiB.toFixed(0)} MiB with a budget of ${budgetMiB} MiB`);
     expect(peakMiB).toBeLessThan(budgetMiB + overheadMiB);
   },
 );
@@ -136,7 +127,7 @@ test.skipIf(process.platform !== 'linux')(
     const page = await readFile(new URL('../../../docs/operating/limits.md', import.meta.url), 'utf8');
     const programMiB = Number(/\| the program \| up to (\d+) MiB/.exec(page)?.[1]);
     const connectionKiB = Number(/\| each S3 connection[^|]*\| up to (\d+) KiB/.exec(page)?.[1] ?? 0);
-    const { folder, directory, sockets, root } = await startServer({ server: 'fast', hasTls: true });
+    const { folder, directory, sockets, root } = await startServer({ hasTls: true });
     using client = new S3Client(root);
     await client.createBucket('data');
     await client.put('data', 'large', bytesOf({ seed: 1, bytes: 64 * MiB }));

@@ -50,8 +50,6 @@ test.runIf(libc !== undefined)('repeated reads are sent from the page cache, wit
   expect(await readOften()).toBeGreaterThan(2 * content.byteLength);
 });
 
-test('nothing is sent unchecked if every read is verified, or by the portable HTTP server', async () => {
+test('nothing is sent unchecked if every read is verified', async () => {
   expect(await readOften('--verify-reads', 'always')).toBe(0);
-  await rm(folder, { recursive: true });
-  expect(await readOften('--s3-front', 'portable')).toBe(0);
 });

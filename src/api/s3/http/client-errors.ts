@@ -11,7 +11,7 @@ import type { S3Limits } from '../limits.ts';
 import { writeErrorXml } from '../xml.ts';
 import type { S3Log } from './request-record.ts';
 
-/** An error code and reason, as llhttp or node:http report them. */
+/** An error code and reason, as llhttp reports them. */
 export type ParserError = { readonly code?: string; readonly reason?: string };
 
 const incomplete = 'HPE_INVALID_EOF_STATE';

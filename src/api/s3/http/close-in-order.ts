@@ -1,4 +1,4 @@
-/** Ends a connection on which the server has nothing more to say. Both HTTP servers use this function. */
+/** Ends a connection on which the server has nothing more to say. */
 import type { Socket } from 'node:net';
 import type { Clock } from '../../../base/clock.ts';
 import type { S3Limits } from '../limits.ts';

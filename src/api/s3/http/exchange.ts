@@ -1,5 +1,5 @@
 /**
- * Receives one request, dispatches it to one of the `handlers/`, and sends the reply. Both HTTP servers use this code.
+ * Receives one request, dispatches it to one of the `handlers/`, and sends the reply.
  */
 
 import { throwIfAborted } from '../../../base/async/abort.ts';

@@ -1,4 +1,4 @@
-/** Tests of the guarantees in http-server.ts over real sockets, for both HTTP servers. */
+/** Tests of the guarantees in http-server.ts over real sockets. */
 
 import { describe } from 'vitest';
 import { type StartS3Api, startTestS3Api } from '../../../../test/support/s3-api.ts';
@@ -6,21 +6,16 @@ import { clientConformance } from './conformance/clients.conformance.ts';
 import { fairnessConformance } from './conformance/fairness.conformance.ts';
 import { lateReplyConformance } from './conformance/late-replies.conformance.ts';
 import { overloadConformance } from './conformance/overload.conformance.ts';
-import type { HttpServerCapabilities } from './conformance/pipelining.conformance.ts';
 import { pipeliningConformance } from './conformance/pipelining.conformance.ts';
 import { requestConformance } from './conformance/requests.conformance.ts';
 import { signsOfLifeConformance } from './conformance/signs-of-life.conformance.ts';
-import type { Certificate, HttpServerKind } from './http-server.ts';
+import type { Certificate } from './http-server.ts';
 
-export function httpServerConformance(
-  httpServer: HttpServerKind,
-  capabilities: HttpServerCapabilities,
-  tls?: Certificate,
-): void {
-  const start: StartS3Api = (options) => startTestS3Api({ ...options, httpServer, tls });
-  describe(titleOf(httpServer, tls), () => {
+export function httpServerConformance(tls?: Certificate): void {
+  const start: StartS3Api = (options) => startTestS3Api({ ...options, tls });
+  describe(titleOf(tls), () => {
     requestConformance(start);
-    pipeliningConformance(start, capabilities);
+    pipeliningConformance(start);
     clientConformance(start);
     lateReplyConformance(start);
     signsOfLifeConformance(start);
@@ -29,12 +24,12 @@ export function httpServerConformance(
 }
 
 /** These tests fill the server's memory and wait for its real timers, so they belong in system tests. */
-export function httpServerFairness(httpServer: HttpServerKind, tls?: Certificate): void {
-  describe(titleOf(httpServer, tls), () => {
-    fairnessConformance((options) => startTestS3Api({ ...options, httpServer, tls }));
+export function httpServerFairness(tls?: Certificate): void {
+  describe(titleOf(tls), () => {
+    fairnessConformance((options) => startTestS3Api({ ...options, tls }));
   });
 }
 
-function titleOf(httpServer: HttpServerKind, tls: Certificate | undefined): string {
-  return `the ${httpServer} HTTP server${tls === undefined ? '' : ' with TLS'}`;
+function titleOf(tls: Certificate | undefined): string {
+  return `the HTTP server${tls === undefined ? '' : ' with TLS'}`;
 }

@@ -1,6 +1,5 @@
 /**
- * The contract of the HTTP servers of the S3 API. There are two: `portable` uses node:http and runs everywhere, `fast`
- * uses raw sockets.
+ * What the HTTP server of the S3 API guarantees, and how it listens. `fast/` handles its connections.
  *
  * Guarantees
  * - llhttp parses heads and framing strictly. Invalid input gets one error response, and the connection is closed.
@@ -34,14 +33,6 @@ import { type ConnectionUse, chooseConnectionsToClose } from './connection-limit
 import { GoneClients, probeEveryMs, type Unanswered } from './gone-clients.ts';
 import type { S3Audit } from './request-audit.ts';
 import type { S3Log } from './request-record.ts';
-
-export type HttpServerKind = 'fast' | 'portable';
-
-/** `auto` selects `fast` if it can run, otherwise `portable`. */
-export type HttpServerChoice = 'auto' | HttpServerKind;
-
-/** The HTTP server that was selected, and the reason for the choice. */
-export type HttpServerStatus = { readonly kind: HttpServerKind; readonly reason: string };
 
 export type HttpServer = {
   /**
@@ -93,7 +84,7 @@ type ListenerParts = Pick<HttpServerOptions, 'clock' | 'limits' | 'log' | 'newRe
 /** Evicted connections that are still open can exceed the limit by this fraction. */
 const evictedFraction = 1 / 16;
 
-/** Starts, drains and aborts a server, and limits its connections. Both HTTP servers use it. */
+/** Starts, drains and aborts a server, and limits its connections. */
 export class Listener<C extends HttpConnection = HttpConnection> implements HttpServer {
   /** The open connections. A server registers a connection with `add`, and deletes it from this set when it closes. */
   readonly connections = new Set<C>();

@@ -207,40 +207,38 @@ test('a body that is denied, unexpected or never sent costs no bytes', async () 
   expect(time.seconds).toBe(0);
 });
 
-test.for([
-  { httpServer: 'fast', tls: undefined },
-  { httpServer: 'fast', tls: testCertificate },
-  { httpServer: 'portable', tls: undefined },
-  { httpServer: 'portable', tls: testCertificate },
-] as const)('clients that disconnect leave the queue, unlike one that half closes (%#)', async (options, { skip }) => {
-  skip(libc === undefined, 'only Linux reports the end of a socket that has unread data');
-  const { api, key, time, ask, begin } = await start({ requests: 1 }, options);
-  for (let at = 0; at < 2; at++) await ask('HEAD', '/bucket');
-  const [plain, pipelined, staying] = [
-    await begin('GET', '/gone'),
-    await begin('GET', '/gone'),
-    await begin('GET', '/bucket'),
-  ];
-  const silent = await begin('PUT', '/gone/key', uploadOf(MiB));
-  const sending = await begin('PUT', '/gone/key', uploadOf(MiB));
-  pipelined.sendHead('GET', '/next', api.sign({ method: 'GET', target: '/next', key }).headers);
-  sending.send(content.subarray(0, 30_000));
-  staying.halfClose();
-  await api.get('/');
-  for (const connection of [plain, pipelined, silent, sending]) connection.end();
-  const ended = () => api.records.filter(({ path }) => path.startsWith('/gone')).length;
-  await until('the requests end', () => ended() === 4, { pollMs: 5, withinMs: 4_000 });
-  time.flow();
-  expect((await staying.receive()).status).toBe(200);
-  expect(time.seconds).toBeCloseTo(1, 0);
-});
+test.for([{ tls: undefined }, { tls: testCertificate }])(
+  'clients that disconnect leave the queue, unlike one that half closes (%#)',
+  async (options, { skip }) => {
+    skip(libc === undefined, 'only Linux reports the end of a socket that has unread data');
+    const { api, key, time, ask, begin } = await start({ requests: 1 }, options);
+    for (let at = 0; at < 2; at++) await ask('HEAD', '/bucket');
+    const [plain, pipelined, staying] = [
+      await begin('GET', '/gone'),
+      await begin('GET', '/gone'),
+      await begin('GET', '/bucket'),
+    ];
+    const silent = await begin('PUT', '/gone/key', uploadOf(MiB));
+    const sending = await begin('PUT', '/gone/key', uploadOf(MiB));
+    pipelined.sendHead('GET', '/next', api.sign({ method: 'GET', target: '/next', key }).headers);
+    sending.send(content.subarray(0, 30_000));
+    staying.halfClose();
+    await api.get('/');
+    for (const connection of [plain, pipelined, silent, sending]) connection.end();
+    const ended = () => api.records.filter(({ path }) => path.startsWith('/gone')).length;
+    await until('the requests end', () => ended() === 4, { pollMs: 5, withinMs: 4_000 });
+    time.flow();
+    expect((await staying.receive()).status).toBe(200);
+    expect(time.seconds).toBeCloseTo(1, 0);
+  },
+);
 
-describe.each(['fast', 'portable'] as const)('with the %s server', (httpServer) => {
+describe('a paced transfer', () => {
   test.each([
     { method: 'PUT', limits: { writeBytes: MiB }, body: content },
     { method: 'GET', limits: { readBytes: MiB }, body: '' },
   ])('a $method keeps its rate, and outlasts the longest wait of a request', async ({ method, limits, body }) => {
-    const { api, time, ask } = await start(limits, { httpServer, limits: { maxWaitMs: 10 } });
+    const { api, time, ask } = await start(limits, { limits: { maxWaitMs: 10 } });
     if (method === 'GET') await api.put('/bucket/key', content);
     const transfer = ask(method, '/bucket/key', { body });
     await until('the transfer waits', () => time.sleeps > 0, { pollMs: 5 });

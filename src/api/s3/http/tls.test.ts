@@ -9,7 +9,7 @@ import { bodyOf } from '../../../../test/support/bodies.ts';
 import { connectFaultyClient } from '../../../../test/support/invalid-tls.ts';
 import { startTestS3Api, type TestS3Api } from '../../../../test/support/s3-api.ts';
 import { renewedCertificate, testCertificate } from '../../../../test/support/test-certificate.ts';
-import type { Certificate, HttpServerKind } from './http-server.ts';
+import type { Certificate } from './http-server.ts';
 
 const trusted = { ca: [testCertificate.cert, renewedCertificate.cert], servername: 'localhost', agent: false };
 
@@ -32,8 +32,8 @@ async function answerOf(response: IncomingMessage): Promise<Answer> {
   return { status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString(), certificate };
 }
 
-async function apiWithKey(httpServer: HttpServerKind, tls: Certificate): Promise<TestS3Api> {
-  const s3Api = await startTestS3Api({ httpServer, tls });
+async function apiWithKey(tls: Certificate): Promise<TestS3Api> {
+  const s3Api = await startTestS3Api({ tls });
   await s3Api.storage.store.put('bucket', 'key', { headers: { metadata: {} }, body: bodyOf(Buffer.from('hello')) });
   return s3Api;
 }
@@ -55,9 +55,9 @@ async function isReset(socket: TLSSocket): Promise<boolean> {
   return Boolean(await write());
 }
 
-describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (httpServer) => {
+describe('the HTTP server with TLS', () => {
   test('prefers AES-128, which is the cheapest cipher', async () => {
-    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate });
+    await using s3Api = await startTestS3Api({ tls: testCertificate });
     for (const certificate of [undefined, renewedCertificate]) {
       if (certificate !== undefined) s3Api.server.setCertificate?.(certificate);
       const socket = connect({ ...s3Api.server.address, ...trusted });
@@ -68,7 +68,7 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (htt
   });
 
   test('serves HTTPS, and a renewed certificate to new connections', async () => {
-    await using s3Api = await apiWithKey(httpServer, testCertificate);
+    await using s3Api = await apiWithKey(testCertificate);
     expect(await get(s3Api)).toMatchObject({
       status: 200,
       text: 'hello',
@@ -79,14 +79,14 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (htt
   });
 
   test('asks for client certificates if an authority is configured', async () => {
-    await using s3Api = await apiWithKey(httpServer, { ...testCertificate, clientCa: testCertificate.cert });
+    await using s3Api = await apiWithKey({ ...testCertificate, clientCa: testCertificate.cert });
     await expect(get(s3Api)).rejects.toThrow();
     await expect(get(s3Api, { ...trusted, ...renewedCertificate })).rejects.toThrow();
     expect((await get(s3Api, { ...trusted, ...testCertificate })).status).toBe(200);
   });
 
   test('closes connections that do not speak TLS, and goes on', async () => {
-    await using s3Api = await apiWithKey(httpServer, testCertificate);
+    await using s3Api = await apiWithKey(testCertificate);
     const socket = new Socket();
     const closed = new Promise((resolve) => socket.once('close', resolve));
     socket.on('error', () => undefined).resume();
@@ -101,7 +101,7 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (htt
       started.resolve();
       return rules.promise;
     };
-    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate, corsOf });
+    await using s3Api = await startTestS3Api({ tls: testCertificate, corsOf });
     using _release = { [Symbol.dispose]: () => rules.resolve(undefined) };
     const head = 'GET /bucket/key HTTP/1.1\r\nhost: a\r\norigin: http://a\r\n\r\n';
     const client = connectFaultyClient(s3Api.server.address.port, head);
@@ -111,7 +111,7 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (htt
   });
 
   test('closes a connection that renegotiates', async () => {
-    await using s3Api = await apiWithKey(httpServer, testCertificate);
+    await using s3Api = await apiWithKey(testCertificate);
     const socket = connect({ ...trusted, host: '127.0.0.1', port: s3Api.server.address.port, maxVersion: 'TLSv1.2' });
     const closed = new Promise((resolve) => socket.on('error', () => undefined).once('close', resolve));
     await once(socket.resume(), 'secureConnect');
@@ -121,7 +121,7 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (htt
   });
 
   test('tells policies that the transport is secure', async () => {
-    await using s3Api = await apiWithKey(httpServer, testCertificate);
+    await using s3Api = await apiWithKey(testCertificate);
     const policy = {
       Version: '2012-10-17',
       Statement: {
@@ -137,7 +137,7 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (htt
   });
 
   test('policies see the version of TLS', async () => {
-    await using s3Api = await apiWithKey(httpServer, testCertificate);
+    await using s3Api = await apiWithKey(testCertificate);
     const Condition = { NumericLessThan: { 's3:TlsVersion': 1.3 } };
     const Statement = { Effect: 'Deny', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::bucket/*', Condition };
     await s3Api.storage.store.changeBucket('bucket', { policy: JSON.stringify({ Statement }) });
@@ -147,7 +147,7 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (htt
 
   test.each(['close', 'keep-alive'])('does not reset a connection that it ends after "%s"', async (connection) => {
     const limits = { lingerMs: 600_000, keepAliveTimeoutMs: 50 };
-    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate, limits });
+    await using s3Api = await startTestS3Api({ tls: testCertificate, limits });
     const socket = await awaitServersEnd(s3Api, connection);
     expect(await isReset(socket)).toBe(false);
     socket.destroy();
@@ -155,7 +155,7 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (htt
 
   test('runs no request that arrives after it has ended the connection', async () => {
     const limits = { lingerMs: 500, keepAliveTimeoutMs: 50 };
-    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate, limits });
+    await using s3Api = await startTestS3Api({ tls: testCertificate, limits });
     const socket = await awaitServersEnd(s3Api, 'keep-alive');
     socket.write('GET / HTTP/1.1\r\nhost: a\r\n\r\n');
     await expect.poll(() => isReset(socket)).toBe(true);
@@ -163,13 +163,13 @@ describe.each(['fast', 'portable'] as const)('the %s HTTP server with TLS', (htt
   });
 
   test('waits only for a moment until the client closes its side too', async () => {
-    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate, limits: { lingerMs: 100 } });
+    await using s3Api = await startTestS3Api({ tls: testCertificate, limits: { lingerMs: 100 } });
     const socket = await awaitServersEnd(s3Api, 'close');
     await expect.poll(() => isReset(socket)).toBe(true);
   });
 
   test('closes a connection whose handshake takes too long', async () => {
-    await using s3Api = await startTestS3Api({ httpServer, tls: testCertificate, limits: { headTimeoutMs: 100 } });
+    await using s3Api = await startTestS3Api({ tls: testCertificate, limits: { headTimeoutMs: 100 } });
     const socket = new Socket().on('error', () => undefined).resume();
     socket.connect(s3Api.server.address.port, '127.0.0.1');
     await expect.poll(() => socket.closed).toBe(true);

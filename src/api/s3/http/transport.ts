@@ -1,5 +1,7 @@
 /**
- * The contract for transferring a request and its response. exchange.ts uses it, and each HTTP server implements it.
+ * The contract for transferring a request and its response. exchange.ts uses it. The S3 port, forwarded requests and
+ * the console each implement it.
+ *
  * `ClientWait`, at the end of this file, measures and limits how long the server waits for a client.
  */
 

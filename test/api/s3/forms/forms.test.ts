@@ -9,7 +9,7 @@ import { type Submission, signForm, submit } from './forms.ts';
 const Bucket = 'bucket';
 const tagging = '<Tagging><TagSet><Tag><Key>a b</Key><Value>c=d+ü</Value></Tag></TagSet></Tagging>';
 
-describe.each(['fast', 'portable'] as const)('with the %s HTTP server', (httpServer) => {
+describe('uploads with a form', () => {
   let api: TestS3Api;
   let s3: S3;
   let url: string;
@@ -23,7 +23,7 @@ describe.each(['fast', 'portable'] as const)('with the %s HTTP server', (httpSer
     });
 
   beforeAll(async () => {
-    api = await startTestS3Api({ httpServer });
+    api = await startTestS3Api();
     url = `http://127.0.0.1:${api.server.address.port}/bucket`;
     s3 = clientWith(testKey);
     await s3.deletePublicAccessBlock({ Bucket });

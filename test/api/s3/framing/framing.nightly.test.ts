@@ -12,14 +12,10 @@ test('random uploads are decoded alike, however they are split and paused', { ti
   for (let count = 0; count < rounds * 3000; count++) await checkStages(firstSeed + count);
 });
 
-test.for([
-  ['fast', 'TLS'],
-  ['fast', 'TCP'],
-  ['portable', 'TLS'],
-] as const)('the %s server stores exactly the valid uploads over %s', { timeout }, async ([httpServer, protocol]) => {
+test.for(['TLS', 'TCP'])('the server stores exactly the valid uploads over %s', { timeout }, async (protocol) => {
   const tls = protocol === 'TLS' ? testCertificate : undefined;
   for (let round = 0; round < rounds; round++) {
-    await using s3Api = await startTestS3Api({ httpServer, tls });
+    await using s3Api = await startTestS3Api({ tls });
     for (let count = 0; count < 150; count++) await checkServer(firstSeed + round * 150 + count, s3Api, tls?.cert);
   }
 });

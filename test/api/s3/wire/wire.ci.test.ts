@@ -16,9 +16,9 @@ import { draftOf } from './draft.ts';
 import { bytesOf, type Defect, otherLastDigit, type Wire, withHeader } from './wire.ts';
 import { WireStore } from './wire-store.ts';
 
-/** The portable server and the data threads run the same operations, so one of each kind is enough for them. */
+/** The data threads run the same operations, so one of each kind is enough for them. */
 const samples = ['GetObject', 'HeadObject', 'PutObject', 'DeleteObjects', 'DeleteObject'];
-const takesSamples = process.env.COPYSET_S3_FRONT === 'portable' || process.env.COPYSET_THREADS !== undefined;
+const takesSamples = process.env.COPYSET_THREADS !== undefined;
 const routes: readonly AnyOperation[] = operations.filter(
   ({ name }, at) => !takesSamples || at === 0 || samples.includes(name),
 );

@@ -8,7 +8,6 @@ import { newBootId, type VirtualMachine } from '../../../virtual/machine.ts';
 import { setPower } from '../../../virtual/network/links.ts';
 import type { VirtualProcess } from '../../../virtual/process.ts';
 import { startProgram } from '../../../virtual/program.ts';
-import { random } from '../../../virtual/random.ts';
 import { after, sleep } from '../../../virtual/scheduler.ts';
 import { now } from '../../timeline.ts';
 import { type CommandResult, configFile, type DiskDefect, type Exit, type Host, type Server } from '../backend.ts';
@@ -68,9 +67,7 @@ export class SimulatedHost implements Host {
     if (program !== 'copyset' && program !== 'etcd') throw new Error(`A simulated machine has no ${program}.`);
     const out = (text: string) => appendFileSync(this.logOf(server), text);
     out('');
-    const environment = { COPYSET_S3_FRONT: random() < 0.25 ? 'portable' : 'fast' };
-    const started =
-      program === 'etcd' ? startEtcd(this.machine, args) : startProgram(this.machine, args, { out, environment });
+    const started = program === 'etcd' ? startEtcd(this.machine, args) : startProgram(this.machine, args, { out });
     this.#started.set(server, started);
     const code = await this.#untilExit(started, program);
     if (this.state !== 'down' && this.servers.has(server)) this.exits.push({ server, code, atMs: now() });

@@ -10,7 +10,7 @@ const headText = (s3Api: TestS3Api, ask: Ask) =>
     '\r\n',
   );
 
-export const pipeliningConformance = (startTestS3Api: StartS3Api, capabilities: HttpServerCapabilities) =>
+export const pipeliningConformance = (startTestS3Api: StartS3Api) =>
   describe('pipelined requests', () => {
     test('run and are answered one after the other', async () => {
       await using s3Api = await startTestS3Api();
@@ -78,19 +78,8 @@ export const pipeliningConformance = (startTestS3Api: StartS3Api, capabilities: 
       const connection = await s3Api.connect();
       const requests = 50;
       connection.send(`${headText(s3Api, putHello)}hello`.repeat(requests));
-      if (capabilities.pipeline === 'cut') await connection.closed();
       all.release();
-      if (capabilities.pipeline === 'held back') {
-        for (let at = 0; at < requests; at++) expect((await connection.receive()).status).toBe(200);
-      }
+      for (let at = 0; at < requests; at++) expect((await connection.receive()).status).toBe(200);
       expect((await s3Api.get('/')).status).toBe(200);
     });
   });
-
-export type HttpServerCapabilities = {
-  /**
-   * How the server treats a client that pipelines more requests than the server buffers. With `cut`, it closes the
-   * connection. With `held back`, it stops reading from the connection until it has caught up.
-   */
-  readonly pipeline: 'cut' | 'held back';
-};

@@ -1,4 +1,4 @@
-/** The socket of a connection to the `fast` HTTP server, which is plain or encrypted. */
+/** The socket of a connection to the HTTP server, which is plain or encrypted. */
 import { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { libc } from '../../../../base/libc.ts';

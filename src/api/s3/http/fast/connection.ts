@@ -1,4 +1,4 @@
-/** One connection of the `fast` HTTP server. */
+/** One connection of the HTTP server. */
 import type { Socket } from 'node:net';
 import { copyOf } from '../../../../base/bytes.ts';
 import { CopysetError } from '../../../../base/errors.ts';

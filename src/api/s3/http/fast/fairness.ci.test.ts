@@ -1,3 +1,3 @@
 import { httpServerFairness } from '../http-server.conformance.ts';
 
-httpServerFairness('fast');
+httpServerFairness();

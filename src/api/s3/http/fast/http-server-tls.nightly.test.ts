@@ -1,5 +1,5 @@
 import { testCertificate } from '../../../../../test/support/test-certificate.ts';
 import { httpServerConformance, httpServerFairness } from '../http-server.conformance.ts';
 
-httpServerConformance('fast', { pipeline: 'held back' }, testCertificate);
-httpServerFairness('fast', testCertificate);
+httpServerConformance(testCertificate);
+httpServerFairness(testCertificate);

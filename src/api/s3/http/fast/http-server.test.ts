@@ -1,3 +1,3 @@
 import { httpServerConformance } from '../http-server.conformance.ts';
 
-httpServerConformance('fast', { pipeline: 'held back' });
+httpServerConformance();

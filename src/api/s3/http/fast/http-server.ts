@@ -1,6 +1,6 @@
 /**
- * The `fast` HTTP server. It uses raw sockets that share a read buffer, parses heads with llhttp and usually sends a
- * response with one write. It behaves like the portable server but needs much less CPU time.
+ * The HTTP server of the S3 API. It uses raw sockets that share a read buffer, parses heads with llhttp and usually
+ * sends a response with one write. node:http would need twice the CPU time for downloads and small requests.
  */
 import { createServer, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer, type TLSSocket, Server as TlsServer } from 'node:tls';
@@ -18,7 +18,7 @@ import {
 } from '../http-server.ts';
 import { encryptedSocket, plainSocket } from './client-socket.ts';
 import { FastConnection, type SharedState } from './connection.ts';
-import type { Llhttp } from './request-parser.ts';
+import { Llhttp } from './request-parser.ts';
 import { WriteBuffer } from './writer.ts';
 
 /** A paused connection keeps up to one read in memory. */
@@ -27,8 +27,8 @@ const maxBetweenChecksMs = 1_000;
 /** This is far fewer than the load limiter always accepts, so a burst of quick requests does not look like overload. */
 const maxStartedTogether = 16;
 
-export async function startFastHttpServer(llhttp: Llhttp, options: HttpServerOptions): Promise<HttpServer> {
-  const { listener, setCertificate } = new FastHttpServer(llhttp, options);
+export async function startFastHttpServer(options: HttpServerOptions): Promise<HttpServer> {
+  const { listener, setCertificate } = new FastHttpServer(options);
   await listener.listen(options.listen);
   return Object.assign(listener, { setCertificate });
 }
@@ -43,7 +43,7 @@ class FastHttpServer {
   readonly #stopped = new AbortController();
   #isChecking = false;
 
-  constructor(llhttp: Llhttp, options: HttpServerOptions) {
+  constructor(options: HttpServerOptions) {
     const { clock } = options;
     const server = this.#createServer(options).on('close', () => this.#stopIfDrained());
     this.listener = new Listener({ ...options, server });
@@ -56,7 +56,7 @@ class FastHttpServer {
         queues: newQueues(options),
         isDraining: () => this.listener.isDraining,
       },
-      llhttp,
+      llhttp: new Llhttp(),
       readBuffer: new Uint8Array(readBytes),
       gatherRequests: startTogether(maxStartedTogether),
       onClose: (connection) => this.#forget(connection),

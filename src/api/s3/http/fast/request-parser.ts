@@ -259,7 +259,6 @@ export class Llhttp {
   #message = new Message(() => undefined);
   #memory: Buffer;
 
-  /** Throws if the module or WebAssembly is not available. */
   constructor() {
     const { WebAssembly: wasm } = globalThis as unknown as { readonly WebAssembly: WasmGlobal };
     const module = new wasm.Module(loadModule());

@@ -1,58 +1,63 @@
-/** A request and its response in the `portable` HTTP server. */
+/** Carries one S3 request of the browser and its response over node:http, and keeps the response harmless. */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream';
-import { raceAbort } from '../../../base/async/abort.ts';
-import { freeIfWhole } from '../../../base/block-memory.ts';
-import type { ByteSource } from '../../../base/byte-source.ts';
-import { type Clock, deadline, settlesWithin } from '../../../base/clock.ts';
-import { CopysetError } from '../../../base/errors.ts';
-import { httpBudgetOf, joinTinyPieces, type ReadBudget } from '../../../base/read-budget.ts';
-import { writeAndWait } from '../../../base/write-and-wait.ts';
-import type { S3Limits } from '../limits.ts';
-import { HeaderFields, type RequestHead } from '../request.ts';
-import { tlsVersionOf } from '../trusted-proxies.ts';
-import { ArrivingBody } from './arriving-body.ts';
-import { ClientWait, type ReplyHead, type SideWriter, type Transport } from './transport.ts';
+import { raceAbort } from '../../base/async/abort.ts';
+import { freeIfWhole } from '../../base/block-memory.ts';
+import type { ByteSource } from '../../base/byte-source.ts';
+import { type Clock, deadline, settlesWithin } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { httpBudgetOf, joinTinyPieces, type ReadBudget } from '../../base/read-budget.ts';
+import { writeAndWait } from '../../base/write-and-wait.ts';
+import { percentDecode, splitTarget, uriEncode } from '../../clients/s3/sigv4/canonical.ts';
+import { ArrivingBody } from '../s3/http/arriving-body.ts';
+import { ClientWait, type ReplyHead, type SideWriter, type Transport } from '../s3/http/transport.ts';
+import type { S3Limits } from '../s3/limits.ts';
+import type { RequestHead } from '../s3/request.ts';
+import { type Client, tlsVersionOf } from '../s3/trusted-proxies.ts';
 
-type PortableOptions = {
+const responseHeaders =
+  /^(content-(length|range)|accept-ranges|etag|last-modified|retry-after|date|connection|x-amz-.*|x-copyset-.*)$/;
+/** The uploader of an object has chosen these. The page gets them under another name, on which no browser acts. */
+const storedHeaders = /^(content-(type|encoding|disposition|language)|cache-control|expires)$/;
+/** Browsers run nothing in these types. */
+const passiveTypes = /^(image\/(png|jpeg|gif|webp|avif|bmp)|(audio|video)\/[\w.-]+|text\/plain|application\/json)$/;
+
+type Options = {
   readonly clock: Clock;
   readonly limits: S3Limits;
-  readonly expectsContinue: boolean;
+  /** The signed S3 request, which replaces the head that the browser sent. */
+  readonly head: RequestHead;
+  readonly client: Client;
 };
 
-export class PortableTransport implements Transport {
+export class BrowserTransport implements Transport {
   readonly head: RequestHead;
   readonly remoteAddress: string;
   readonly tlsVersion: string | undefined;
   readonly socket: Socket;
-  readonly allowsInterim: boolean;
+  readonly client: Client;
+  /** node:http has already answered `Expect: 100-continue`. */
+  readonly awaitsContinue = false;
   readonly clientWait: ClientWait;
   readonly budget: ReadBudget;
-  /** Resolves when the response has been sent or the connection is closed. */
-  readonly closed: Promise<void>;
   sentBytes = 0;
-  /** Whether the response closes the connection. */
-  isLast = false;
-  readonly #options: PortableOptions;
+  readonly #options: Options;
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
   readonly #gone = new AbortController();
   readonly #body: ArrivingBody;
-  #isInterrupted = false;
   #proceeded = false;
-  #isBroken = false;
 
-  constructor(request: IncomingMessage, response: ServerResponse, options: PortableOptions) {
-    const { method = '', url: target = '', rawHeaders } = request;
+  constructor(request: IncomingMessage, response: ServerResponse, options: Options) {
     const { clock, limits } = options;
-    this.head = { method, target, headers: new HeaderFields(rawHeaders) };
+    this.head = options.head;
+    this.client = options.client;
     // The address is undefined if the socket is already closed.
     this.remoteAddress = request.socket.remoteAddress ?? '';
     this.tlsVersion = tlsVersionOf(request.socket);
     this.socket = request.socket;
-    this.allowsInterim = request.httpVersionMinor > 0;
     this.#options = options;
     this.#request = request;
     this.#response = response;
@@ -60,9 +65,7 @@ export class PortableTransport implements Transport {
     this.budget = httpBudgetOf(request.socket, clock);
     this.#body = new ArrivingBody(this);
     if (this.#hasBody()) joinTinyPieces(request);
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.closed = promise;
-    response.once('close', () => this.#onClose(resolve));
+    response.once('close', () => this.#onClose());
   }
 
   get signal(): AbortSignal {
@@ -77,35 +80,13 @@ export class PortableTransport implements Transport {
     return !this.#request.complete;
   }
 
-  get awaitsContinue(): boolean {
-    return this.#options.expectsContinue && !this.#proceeded;
-  }
-
   get hasBegun(): boolean {
     return this.#response.headersSent;
   }
 
-  /** Whether an error in the request body can still be reported with an error response. */
-  get canRefuse(): boolean {
-    return this.isArriving && !this.hasBegun && !this.#isBroken && !this.#isInterrupted;
-  }
-
-  /** Ends the body with an error. */
-  failBody(reason: CopysetError): void {
-    this.#isBroken = true;
-    this.#body.fail(reason);
-  }
-
   interrupt(reason: CopysetError): void {
-    this.#isInterrupted = true;
     if (this.hasBegun) this.cut();
     else this.#body.fail(reason);
-  }
-
-  /** Cancels the operation. The object API defines what happens to a write that is cancelled. */
-  abort(reason: CopysetError): void {
-    if (!this.#response.writableFinished) this.#gone.abort(reason);
-    this.#body.fail(reason);
   }
 
   readBody(): ByteSource {
@@ -115,7 +96,6 @@ export class PortableTransport implements Transport {
 
   proceed(): void {
     if (this.#proceeded) return;
-    if (this.awaitsContinue) this.#response.writeContinue();
     this.#proceeded = true;
     if (this.#hasBody()) this.#listen();
     else this.#body.end();
@@ -141,9 +121,17 @@ export class PortableTransport implements Transport {
   }
 
   begin({ status, headers }: ReplyHead): void {
-    this.isLast = headers.connection === 'close';
+    const passed = Object.entries(headers).flatMap(([name, value]) => {
+      if (storedHeaders.test(name)) return [[`x-copyset-stored-${name}`, value]];
+      return responseHeaders.test(name) ? [[name, value]] : [];
+    });
+    const own = {
+      'content-type': harmlessType(headers['content-type'] ?? '', this.head.method),
+      'content-disposition': attachment(this.head.target),
+      'content-security-policy': "sandbox; default-src 'none'; frame-ancestors 'none'",
+    };
     this.#response.sendDate = false;
-    this.#response.writeHead(status, headers);
+    this.#response.writeHead(status, { ...Object.fromEntries(passed), ...own });
   }
 
   async send(bytes: Uint8Array): Promise<void> {
@@ -156,7 +144,7 @@ export class PortableTransport implements Transport {
 
   sideWriter(): SideWriter | undefined {
     // A response that waits behind an earlier one has no socket yet.
-    if (!this.allowsInterim || this.#response.socket === null) return undefined;
+    if (this.#request.httpVersionMinor === 0 || this.#response.socket === null) return undefined;
     const send = (bytes: Uint8Array) => {
       this.sentBytes += bytes.byteLength;
       writeAndWait(this.#response, bytes).catch(() => undefined);
@@ -170,13 +158,15 @@ export class PortableTransport implements Transport {
   }
 
   cut(): void {
-    // The connection may have sent a final error in place of this response, and then closes itself.
-    if (!this.#request.socket.writableEnded) this.#response.destroy();
+    this.#response.destroy();
   }
 
-  #onClose(resolve: () => void): void {
-    resolve();
-    if (!this.#response.writableFinished) this.abort(new CopysetError('request.aborted', 'the client disconnected'));
+  /** Cancels the operation. The object API defines what happens to a write that is cancelled. */
+  #onClose(): void {
+    if (this.#response.writableFinished) return;
+    const reason = new CopysetError('request.aborted', 'the client disconnected');
+    this.#gone.abort(reason);
+    this.#body.fail(reason);
   }
 
   #hasBody(): boolean {
@@ -190,10 +180,22 @@ export class PortableTransport implements Transport {
    */
   async #linger(): Promise<void> {
     const { clock, limits } = this.#options;
-    if (this.awaitsContinue || this.#isBroken) return;
     const { promise: ended, resolve } = Promise.withResolvers<void>();
     this.#request.once('close', resolve).once('end', resolve);
     this.#body.discard();
     await settlesWithin(ended, limits.lingerMs, { clock });
   }
+}
+
+/** The response to HEAD has no body that a browser could interpret, so it keeps the object's type. */
+function harmlessType(type: string, method: string): string {
+  if (method === 'HEAD' && type !== '') return type;
+  const essence = type.replace(/;.*/, '').trim().toLowerCase();
+  return passiveTypes.test(essence) ? essence : 'application/octet-stream';
+}
+
+/** The value of Content-Disposition that saves an object under the last segment of its key (RFC 6266). */
+export function attachment(target: string): string {
+  const path = Buffer.from(percentDecode(splitTarget(target).path) ?? []).toString();
+  return `attachment; filename*=UTF-8''${uriEncode(path.split('/').at(-1) || 'download', { keepSlash: false })}`;
 }

@@ -2,24 +2,28 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
-import { threadTimeOf } from '../../../base/async/thread-time.ts';
-import { totalBytes } from '../../../base/bytes.ts';
-import { systemClock } from '../../../base/clock.ts';
-import { httpBudgetOf } from '../../../base/read-budget.ts';
-import { MiB } from '../../../base/units.ts';
-import { defaultS3Limits } from '../limits.ts';
-import { PortableTransport } from './portable-transport.ts';
+import { threadTimeOf } from '../../base/async/thread-time.ts';
+import { totalBytes } from '../../base/bytes.ts';
+import { systemClock } from '../../base/clock.ts';
+import { httpBudgetOf } from '../../base/read-budget.ts';
+import { MiB } from '../../base/units.ts';
+import { defaultS3Limits } from '../s3/limits.ts';
+import { HeaderFields } from '../s3/request.ts';
+import { BrowserTransport } from './browser-transport.ts';
+
+const head = { method: 'PUT', target: '/bucket/key', headers: new HeaderFields([]) };
+const upload = { limits: defaultS3Limits, head, client: { address: '127.0.0.1', isSecure: false } };
 
 async function startUpload(clock = systemClock) {
   const server = createServer().listen(0, '127.0.0.1');
   onTestFinished(() => server.close().closeAllConnections());
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
-  const upload = request({ host: '127.0.0.1', port, method: 'PUT' });
-  upload.on('error', () => undefined).end(Buffer.alloc(4 * MiB));
+  const sending = request({ host: '127.0.0.1', port, method: 'PUT' });
+  sending.on('error', () => undefined).end(Buffer.alloc(4 * MiB));
   const [incoming, response] = (await once(server, 'request')) as [IncomingMessage, ServerResponse];
-  const options = { clock, limits: defaultS3Limits, expectsContinue: false };
-  const transport = new PortableTransport(incoming, response, options);
+  const options = { clock, ...upload };
+  const transport = new BrowserTransport(incoming, response, options);
   return { incoming, budget: transport.budget, body: transport.readBody() };
 }
 
@@ -45,8 +49,8 @@ test('the time of the sink is charged to its team', async () => {
 
 test('tiny chunks that nobody has asked for wait in few buffers', async () => {
   const server = createServer((incoming, response) => {
-    const options = { clock: systemClock, limits: defaultS3Limits, expectsContinue: false };
-    server.emit('transport', new PortableTransport(incoming, response, options), incoming);
+    const options = { clock: systemClock, ...upload };
+    server.emit('transport', new BrowserTransport(incoming, response, options), incoming);
   }).listen(0, '127.0.0.1');
   server.on('connection', (socket) => httpBudgetOf(socket, systemClock));
   onTestFinished(() => server.close().closeAllConnections());
@@ -54,7 +58,7 @@ test('tiny chunks that nobody has asked for wait in few buffers', async () => {
   const client = connect((server.address() as AddressInfo).port, '127.0.0.1').on('error', () => undefined);
   const chunks = '1\r\na\r\n1\r\nb\r\n'.repeat(2_000);
   client.write(`PUT / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n${chunks}0\r\n\r\n`);
-  const [transport, incoming] = (await once(server, 'transport')) as [PortableTransport, IncomingMessage];
+  const [transport, incoming] = (await once(server, 'transport')) as [BrowserTransport, IncomingMessage];
   await expect.poll(() => incoming.readableLength).toBeGreaterThan(0);
   let [text, pieces, heldBytes] = ['', 0, 0];
   incoming.on('data', (piece: Uint8Array) => {
