@@ -8,7 +8,7 @@ export type SocketHandle = { readonly fd: number };
 /**
  * Takes the native handle from a socket that a server has accepted, and destroys that socket. The caller wraps the
  * handle in a new socket, because only a socket created with `onread` reads into memory that we provide. `_handle` and
- * the option `handle` are undocumented, so s3/http/fast/connection.test.ts tests every behavior that we rely on.
+ * the option `handle` are undocumented, so s3/http/socket/connection.test.ts tests every behavior that we rely on.
  */
 export function takeHandle(accepted: Socket): SocketHandle {
   const holder = accepted as unknown as { _handle: SocketHandle | null };

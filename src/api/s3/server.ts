@@ -6,10 +6,10 @@ import type { Random } from '../../base/random.ts';
 import type { Credentials } from '../../store/access/credentials.ts';
 import type { Forward } from '../../store/object/forwarded-request.ts';
 import { checkFromEdge } from './edge-requests.ts';
-import { startFastHttpServer } from './http/fast/http-server.ts';
 import { serveForwarded } from './http/forwarded-server.ts';
 import type { Certificate, HttpServer, HttpServerOptions } from './http/http-server.ts';
 import type { S3Log } from './http/request-record.ts';
+import { startHttpServer } from './http/socket/http-server.ts';
 import { defaultS3Limits, type S3Limits } from './limits.ts';
 import { S3Api, type S3ApiOptions } from './s3-api.ts';
 
@@ -33,7 +33,7 @@ export async function startS3(options: S3Options): Promise<HttpServer> {
   const { random, waiting = () => 0 } = options;
   const limits = { ...defaultS3Limits, ...options.limits };
   const s3Api = new S3Api({ ...options, limits });
-  return await startFastHttpServer({ ...options, limits, s3Api, waiting, newRequestId: requestIds(random) });
+  return await startHttpServer({ ...options, limits, s3Api, waiting, newRequestId: requestIds(random) });
 }
 
 export type ForwardedOptions = Omit<S3Options, 'listen' | 'random'>;

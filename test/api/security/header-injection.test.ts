@@ -3,7 +3,7 @@
 import { describe, expect, test } from 'vitest';
 import { bucketRules } from '../../../src/api/s3/bucket-rules.ts';
 import { forward } from '../../../src/api/s3/forwarding.ts';
-import { formatReplyHead } from '../../../src/api/s3/http/fast/writer.ts';
+import { formatReplyHead } from '../../../src/api/s3/http/socket/writer.ts';
 import { HeaderFields } from '../../../src/api/s3/request.ts';
 import { forwardedS3 } from '../../../src/api/s3/server.ts';
 import { byteSourceOf } from '../../../src/base/byte-source.ts';

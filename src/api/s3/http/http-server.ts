@@ -1,5 +1,5 @@
 /**
- * What the HTTP server of the S3 API guarantees, and how it listens. `fast/` handles its connections.
+ * What the HTTP server of the S3 API guarantees, and how it listens. `socket/` handles its connections.
  *
  * Guarantees
  * - llhttp parses heads and framing strictly. Invalid input gets one error response, and the connection is closed.

@@ -10,7 +10,7 @@ import { connect as connectTls } from 'node:tls';
 import { expect } from 'vitest';
 import { Payload, readDocument, readExpectedBody } from '../../../../src/api/s3/body.ts';
 import { ArrivingBody } from '../../../../src/api/s3/http/arriving-body.ts';
-import { Llhttp, RequestParser } from '../../../../src/api/s3/http/fast/request-parser.ts';
+import { Llhttp, RequestParser } from '../../../../src/api/s3/http/socket/request-parser.ts';
 import { ClientWait } from '../../../../src/api/s3/http/transport.ts';
 import { defaultS3Limits } from '../../../../src/api/s3/limits.ts';
 import { HeaderFields } from '../../../../src/api/s3/request.ts';

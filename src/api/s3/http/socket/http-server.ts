@@ -17,7 +17,7 @@ import {
   tlsOptions,
 } from '../http-server.ts';
 import { encryptedSocket, plainSocket } from './client-socket.ts';
-import { FastConnection, type SharedState } from './connection.ts';
+import { type SharedState, SocketConnection } from './connection.ts';
 import { Llhttp } from './request-parser.ts';
 import { WriteBuffer } from './writer.ts';
 
@@ -27,14 +27,14 @@ const maxBetweenChecksMs = 1_000;
 /** This is far fewer than the load limiter always accepts, so a burst of quick requests does not look like overload. */
 const maxStartedTogether = 16;
 
-export async function startFastHttpServer(options: HttpServerOptions): Promise<HttpServer> {
-  const { listener, setCertificate } = new FastHttpServer(options);
+export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
+  const { listener, setCertificate } = new SocketServer(options);
   await listener.listen(options.listen);
   return Object.assign(listener, { setCertificate });
 }
 
-class FastHttpServer {
-  readonly listener: Listener<FastConnection | Handshake>;
+class SocketServer {
+  readonly listener: Listener<SocketConnection | Handshake>;
   readonly setCertificate: HttpServer['setCertificate'];
   readonly #shared: SharedState;
   readonly #writeBuffer = new WriteBuffer();
@@ -74,7 +74,7 @@ class FastHttpServer {
       .on('tlsClientError', (_, socket) => socket.destroy());
   }
 
-  #forget(connection: FastConnection | Handshake): void {
+  #forget(connection: SocketConnection | Handshake): void {
     this.listener.connections.delete(connection);
     this.#stopIfDrained();
   }
@@ -85,7 +85,7 @@ class FastHttpServer {
   }
 
   #accept(accepted: Socket): void {
-    this.#add(new FastConnection(this.#shared, (receiver) => plainSocket(accepted, receiver, this.#writeBuffer)));
+    this.#add(new SocketConnection(this.#shared, (receiver) => plainSocket(accepted, receiver, this.#writeBuffer)));
   }
 
   #beginHandshake(accepted: Socket): void {
@@ -103,11 +103,11 @@ class FastHttpServer {
   #endHandshake(socket: TLSSocket): void {
     const handshake = this.#handshakes.get(endpointsOf(socket));
     if (handshake !== undefined && this.listener.connections.delete(handshake))
-      this.#add(new FastConnection(this.#shared, (receiver) => encryptedSocket(socket, receiver)));
+      this.#add(new SocketConnection(this.#shared, (receiver) => encryptedSocket(socket, receiver)));
     else socket.destroy();
   }
 
-  #add(connection: FastConnection): void {
+  #add(connection: SocketConnection): void {
     this.listener.add(connection);
     if (!this.#isChecking) void this.#check();
   }
@@ -122,7 +122,7 @@ class FastHttpServer {
       await clock.sleep(everyMs, this.#stopped).catch(() => undefined); // Only the signal rejects.
       const nowMs = clock.monotonicMs();
       for (const connection of this.listener.connections)
-        if (connection instanceof FastConnection) connection.check(nowMs);
+        if (connection instanceof SocketConnection) connection.check(nowMs);
     }
     this.#isChecking = false;
   }

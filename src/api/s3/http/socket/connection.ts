@@ -12,7 +12,7 @@ import type { ExchangeContext } from '../running-request.ts';
 import { tooSlow } from '../transport.ts';
 import type { ClientSocket, Receiver } from './client-socket.ts';
 import { type Llhttp, type ParsedHead, RequestParser } from './request-parser.ts';
-import { type ConnectionContext, FastTransport } from './transport.ts';
+import { type ConnectionContext, SocketTransport } from './transport.ts';
 
 /** The state that all connections of the server have in common. */
 export type SharedState = {
@@ -22,7 +22,7 @@ export type SharedState = {
   readonly readBuffer: Uint8Array;
   /** Delays a request briefly, so that requests that arrive together start together. */
   readonly gatherRequests: () => Promise<void>;
-  readonly onClose: (connection: FastConnection) => void;
+  readonly onClose: (connection: SocketConnection) => void;
 };
 
 /** A connection stops reading once it has buffered this many bytes of pipelined requests. */
@@ -37,13 +37,13 @@ const minHeldPieceBytes = 128;
  *
  *   head -> (body) -> response -> head ... -> closed
  */
-export class FastConnection implements HttpConnection {
+export class SocketConnection implements HttpConnection {
   readonly #shared: SharedState;
   readonly #socket: Socket;
   readonly #parser: RequestParser;
   readonly #budget: ReadBudget;
   readonly #connection: ConnectionContext;
-  #current: FastTransport | undefined;
+  #current: SocketTransport | undefined;
   #exchange: Exchange | undefined;
   #last: Promise<void> = Promise.resolve();
   readonly #closed = Promise.withResolvers<void>();
@@ -101,7 +101,7 @@ export class FastConnection implements HttpConnection {
     return this.#current !== undefined;
   }
 
-  get unanswered(): FastTransport | undefined {
+  get unanswered(): SocketTransport | undefined {
     return this.#current?.hasBegun === false ? this.#current : undefined;
   }
 
@@ -252,7 +252,7 @@ export class FastConnection implements HttpConnection {
     return taken;
   }
 
-  #takeBody(bytes: Uint8Array, current: FastTransport): number {
+  #takeBody(bytes: Uint8Array, current: SocketTransport): number {
     const { taken, failure } = this.#parser.takeBody(bytes, current.body);
     if (failure !== undefined) this.#breakBody(failure, current);
     else if (this.#parser.isComplete) current.arrived();
@@ -260,13 +260,13 @@ export class FastConnection implements HttpConnection {
   }
 
   /** Fails a malformed body. The start of the next request is unknown, so the response closes the connection. */
-  #breakBody(failure: ParserError, current: FastTransport): void {
+  #breakBody(failure: ParserError, current: SocketTransport): void {
     this.#isOver = true;
     current.failBody(bodyFailure(failure));
   }
 
   #start(head: ParsedHead): void {
-    const transport = new FastTransport(head, this.#connection);
+    const transport = new SocketTransport(head, this.#connection);
     const exchange = new Exchange(this.#shared.context, transport);
     this.#current = transport;
     this.#exchange = exchange;
@@ -274,13 +274,13 @@ export class FastConnection implements HttpConnection {
     this.#last = this.#run(exchange, transport);
   }
 
-  async #run(exchange: Exchange, transport: FastTransport): Promise<void> {
+  async #run(exchange: Exchange, transport: SocketTransport): Promise<void> {
     await this.#shared.gatherRequests();
     await exchange.run();
     this.#onReplied(transport);
   }
 
-  #onReplied({ isLast, isArriving }: FastTransport): void {
+  #onReplied({ isLast, isArriving }: SocketTransport): void {
     this.#current = undefined;
     this.#exchange = undefined;
     this.sinceMs = this.#shared.context.clock.monotonicMs();

@@ -39,7 +39,7 @@ export type ConnectionContext = {
 const nothing = new Uint8Array(0);
 const lastChunk = Buffer.from('0\r\n\r\n');
 
-export class FastTransport implements Transport {
+export class SocketTransport implements Transport {
   readonly head: ParsedHead;
   readonly remoteAddress: string;
   readonly tlsVersion: string | undefined;
